@@ -10,7 +10,7 @@ from pycluster.transfer.errors import SourceError
 
 KEYS_MAX = 1_000_000
 """The maximum number of keys in each set, which bounds the memory used for key names."""
-EARLY_KEYS_MAX = 100_000
+EARLY_TOUCHED_KEYS_MAX = 100_000
 """Before the full comparison starts, this many modified keys are a sufficient sample."""
 
 
@@ -37,7 +37,7 @@ class ChangeTracker:
 
     def touch(self, keys: Iterable[bytes]) -> None:
         """Record modified keys for another comparison. Raises SourceError if there are too many."""
-        if self.all_compared or len(self.touched) < EARLY_KEYS_MAX:
+        if self.all_compared or len(self.touched) < EARLY_TOUCHED_KEYS_MAX:
             self.touched.update(keys)
             if len(self.touched) > KEYS_MAX:
                 raise SourceError(

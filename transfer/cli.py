@@ -99,7 +99,7 @@ def import_command(
     if plain_port is not None:
         password = client_password(password_file)
         pause_ms = round(1_000 * pause_s)
-        _import_plain(source, password, target, path, plain_port, replace, follow, cut_over, pause_ms)
+        _import_to_plain_port(source, password, target, path, plain_port, replace, follow, cut_over, pause_ms)
         return
     try:
         source_seeds, source_settings = endpoint_from_url(source, client_password(password_file))
@@ -123,7 +123,7 @@ def import_command(
     trio.run(_run, endpoints, plan, restrict_keyboard_interrupt_to_checkpoints=True)
 
 
-def _import_plain(
+def _import_to_plain_port(
     source: str,
     password: str | None,
     target: str | None,
@@ -138,7 +138,7 @@ def _import_plain(
     from pycluster.client.errors import UsageError
     from pycluster.supervisor.connections.probe import Target
     from pycluster.transfer.errors import TransferError
-    from pycluster.transfer.plain_port import PlainPlan, Server, import_into_plain_port
+    from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
 
     if target is not None:
         raise InputError("--plain-port cannot be used with --to: it refers to the cluster in --dir")
@@ -155,7 +155,7 @@ def _import_plain(
         raise InputError("--plain-port does not support a TLS source: enable a plaintext port on the source")
     local_address = Target.from_bind(config.host, plain_port)
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
-    plan = PlainPlan(
+    plan = PlainPortImportPlan(
         replace=replace, cut_over=cut_over, pause_ms=pause_ms, follow=_wait_for_interrupt if follow else None
     )
     local_server = Server(host=local_address.host, port=local_address.port, secret=config.secret)
@@ -174,7 +174,7 @@ def _wait_for_interrupt() -> None:
     signal.sigwait({signal.SIGINT, signal.SIGTERM})
 
 
-_REDIS_NAMES = {
+_TLS_SETTING_BY_URL_PARAM = {
     "ssl_ca_certs": "tls-ca-cert-file",
     "ssl_certfile": "tls-cert-file",
     "ssl_keyfile": "tls-key-file",
@@ -185,9 +185,11 @@ def _replica_tls_settings(settings: Mapping[str, Any]) -> dict[str, str]:
     """Convert a URL's TLS settings to a replica's ``tls-*`` settings. Raises ValueError if one is missing."""
     if not settings.get("ssl"):
         return {}
-    if missing := [name for name in _REDIS_NAMES if name not in settings]:
+    if missing := [name for name in _TLS_SETTING_BY_URL_PARAM if name not in settings]:
         raise ValueError(f"a TLS source requires certificate files: add ?{'=FILE&'.join(missing)}=FILE")
-    return {setting: str(Path(settings[name]).absolute()) for name, setting in _REDIS_NAMES.items()}
+    return {
+        setting: str(Path(settings[name]).absolute()) for name, setting in _TLS_SETTING_BY_URL_PARAM.items()
+    }
 
 
 async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
@@ -205,13 +207,13 @@ async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
             if plan.follow:
                 await tasks.start(_watch_interrupts, stop_requested)
             async with (
-                _connected("source", *endpoints[0]) as source,
-                _connected("cluster", *endpoints[1]) as target,
+                _connect("source", *endpoints[0]) as source,
+                _connect("cluster", *endpoints[1]) as target,
             ):
                 result = await Import(source, target, plan, progress, stop_requested).run()
             tasks.cancel_scope.cancel()
     except BaseExceptionGroup as group:
-        _raise_first(group, (TransferError, ClusterError))
+        _raise_first_error(group, (TransferError, ClusterError))
     finally:
         progress.close()
     print(
@@ -224,7 +226,7 @@ async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
 
 
 @asynccontextmanager
-async def _connected(side: str, seeds: list[tuple[str, int]], settings: dict[str, Any]) -> AsyncIterator[Any]:
+async def _connect(side: str, seeds: list[tuple[str, int]], settings: dict[str, Any]) -> AsyncIterator[Any]:
     """Connect to the source or target. Raises a TransferError that names `side` if it is unreachable."""
     from pycluster.client import AsyncCluster
     from pycluster.client.errors import NoNodeReachableError
@@ -252,7 +254,9 @@ async def _watch_interrupts(stop_requested: Any, *, task_status: Any) -> None:
             stop_requested.set()
 
 
-def _raise_first(group: BaseExceptionGroup[BaseException], kinds: tuple[type[Exception], ...]) -> NoReturn:
+def _raise_first_error(
+    group: BaseExceptionGroup[BaseException], kinds: tuple[type[Exception], ...]
+) -> NoReturn:
     """Re-raise the group's first error of `kinds` as SupervisorError, which the CLI prints without a
     traceback.
     """

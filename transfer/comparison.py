@@ -15,20 +15,20 @@ from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.copying import copy_keys
 from pycluster.transfer.errors import VerificationError
 from pycluster.transfer.preflight import count_keys
-from pycluster.transfer.values import ValueSample, execute_pipeline, sample_matching, sample_values
+from pycluster.transfer.values import ValueSample, execute_pipeline, sample_same_elements, sample_values
 
 KEY_BATCH_SIZE = 500
 VALUE_BATCH_SIZE = 200
 CONCURRENT_BATCHES = 4
 """The number of batches compared concurrently, so that one can be read while others wait for the target."""
-ALL_VALUES_KEYS_MAX = 100_000
+FULL_COMPARE_KEYS_MAX = 100_000
 """Above this key count, only a sample of the values and the modified values are compared."""
 SAMPLE_KEYS = 1_000
-CHANGES_SMALL = 200
+CONVERGED_CHANGES_MAX = 200
 """This many modified keys can be left for the write pause. Comparing them takes tens of milliseconds."""
-CHANGES_LARGE = 300_000
+PENDING_CHANGES_MAX = 300_000
 """The maximum number of modified keys awaiting comparison, which bounds the memory used for key names."""
-PAUSE_VALUES_MAX = 500
+PAUSE_COMPARE_KEYS_MAX = 500
 """The maximum number of modified keys to compare during the write pause. More remain only if writes arrive
 about as fast as keys can be compared, and clients should not wait for all of them.
 """
@@ -81,7 +81,7 @@ class Comparison:
         self._gaps = 0
         self._all_compared = False
 
-    def is_due(self, gaps: int) -> bool:
+    def needs_full_comparison(self, gaps: int) -> bool:
         """Return whether a full comparison is needed. ``gaps`` counts the times that changes may have been
         missed.
         """
@@ -95,7 +95,7 @@ class Comparison:
         """Check that every source key exists in the target, and vice versa.
 
         Args:
-            gaps: See :meth:`is_due`.
+            gaps: See :meth:`needs_full_comparison`.
 
         Raises:
             ClusterError, TransferError: see :meth:`finish`.
@@ -104,7 +104,7 @@ class Comparison:
             self._changes.mark_all_stale()
         self._gaps, self._all_compared, self.keys_done = gaps, True, 0
         self._changes.all_compared = True
-        all_values = await count_keys(self._source) <= ALL_VALUES_KEYS_MAX
+        all_values = await count_keys(self._source) <= FULL_COMPARE_KEYS_MAX
         async for keys in _scan(self._source):
             exists_replies = await execute_pipeline(self._target, [("EXISTS", key) for key in keys])
             self._changes.touch(
@@ -125,7 +125,7 @@ class Comparison:
     async def converge(self) -> None:
         """Compare and copy modified keys until few remain or their number stops shrinking."""
         before = float("inf")
-        while CHANGES_SMALL < len(self._changes) <= before * CONVERGENCE_RATIO:
+        while CONVERGED_CHANGES_MAX < len(self._changes) <= before * CONVERGENCE_RATIO:
             before = len(self._changes)
             await self._compare_changes()
 
@@ -137,15 +137,15 @@ class Comparison:
             TargetError: the target rejected a key.
             ClusterError: the source or the target is not responding.
         """
-        await self._copy_stale()
+        await self._copy_stale_keys()
         touched = self._changes.take_touched()
-        keys = sorted({*touched[:: len(touched) // PAUSE_VALUES_MAX + 1], *self._different})
+        keys = sorted({*touched[:: len(touched) // PAUSE_COMPARE_KEYS_MAX + 1], *self._different})
         different = await self._find_differences(keys)
         if different:
             # These keys were written just before the pause and did not replicate correctly. Copy them and
             # compare again.
             self._changes.mark_dirty(different)
-            await self._copy_stale()
+            await self._copy_stale_keys()
             different = await self._find_differences(list(different))
         for key, (on_source, on_target) in different.items():
             raise VerificationError(
@@ -159,7 +159,7 @@ class Comparison:
         )
 
     async def _limit_pending_changes(self) -> None:
-        if len(self._changes) > CHANGES_LARGE:
+        if len(self._changes) > PENDING_CHANGES_MAX:
             await self._compare_changes()
 
     async def _compare_changes(self) -> None:
@@ -171,7 +171,7 @@ class Comparison:
         if self._changes.stale:
             # In-flight commands for these keys must not arrive after the copy.
             await self._catch_up()
-            await self._copy_stale()
+            await self._copy_stale_keys()
 
     async def _find_differences(
         self, keys: Sequence[bytes], *, wait: bool = False
@@ -185,7 +185,7 @@ class Comparison:
                 on_source = await sample_values(self._source, batch)
                 if wait:
                     await self._catch_up()
-                on_target = await sample_matching(self._target, batch, on_source)
+                on_target = await sample_same_elements(self._target, batch, on_source)
                 for key, source_value, target_value in zip(batch, on_source, on_target, strict=True):
                     if not source_value.matches(target_value):
                         different[key] = (source_value, target_value)
@@ -200,7 +200,7 @@ class Comparison:
                 raise VerificationError(f"key {key!r} exists in the cluster but not on the source")
         return different
 
-    async def _copy_stale(self) -> None:
+    async def _copy_stale_keys(self) -> None:
         keys = self._changes.take_stale()
         self._recopied += len(keys)
         await copy_keys(self._source, self._target, keys)

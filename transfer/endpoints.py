@@ -87,7 +87,7 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
     """Like `endpoints_by_port`, but including the shards that have no node on this host.
 
     Raises:
-        StaleError: this host has no lease, so its cluster map may lack shards.
+        StaleDataError: this host has no lease, so its cluster map may lack shards.
     """
     from pycluster.supervisor.connections.probe import Target, client_options
     from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
@@ -108,14 +108,14 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
 
 def _wait_for_lease(directory: "ClusterDirectory") -> None:
     from pycluster.supervisor.diagnostics.hosts import lease_problem
-    from pycluster.transfer.errors import StaleError
-    from pycluster.transfer.freshness import RETRY_S, WAIT_TIMEOUT_MS
+    from pycluster.transfer.errors import StaleDataError
+    from pycluster.transfer.freshness import RETRY_DELAY_S, WAIT_TIMEOUT_MS
 
     deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
     while reason := lease_problem(directory):
         if clock.monotonic_ms() >= deadline_ms:
-            raise StaleError("this host", f"it has no lease. {reason}")
-        time.sleep(RETRY_S)
+            raise StaleDataError("this host", f"it has no lease. {reason}")
+        time.sleep(RETRY_DELAY_S)
 
 
 def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
@@ -144,7 +144,7 @@ def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
 
 
 @contextmanager
-def connected(side: str, endpoint: Endpoint, **extra_settings: Any) -> Iterator["Cluster[bytes]"]:
+def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> Iterator["Cluster[bytes]"]:
     """Connect a blocking client to an endpoint. ``extra_settings`` holds additional client settings.
 
     Raises:

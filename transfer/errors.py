@@ -9,7 +9,7 @@ class SourceError(TransferError):
     """The source cannot be replicated, or its data cannot be transferred."""
 
 
-class StaleError(SourceError):
+class StaleDataError(SourceError):
     """A node cannot prove that its data is current."""
 
     def __init__(self, node: object, reason: str) -> None:

@@ -23,8 +23,8 @@ from pycluster.client.connections.connection import Connection
 from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import parse_info_fields
-from pycluster.transfer.errors import StaleError
-from pycluster.transfer.slot_ownership import SlotOwnership, slots_text
+from pycluster.transfer.errors import StaleDataError
+from pycluster.transfer.slot_ownership import SlotOwnership, format_slot_bitmap
 
 T = TypeVar("T")
 
@@ -33,8 +33,8 @@ REPLICA_TIMEOUT_MS = 1_000
 """Shorter, because replicas often report addresses that only their primary can reach."""
 WAIT_TIMEOUT_MS = 3_000
 """How long to wait for a lease to be renewed or a write to be acknowledged."""
-POLL_S = 0.02
-RETRY_S = 0.2
+POLL_INTERVAL_S = 0.02
+RETRY_DELAY_S = 0.2
 CHAIN_LENGTH_MAX = 8
 
 
@@ -55,10 +55,10 @@ class Position:
         return self.replication_id == other.replication_id and self.offset >= other.offset
 
 
-class Verifier:
+class FreshnessVerifier:
     """Checks primaries over short-lived connections. All methods block.
 
-    The views of other nodes are cached, so each attempt needs a new verifier. Methods raise `StaleError` if
+    The views of other nodes are cached, so each attempt needs a new verifier. Methods raise `StaleDataError` if
     the evidence is missing, and `ClusterError` if the node under test does not respond.
     """
 
@@ -82,18 +82,18 @@ class Verifier:
             except ClusterError as exc:
                 if replica is None:
                     raise
-                raise StaleError(
+                raise StaleDataError(
                     replica, f"it is a replica, and its primary cannot be queried: {exc}"
                 ) from exc
             if info_map.get("role") == "master":
                 return address
-            primary = _seen_from(
+            primary = _resolve_reported_address(
                 address, info_map.get("master_host", ""), int(info_map.get("master_port", 0))
             )
             if info_map.get("master_link_status") != "up":
-                raise StaleError(address, f"it is a replica, and its link to {primary} is down")
+                raise StaleDataError(address, f"it is a replica, and its link to {primary} is down")
             replica, address = address, primary
-        raise StaleError(address, f"it has more than {CHAIN_LENGTH_MAX} replicas upstream")
+        raise StaleDataError(address, f"it has more than {CHAIN_LENGTH_MAX} replicas upstream")
 
     def check_primary(self, address: Address) -> Position:
         """Check that a node is the current primary. Return a position that includes all earlier writes."""
@@ -102,14 +102,14 @@ class Verifier:
             # Read the role after the lease: a deposed primary steps down before its host gets a new lease.
             info_map = node.info()
             if info_map.get("role") != "master":
-                raise StaleError(address, "it is no longer a primary")
+                raise StaleDataError(address, "it is no longer a primary")
             position = Position.from_info(info_map)
             replicas = [replica for _offset, replica in online_replicas(info_map, address)]
             if info_map.get("cluster_enabled") == "1":
                 view = SlotOwnership.parse(node.call("CLUSTER", "NODES"), address)
-                self._check_slots(address, view, needs_majority=not _is_member(info_map))
+                self._check_slots(address, view, needs_majority=not _is_pycluster_node(info_map))
                 replicas += [peer.address for peer in view.replicas if peer.address is not None]
-            elif _is_member(info_map):
+            elif _is_pycluster_node(info_map):
                 replicas += _plain_port_replicas(node)
         self._check_not_promoted(address, position, replicas)
         return position
@@ -120,10 +120,14 @@ class Verifier:
         In acknowledged mode, also wait until enough replicas have it, so that no failover can undo it.
         """
         if not self.check_primary(primary).includes(copied):
-            raise StaleError(primary, "its replication history changed during the copy")
+            raise StaleDataError(primary, "its replication history changed during the copy")
         with self._connect(primary) as node:
-            if copied.offset and _is_member(node.info()) and _setting(node, "consistency") == "acknowledged":
-                _wait_confirmed(node, copied, int(_setting(node, "ack-replicas")))
+            if (
+                copied.offset
+                and _is_pycluster_node(node.info())
+                and _get_setting(node, "consistency") == "acknowledged"
+            ):
+                _wait_for_replica_acks(node, copied, int(_get_setting(node, "ack-replicas")))
 
     def _check_slots(self, address: Address, view: SlotOwnership, *, needs_majority: bool) -> None:
         """Compare a primary's claim to its slots with the views of the other primaries."""
@@ -131,19 +135,21 @@ class Verifier:
             return
         votes = 1
         for peer in view.primaries:
-            if peer.address is None or (peer_view := self._view_of(peer.address)) is None:
+            if peer.address is None or (peer_view := self._query_slot_ownership(peer.address)) is None:
                 continue
             if peer_view.node_id != view.node_id and (disputed := peer_view.slots & view.slots):
-                raise StaleError(address, f"{peer} also claims slots {slots_text(disputed)}")
+                raise StaleDataError(address, f"{peer} also claims slots {format_slot_bitmap(disputed)}")
             votes += peer in view.peer_slots and any(
                 owner.node_id == view.node_id and slots & view.slots
                 for owner, slots in peer_view.peer_slots.items()
             )
         voters = 1 + len(view.peer_slots)
         if needs_majority and 2 * votes <= voters:
-            raise StaleError(address, f"only {votes} of {voters} primaries confirm that it owns its slots")
+            raise StaleDataError(
+                address, f"only {votes} of {voters} primaries confirm that it owns its slots"
+            )
 
-    def _view_of(self, peer: Address) -> SlotOwnership | None:
+    def _query_slot_ownership(self, peer: Address) -> SlotOwnership | None:
         """Return another primary's `CLUSTER NODES`, or None if that primary does not respond."""
         if peer not in self._views and peer not in self._unreachable:
             try:
@@ -162,7 +168,7 @@ class Verifier:
                 self._unreachable.add(replica)
                 continue
             if info_map.get("master_replid2") == position.replication_id != info_map.get("master_replid"):
-                raise StaleError(primary, f"its replica {replica} has gone through a failover")
+                raise StaleDataError(primary, f"its replica {replica} has gone through a failover")
 
     @contextmanager
     def _connect(self, address: Address, timeout_ms: int = TIMEOUT_MS) -> Iterator["_Node"]:
@@ -172,22 +178,22 @@ class Verifier:
             yield _Node(connection, timeout_ms)
 
 
-def verify(options: ClientOptions, check: Callable[[Verifier], T]) -> T:
+def verify(options: ClientOptions, check: Callable[[FreshnessVerifier], T]) -> T:
     """Retry `check` for up to `WAIT_TIMEOUT_MS` until it passes. Otherwise, re-raise its last
-    `StaleError`.
+    `StaleDataError`.
     """
     deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
     while True:
         try:
-            return check(Verifier(options))
-        except StaleError:
+            return check(FreshnessVerifier(options))
+        except StaleDataError:
             if clock.monotonic_ms() >= deadline_ms:
                 raise
-        time.sleep(RETRY_S)
+        time.sleep(RETRY_DELAY_S)
 
 
 def verify_primaries(options: ClientOptions, primaries: Sequence[Address]) -> None:
-    """Check that all of these nodes are current primaries; raises `StaleError`, `ClusterError`."""
+    """Check that all of these nodes are current primaries; raises `StaleDataError`, `ClusterError`."""
     verify(options, lambda verifier: [verifier.check_primary(primary) for primary in primaries])
 
 
@@ -199,7 +205,10 @@ def online_replicas(info_map: Mapping[str, str], primary: Address) -> Iterator[t
     for number in range(int(info_map.get("connected_slaves", 0))):
         fields = dict(pair.partition("=")[::2] for pair in info_map.get(f"slave{number}", "").split(","))
         if fields.get("state") == "online" and fields.get("ip") and int(fields.get("port", 0)):
-            yield int(fields.get("offset", 0)), _seen_from(primary, fields["ip"], int(fields["port"]))
+            yield (
+                int(fields.get("offset", 0)),
+                _resolve_reported_address(primary, fields["ip"], int(fields["port"])),
+            )
 
 
 @attrs.frozen
@@ -215,7 +224,7 @@ class _Node:
 
     def call(self, *args: str) -> Any:
         """Return the reply to a command, or None if the node does not support SENTINEL. Other errors raise
-        `StaleError`.
+        `StaleDataError`.
         """
         [reply] = self._connection.call_many([args], self._timeout_ms)
         if not isinstance(reply, ResponseError):
@@ -223,14 +232,14 @@ class _Node:
         if args[0] == "SENTINEL" and "unknown command" in reply.message:
             return None
         if reply.code == "NOPERM":
-            raise StaleError(self.address, f"the check needs {' '.join(args[:2])}: {reply}") from reply
-        raise StaleError(self.address, str(reply)) from reply
+            raise StaleDataError(self.address, f"the check needs {' '.join(args[:2])}: {reply}") from reply
+        raise StaleDataError(self.address, str(reply)) from reply
 
     def info(self) -> Mapping[str, str]:
         return parse_info_fields(self.call("INFO"))
 
 
-def _is_member(info_map: Mapping[str, str]) -> bool:
+def _is_pycluster_node(info_map: Mapping[str, str]) -> bool:
     """True for a node of a pycluster cluster, with slots or behind a plain port."""
     return "pycluster_version" in info_map and (
         info_map.get("cluster_enabled") == "1" or "node_id" in info_map
@@ -238,28 +247,30 @@ def _is_member(info_map: Mapping[str, str]) -> bool:
 
 
 def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
-    if _is_member(info_map):
+    if _is_pycluster_node(info_map):
         # Without a lease the reply is NOQUORUM, even from a node with slots, which otherwise has no SENTINEL.
         node.call("SENTINEL", "CKQUORUM", "any")
     elif info_map.get("role") == "master" and info_map.get("min_slaves_good_slaves") == "0":
-        raise StaleError(node.address, "it has lost all replicas, and min-replicas-to-write has fenced it")
+        raise StaleDataError(
+            node.address, "it has lost all replicas, and min-replicas-to-write has fenced it"
+        )
     elif info_map.get("cluster_enabled") == "1":
         state = parse_info_fields(node.call("CLUSTER", "INFO")).get("cluster_state")
         if state != "ok":
-            raise StaleError(node.address, f"its cluster_state is {state}")
+            raise StaleDataError(node.address, f"its cluster_state is {state}")
 
 
 def _plain_port_replicas(node: _Node) -> list[Address]:
     """Return the replicas in the cluster map. `INFO` omits a replica once it has been promoted."""
-    replicas = map(_fields, node.call("SENTINEL", "REPLICAS", "any") or ())
+    replicas = map(_reply_to_dict, node.call("SENTINEL", "REPLICAS", "any") or ())
     return [
-        _seen_from(node.address, each["ip"], int(each["port"]))
+        _resolve_reported_address(node.address, each["ip"], int(each["port"]))
         for each in replicas
         if "o_down" not in each["flags"]
     ]
 
 
-def _wait_confirmed(node: _Node, position: Position, required: int) -> None:
+def _wait_for_replica_acks(node: _Node, position: Position, required: int) -> None:
     """Wait until `required` replicas have acknowledged `position`."""
     # The engine defers this reply until all earlier writes are acknowledged, and requests ACKs from its
     # replicas.
@@ -268,27 +279,27 @@ def _wait_confirmed(node: _Node, position: Position, required: int) -> None:
     while True:
         info_map = node.info()
         if info_map.get("role") != "master" or not Position.from_info(info_map).includes(position):
-            raise StaleError(node.address, "it was replaced before the copied writes were confirmed")
+            raise StaleDataError(node.address, "it was replaced before the copied writes were confirmed")
         count = sum(offset >= position.offset for offset, _replica in online_replicas(info_map, node.address))
         # Nodes of earlier releases lack this field, and their `DBSIZE` does not wait.
         confirmed = info_map.get("confirmed_repl_offset")
         if count >= required if confirmed is None else int(confirmed) >= position.offset:
             return
         if clock.monotonic_ms() >= deadline_ms:
-            raise StaleError(node.address, f"its writes are confirmed by {count} of {required} replicas")
-        time.sleep(POLL_S)
+            raise StaleDataError(node.address, f"its writes are confirmed by {count} of {required} replicas")
+        time.sleep(POLL_INTERVAL_S)
 
 
-def _setting(node: _Node, name: str) -> str:
-    return _fields(node.call("CONFIG", "GET", name)).get(name, "")
+def _get_setting(node: _Node, name: str) -> str:
+    return _reply_to_dict(node.call("CONFIG", "GET", name)).get(name, "")
 
 
-def _fields(reply: Any) -> dict[str, str]:
+def _reply_to_dict(reply: Any) -> dict[str, str]:
     """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
 
 
-def _seen_from(node: Address, host: str, port: int) -> Address:
+def _resolve_reported_address(node: Address, host: str, port: int) -> Address:
     """Translate an address that `node` reports: its loopback address means the host of `node`."""
     return Address(node.host if _is_loopback(host) and not _is_loopback(node.host) else host, port)
 

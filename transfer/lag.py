@@ -24,12 +24,12 @@ class LagTracker:
     _polled_ms: int = attrs.field(factory=clock.monotonic_ms, init=False)
 
     @property
-    def resyncs(self) -> int:
+    def resync_count(self) -> int:
         """The number of full resyncs caused by missing part of a stream."""
         return sum(source.resyncs for source in self.sources)
 
     @property
-    def changes(self) -> int:
+    def applied_command_count(self) -> int:
         """The number of commands applied, excluding heartbeats."""
         return sum(source.changes for source in self.sources)
 
@@ -41,7 +41,7 @@ class LagTracker:
         """
         try:
             for source in self.sources:
-                self._offsets[source.address] = await self._offset(source)
+                self._offsets[source.address] = await self._query_offset(source)
             self._polled_ms = clock.monotonic_ms()
         except ClusterError:
             # A network failure also breaks this connection. Tolerate it for as long as the replication link
@@ -61,7 +61,7 @@ class LagTracker:
     async def catch_up(self) -> None:
         """Wait until the target has everything that the sources have now. Raises ClusterError."""
         for source in self.sources:
-            await source.wait_applied(await self._offset(source))
+            await source.wait_applied(await self._query_offset(source))
 
-    async def _offset(self, source: Source) -> int:
+    async def _query_offset(self, source: Source) -> int:
         return int((await info(self.client, source.address, "replication"))["master_repl_offset"])

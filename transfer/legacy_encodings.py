@@ -13,7 +13,7 @@ from pycluster.runtime import clock
 
 HOST = "127.0.0.1"
 POLL_INTERVAL_S = 0.1
-TURN_BUDGET_US = 10_000
+ENGINE_TURN_BUDGET_US = 10_000
 
 
 class LegacyReencoder:
@@ -58,5 +58,5 @@ class LegacyReencoder:
     def _serve(self) -> None:
         while not self._stop.is_set():
             if select.select([self._engine], [], [], POLL_INTERVAL_S)[0]:
-                self._engine.turn(budget_us=TURN_BUDGET_US)
+                self._engine.turn(budget_us=ENGINE_TURN_BUDGET_US)
         self._engine.close()

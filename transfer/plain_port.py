@@ -17,7 +17,7 @@ from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
-from pycluster.transfer.freshness import Position, Verifier, verify
+from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
 
 POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 5.0
@@ -52,7 +52,7 @@ class Server:
                 raise TransferError(f"{self.host}:{self.port}: {reply}")
         return replies[len(login) :]
 
-    def verify(self, check: Callable[[Verifier, Address], object]) -> None:
+    def verify(self, check: Callable[[FreshnessVerifier, Address], object]) -> None:
         """Run a freshness check on this server; raises `TransferError`."""
         user, password = (INTERNAL_USER, self.secret) if self.secret else (None, None, *self.login)[-2:]
         options = ClientOptions(username=user, password=password)
@@ -68,7 +68,7 @@ class Server:
 
 
 @attrs.frozen(kw_only=True)
-class PlainPlan:
+class PlainPortImportPlan:
     """The import options. See :class:`pycluster.transfer.run.ImportPlan`."""
 
     replace: bool
@@ -79,7 +79,7 @@ class PlainPlan:
 
 
 def import_into_plain_port(
-    source: Server, target: Server, plan: PlainPlan, report: Callable[[str], None]
+    source: Server, target: Server, plan: PlainPortImportPlan, report: Callable[[str], None]
 ) -> dict[int, int]:
     """Import all data, and return the key count of each database.
 
@@ -87,7 +87,7 @@ def import_into_plain_port(
         TransferError: the import is not possible or failed. The source is unchanged.
     """
     primary_node = _preflight(source, target, replace=plan.replace)
-    with _replicating(source, primary_node):
+    with _temporary_replication(source, primary_node):
         _wait_for_sync(primary_node, report)
         if plan.follow is not None:
             report("the cluster is replicating from the source; press Ctrl-C to cut over")
@@ -101,7 +101,7 @@ def import_into_plain_port(
             copied = Position.from_info(primary_node.info())
             source.verify(lambda verifier, address: verifier.check_copied_position(address, copied))
             primary_node.call(("REPLICAOF", "NO", "ONE"))
-            primary_node.verify(Verifier.check_primary)
+            primary_node.verify(FreshnessVerifier.check_primary)
             if time.monotonic() >= pause_end_s:
                 raise VerificationError(
                     "verification took longer than the write pause: try again with a longer --pause"
@@ -128,19 +128,19 @@ def _preflight(source: Server, target: Server, *, replace: bool) -> Server:
             f"port {target.port} already has data (keys: {keys}): use --replace to replace it with "
             "the source's data"
         )
-    source.verify(Verifier.check_primary)
+    source.verify(FreshnessVerifier.check_primary)
     primary_node = attrs.evolve(target, port=int(target_info["tcp_port"]))
-    primary_node.verify(Verifier.check_quorum)
+    primary_node.verify(FreshnessVerifier.check_quorum)
     return primary_node
 
 
 @contextmanager
-def _replicating(source: Server, primary_node: Server) -> Iterator[None]:
+def _temporary_replication(source: Server, primary_node: Server) -> Iterator[None]:
     """Make `primary_node` replicate from the source inside this block, and always promote it again on
     exit.
     """
     names = ("primaryuser", "primaryauth")
-    before = [_setting(primary_node, name) for name in names]
+    before = [_get_setting(primary_node, name) for name in names]
     login = ("", *source.login)[-2:] if source.login else ("", "")
     primary_node.call(*_config_set_commands(zip(names, login, strict=True)))
     try:
@@ -154,7 +154,7 @@ def _config_set_commands(settings: Iterable[tuple[str, str]]) -> list[tuple[str,
     return [("CONFIG", "SET", name, value) for name, value in settings]
 
 
-def _setting(server: Server, name: str) -> str:
+def _get_setting(server: Server, name: str) -> str:
     [reply] = server.call(("CONFIG", "GET", name))
     return str(reply[1]) if isinstance(reply, list) and len(reply) > 1 else ""
 

@@ -9,7 +9,7 @@ from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.runtime.text import split_lines
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
-from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, slots_text
+from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, format_slot_bitmap
 from pycluster.transfer.translation.translate import nonzero_database_message
 
 
@@ -94,13 +94,13 @@ async def check_all_primaries_replicated(source: AsyncCluster[bytes], primaries:
         for peer, slots in ownership.migrating.items():
             if peer.node_id not in replicated_ids:
                 raise SourceError(
-                    f"keys of slots {slots_text(slots)} are migrating to {peer}, which is not being "
+                    f"keys of slots {format_slot_bitmap(slots)} are migrating to {peer}, which is not being "
                     f"imported because it had no slots: {OPEN_SLOTS_HINT}; then run the import again"
                 )
         for peer, slots in ownership.peer_slots.items():
             if peer.node_id not in replicated_ids and slots & ~owned:
                 raise SourceError(
-                    f"slots {slots_text(slots & ~owned)} have moved to {peer}, which is not being "
+                    f"slots {format_slot_bitmap(slots & ~owned)} have moved to {peer}, which is not being "
                     "imported: run the import again"
                 )
 

@@ -10,9 +10,9 @@ from pycluster.client import AsyncCluster, ClusterError
 from pycluster.node._engine import Engine
 from pycluster.runtime import clock
 from pycluster.transfer.changes import ChangeTracker
-from pycluster.transfer.comparison import CHANGES_LARGE, Comparison, VerificationResult
+from pycluster.transfer.comparison import PENDING_CHANGES_MAX, Comparison, VerificationResult
 from pycluster.transfer.errors import SourceError, VerificationError
-from pycluster.transfer.freshness import Verifier, verify, verify_primaries
+from pycluster.transfer.freshness import FreshnessVerifier, verify, verify_primaries
 from pycluster.transfer.functions import copy_functions
 from pycluster.transfer.lag import LagTracker
 from pycluster.transfer.preflight import (
@@ -28,7 +28,7 @@ from pycluster.transfer.translation.command_catalog import CommandCatalog
 from pycluster.transfer.translation.stream import StreamCommand
 from pycluster.transfer.translation.translate import Translator
 
-LAG_BYTES_SMALL = 256 * 1024
+LOW_LAG_BYTES_MAX = 256 * 1024
 """Comparison starts once no source is further ahead than this, which takes a few milliseconds to apply."""
 POLL_INTERVAL_S = 0.25
 CATCH_UP_PAUSE_FRACTION = 0.5
@@ -117,7 +117,7 @@ class Import:
             await self._sync_and_compare(lag, comparison, preflight)
             if self._plan.follow:
                 self._progress.report("the cluster is replicating from the source; press Ctrl-C to cut over")
-                await self._follow(lag, comparison, preflight)
+                await self._replicate_until_cutover(lag, comparison, preflight)
             while (result := await self._cut_over(lag, comparison, preflight)) is None:
                 self._progress.report(
                     "deletions may have been missed during the write pause: writes have resumed, retrying"
@@ -141,8 +141,8 @@ class Import:
                 await source.wait_snapshot_applied()
             await self._wait_for_low_lag(lag)
             await check_evictions(self._target, preflight)
-            gaps = self._gaps(lag)
-            if comparison.is_due(gaps):
+            gaps = self._stream_gap_count(lag)
+            if comparison.needs_full_comparison(gaps):
                 if gaps and preflight.target_keys:
                     raise SourceError(
                         "deletions on the source were missed, because a replication link was down "
@@ -152,28 +152,32 @@ class Import:
                 await comparison.compare_all(gaps)
             await comparison.converge()
             await self._wait_for_low_lag(lag)
-            if gaps == self._gaps(lag):
+            if gaps == self._stream_gap_count(lag):
                 return
 
-    def _gaps(self, lag: LagTracker) -> int:
+    def _stream_gap_count(self, lag: LagTracker) -> int:
         """Return how many times the source may have deleted keys without the stream naming them."""
-        return lag.resyncs + self._changes.slot_flushes
+        return lag.resync_count + self._changes.slot_flushes
 
     async def _wait_for_low_lag(self, lag: LagTracker) -> None:
-        """Wait until the replication lag is at most `LAG_BYTES_SMALL`."""
+        """Wait until the replication lag is at most `LOW_LAG_BYTES_MAX`."""
         while True:
             lag_bytes = await lag.poll()
-            if lag_bytes is not None and lag_bytes <= LAG_BYTES_SMALL:
+            if lag_bytes is not None and lag_bytes <= LOW_LAG_BYTES_MAX:
                 return
             # Only the source knows its current offset, so it has to be polled.
             await trio.sleep(POLL_INTERVAL_S)
 
-    async def _follow(self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult) -> None:
+    async def _replicate_until_cutover(
+        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
+    ) -> None:
         """Keep replicating until the user requests the cutover."""
         while not self._stop_requested.is_set():
             with trio.move_on_after(POLL_INTERVAL_S):
                 await self._stop_requested.wait()
-            if len(self._changes) > CHANGES_LARGE or comparison.is_due(self._gaps(lag)):
+            if len(self._changes) > PENDING_CHANGES_MAX or comparison.needs_full_comparison(
+                self._stream_gap_count(lag)
+            ):
                 await self._sync_and_compare(lag, comparison, preflight)
         # Compare everything again: other clients may have written to the target, or it may have lost keys.
         comparison.reset()
@@ -192,28 +196,28 @@ class Import:
         keep_paused = False
         try:
             with trio.fail_after(pause_s):
-                await self._pause(lag)
+                await self._pause_source_writes(lag)
                 with trio.move_on_after(pause_s * CATCH_UP_PAUSE_FRACTION) as catching_up:
                     await lag.catch_up()
                 if catching_up.cancelled_caught:
                     raise VerificationError(
                         "the cluster did not catch up during the write pause: try again with a longer --pause"
                     )
-                if comparison.is_due(self._gaps(lag)):
+                if comparison.needs_full_comparison(self._stream_gap_count(lag)):
                     return None
                 if preflight.has_slots:
                     await check_all_primaries_replicated(self._source, preflight.primaries)
-                changes = lag.changes
+                changes = lag.applied_command_count
                 if await copy_functions(self._source, self._target):
                     self._progress.report("function libraries were copied")
                 result = await comparison.finish()
                 # Some servers may have executed a write despite the pause.
                 await lag.catch_up()
-                if comparison.is_due(self._gaps(lag)):
+                if comparison.needs_full_comparison(self._stream_gap_count(lag)):
                     return None
-                if lag.changes != changes:
+                if lag.applied_command_count != changes:
                     raise VerificationError("the source accepted a write during the write pause: try again")
-                await trio.to_thread.run_sync(self._check_current, lag, abandon_on_cancel=True)
+                await trio.to_thread.run_sync(self._check_primaries_current, lag, abandon_on_cancel=True)
             keep_paused = self._plan.cut_over
         except trio.TooSlowError as exc:
             raise VerificationError(
@@ -229,17 +233,17 @@ class Import:
         self._progress.report(f"verified {paused_ms} ms into the pause")
         return result
 
-    def _check_current(self, lag: LagTracker) -> None:
+    def _check_primaries_current(self, lag: LagTracker) -> None:
         """Check that the comparison ran between the current primaries of both sides. Blocking."""
 
-        def check_sources(verifier: Verifier) -> None:
+        def check_sources(verifier: FreshnessVerifier) -> None:
             for source in lag.sources:
                 verifier.check_copied_position(source.address, source.applied_position)
 
         verify(self._source.options, check_sources)
         verify_primaries(self._target.options, self._target.primaries)
 
-    async def _pause(self, lag: LagTracker) -> None:
+    async def _pause_source_writes(self, lag: LagTracker) -> None:
         try:
             await self._execute_on_sources(lag, "CLIENT", "PAUSE", self._plan.pause_ms, "WRITE")
         except ClusterError as exc:
@@ -255,10 +259,12 @@ class Import:
         while True:
             if all(source.snapshot_applied for source in lag.sources):
                 await lag.poll()
-            self._progress.show(self._state(lag, comparison, preflight))
+            self._progress.show(self._progress_state(lag, comparison, preflight))
             await trio.sleep(POLL_INTERVAL_S)
 
-    def _state(self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult) -> ProgressState:
+    def _progress_state(
+        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
+    ) -> ProgressState:
         sources = lag.sources
         copying = not all(source.snapshot_applied for source in sources)
         return ProgressState(

@@ -16,7 +16,14 @@ from pycluster.transfer.translation.command_catalog import (
     unknown_keys_error,
 )
 from pycluster.transfer.translation.commands import CommandTable
-from pycluster.transfer.translation.translate import Action, Flush, ResolveKeys, Send, Transaction, Translator
+from pycluster.transfer.translation.translate import (
+    Action,
+    Flush,
+    ResolveKeys,
+    SendCommand,
+    Transaction,
+    Translator,
+)
 
 BATCH_COMMANDS_MAX = 1_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024
@@ -63,12 +70,12 @@ class Sink:
             SourceError: too many keys are dirty, or a command's keys cannot be determined.
             ClusterError: the source is not responding.
         """
-        batch: list[Send | Transaction] = []
+        batch: list[SendCommand | Transaction] = []
         size = 0
         for action in actions:
-            if isinstance(action, Send | Transaction):
+            if isinstance(action, SendCommand | Transaction):
                 batch.append(action)
-                size += _size(action)
+                size += _action_size_bytes(action)
                 if len(batch) >= BATCH_COMMANDS_MAX or size >= BATCH_BYTES_MAX:
                     await self._send(batch, translator)
                     batch, size = [], 0
@@ -76,22 +83,22 @@ class Sink:
             await self._send(batch, translator)
             batch, size = [], 0
             if isinstance(action, Flush):
-                await self._flush()
+                await self._flush_target()
             else:
                 # The batch was sent first because it may have dirtied a key that this action uses.
                 batch += await self._resolve_keys(action, translator)
         await self._send(batch, translator)
 
-    async def _resolve_keys(self, action: ResolveKeys, translator: Translator) -> list[Send]:
+    async def _resolve_keys(self, action: ResolveKeys, translator: Translator) -> list[SendCommand]:
         if action.args is not None and (keys := await self._query_keys(action.args)) is not None:
-            return [each for each in translator.route(action.args, keys) if isinstance(each, Send)]
+            return [each for each in translator.route(action.args, keys) if isinstance(each, SendCommand)]
         keys = await self._catalog.keys(action.original)
         if not keys:
             raise unknown_keys_error(action.original)
         translator.changes.mark_dirty(keys)
         return []
 
-    async def _send(self, batch: Sequence[Send | Transaction], translator: Translator) -> None:
+    async def _send(self, batch: Sequence[SendCommand | Transaction], translator: Translator) -> None:
         if not batch:
             return
         pipeline = self._cluster.pipeline(raise_on_error=False)
@@ -118,7 +125,7 @@ class Sink:
         if self._failed_batches >= FAILED_BATCHES_MAX:
             raise TargetError(f"the cluster is no longer accepting writes: {self.first_error}")
 
-    def _record_error(self, send: Send | Transaction, error: Exception) -> None:
+    def _record_error(self, send: SendCommand | Transaction, error: Exception) -> None:
         if isinstance(error, OutOfMemoryError):
             raise TargetError(TARGET_FULL_MESSAGE) from error
         if isinstance(error, ResponseError) and error.code in _FATAL_CODES:
@@ -139,7 +146,7 @@ class Sink:
         except ClusterError as exc:
             raise TargetError(f"the cluster is not responding: {exc}") from exc
 
-    async def _flush(self) -> None:
+    async def _flush_target(self) -> None:
         try:
             replies: dict[Any, Any] = await self._cluster.execute_all("FLUSHALL")
         except ClusterError as exc:
@@ -149,7 +156,7 @@ class Sink:
                 raise TargetError(f"cannot flush the cluster: {reply}") from reply
 
 
-def _size(action: Send | Transaction) -> int:
+def _action_size_bytes(action: SendCommand | Transaction) -> int:
     sends = action.sends if isinstance(action, Transaction) else (action,)
     return sum(len(arg) for send in sends for arg in send.args if isinstance(arg, bytes))
 

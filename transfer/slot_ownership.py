@@ -14,9 +14,9 @@ from pycluster.transfer.errors import SourceError
 OPEN_SLOTS_HINT = (
     "wait for the resharding tool to finish or, if it has crashed, run `redis-cli --cluster fix`"
 )
-_OTHER_PRIMARY = ("master", "master,nofailover")
-_OPEN = re.compile(r"\[(\d+)-([<>])-(\w+)\]")
-_OWNED = re.compile(r"(\d+)(?:-(\d+))?")
+_OTHER_PRIMARY_FLAGS = ("master", "master,nofailover")
+_OPEN_SLOT_PATTERN = re.compile(r"\[(\d+)-([<>])-(\w+)\]")
+_SLOT_RANGE_PATTERN = re.compile(r"(\d+)(?:-(\d+))?")
 
 
 @attrs.frozen
@@ -61,16 +61,20 @@ class SlotOwnership:
         myself = next((fields for fields in nodes if "myself" in fields[2].split(",")), None)
         if myself is None:
             raise SourceError(f"{queried} does not list itself in CLUSTER NODES")
-        peers = {fields[0]: Peer(fields[0], _address(fields[1], queried)) for fields in nodes}
-        slots, migrating, importing = _owned(myself), dict[Peer, int](), 0
-        for found in filter(None, map(_OPEN.fullmatch, myself[8:])):
+        peers = {fields[0]: Peer(fields[0], _parse_address(fields[1], queried)) for fields in nodes}
+        slots, migrating, importing = _parse_owned_slots(myself), dict[Peer, int](), 0
+        for found in filter(None, map(_OPEN_SLOT_PATTERN.fullmatch, myself[8:])):
             bit = 1 << int(found[1])
             if found[2] == "<":
                 importing |= bit
             elif slots & bit:
                 peer = peers.get(found[3], Peer(found[3], None))
                 migrating[peer] = migrating.get(peer, 0) | bit
-        peer_slots = {peers[each[0]]: bits for each in nodes if each is not myself and (bits := _owned(each))}
+        peer_slots = {
+            peers[each[0]]: bits
+            for each in nodes
+            if each is not myself and (bits := _parse_owned_slots(each))
+        }
         return cls(
             node_id=myself[0],
             epoch=int(myself[6]),
@@ -78,7 +82,7 @@ class SlotOwnership:
             migrating=migrating,
             importing=importing,
             peer_slots=peer_slots,
-            primaries=tuple(peers[each[0]] for each in nodes if each[2] in _OTHER_PRIMARY),
+            primaries=tuple(peers[each[0]] for each in nodes if each[2] in _OTHER_PRIMARY_FLAGS),
             replicas=tuple(
                 peers[each[0]] for each in nodes if each[3] == myself[0] and "fail" not in each[2].split(",")
             ),
@@ -90,16 +94,16 @@ class SlotOwnership:
         return self.slots & ~sum(self.migrating.values())
 
 
-def slots_text(slots: int) -> str:
+def format_slot_bitmap(slots: int) -> str:
     """Format a slot bitmap as ranges, such as ``0-99 200``."""
     return " ".join(map(str, from_bitset(slots)))
 
 
-def _owned(fields: Sequence[str]) -> int:
-    found = filter(None, map(_OWNED.fullmatch, fields[8:]))
+def _parse_owned_slots(fields: Sequence[str]) -> int:
+    found = filter(None, map(_SLOT_RANGE_PATTERN.fullmatch, fields[8:]))
     return to_bitset([SlotRange(int(each[1]), int(each[2] or each[1])) for each in found])
 
 
-def _address(text: str, queried: Address) -> Address | None:
+def _parse_address(text: str, queried: Address) -> Address | None:
     host, _colon, port = text.partition("@")[0].rpartition(":")
     return Address(host or queried.host, int(port)) if port.isdecimal() and int(port) else None

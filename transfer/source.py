@@ -30,8 +30,8 @@ BATCH_ITEMS_MAX = 1_000
 ACK_INTERVAL_S = 1.0
 FAILURES_MAX = 8
 """The limit on consecutive reconnect attempts that yield neither a complete snapshot nor a command."""
-RETRY_FIRST_S = 0.1
-RETRY_MAX_S = 5.0
+RETRY_DELAY_INITIAL_S = 0.1
+RETRY_DELAY_MAX_S = 5.0
 
 
 @attrs.frozen
@@ -167,7 +167,7 @@ class Source:
                 stream = self._start_stream(start)
                 offset = stream.offset
                 async with connection, trio.open_nursery() as tasks:
-                    tasks.start_soon(self._acknowledge, connection)
+                    tasks.start_soon(self._send_acks, connection)
                     reason = await self._read_link(stream, connection, start.received, sender)
                     tasks.cancel_scope.cancel()
                 failures = (
@@ -191,7 +191,7 @@ class Source:
         return self.stream
 
     async def _reconnect(self, reason: str, failures: int) -> tuple[LinkStream, SyncStart]:
-        delay_s = RETRY_FIRST_S
+        delay_s = RETRY_DELAY_INITIAL_S
         hint = "if its replica output buffer overflowed, raise its client-output-buffer-limit replica"
         while failures < FAILURES_MAX:
             await trio.sleep(delay_s)
@@ -200,7 +200,7 @@ class Source:
             except SourceError as exc:
                 reason, hint = describe_error(exc.__cause__ or exc), "check that it is running"
             failures += 1
-            delay_s = min(2 * delay_s, RETRY_MAX_S)
+            delay_s = min(2 * delay_s, RETRY_DELAY_MAX_S)
         raise SourceError(f"cannot reconnect to {self._name}: {reason}; {hint}, then run the import again")
 
     async def _read_link(
@@ -230,17 +230,17 @@ class Source:
             if not data:
                 return "the source closed the connection"
 
-    async def _acknowledge(self, connection: LinkStream) -> None:
+    async def _send_acks(self, connection: LinkStream) -> None:
         """Periodically send a keepalive or, after the snapshot, REPLCONF ACK with the applied offset."""
         try:
             while True:
-                await connection.send_all(self._heartbeat())
+                await connection.send_all(self._heartbeat_message())
                 await trio.sleep(ACK_INTERVAL_S)
         except trio.BrokenResourceError:
             # The reading task detects and reports the broken link.
             return
 
-    def _heartbeat(self) -> bytes:
+    def _heartbeat_message(self) -> bytes:
         assert self.stream is not None
         if not self.stream.snapshot_done:
             return b"\n"

@@ -49,19 +49,19 @@ def _identity(reply: Any) -> Any:
     return reply
 
 
-def _pairs(reply: Any) -> Any:
+def _normalize_score_pairs(reply: Any) -> Any:
     """Normalize members and scores, which are pairs in RESP3 and a flat list in RESP2."""
     if reply and not isinstance(reply[0], (list, tuple)):
         reply = list(zip(reply[::2], reply[1::2], strict=True))
     return [(member, float(score)) for member, score in reply]
 
 
-def _fields(reply: Any) -> Any:
+def _reply_to_dict(reply: Any) -> Any:
     """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
 
 
-def _members(reply: Any) -> Any:
+def _members_to_dict(reply: Any) -> Any:
     return dict.fromkeys(reply, 1)
 
 
@@ -94,38 +94,46 @@ class _Sampler:
 _SAMPLERS = {
     "string": _Sampler("STRLEN", lambda key: ("GETRANGE", key, 0, STRING_BYTES_MAX)),
     "list": _Sampler("LLEN", lambda key: ("LRANGE", key, 0, ELEMENTS_MAX)),
-    "zset": _Sampler("ZCARD", lambda key: ("ZRANGE", key, 0, ELEMENTS_MAX, "WITHSCORES"), _pairs),
+    "zset": _Sampler(
+        "ZCARD", lambda key: ("ZRANGE", key, 0, ELEMENTS_MAX, "WITHSCORES"), _normalize_score_pairs
+    ),
     "stream": _Sampler("XLEN", lambda key: ("XRANGE", key, "-", "+", "COUNT", ELEMENTS_MAX)),
     "hash": _Sampler(
-        "HLEN", lambda key: ("HSCAN", key, 0, "COUNT", ELEMENTS_MAX), _fields, "HGETALL", "HMGET"
+        "HLEN", lambda key: ("HSCAN", key, 0, "COUNT", ELEMENTS_MAX), _reply_to_dict, "HGETALL", "HMGET"
     ),
     "set": _Sampler(
-        "SCARD", lambda key: ("SSCAN", key, 0, "COUNT", ELEMENTS_MAX), _members, "SMEMBERS", "SMISMEMBER"
+        "SCARD",
+        lambda key: ("SSCAN", key, 0, "COUNT", ELEMENTS_MAX),
+        _members_to_dict,
+        "SMEMBERS",
+        "SMISMEMBER",
     ),
 }
 # For unsupported types, only the type is compared.
-_TYPE_ONLY = _Sampler("", lambda key: ("TYPE", key))
+_TYPE_ONLY_SAMPLER = _Sampler("", lambda key: ("TYPE", key))
 
 
 async def sample_values(cluster: AsyncCluster[bytes], keys: Sequence[bytes]) -> list[ValueSample]:
     """Sample the values of `keys`. Raises ClusterError."""
-    kinds = [_text(kind) for kind in await execute_pipeline(cluster, [("TYPE", key) for key in keys])]
-    return await _read(cluster, [(key, ValueSample(kind)) for key, kind in zip(keys, kinds, strict=True)])
+    kinds = [_decode(kind) for kind in await execute_pipeline(cluster, [("TYPE", key) for key in keys])]
+    return await _read_samples(
+        cluster, [(key, ValueSample(kind)) for key, kind in zip(keys, kinds, strict=True)]
+    )
 
 
-async def sample_matching(
+async def sample_same_elements(
     cluster: AsyncCluster[bytes], keys: Sequence[bytes], references: Sequence[ValueSample]
 ) -> list[ValueSample]:
     """Sample the same elements that `references` sampled on the other side. Raises ClusterError."""
-    return await _read(cluster, list(zip(keys, references, strict=True)))
+    return await _read_samples(cluster, list(zip(keys, references, strict=True)))
 
 
-async def _read(
+async def _read_samples(
     cluster: AsyncCluster[bytes], requests: Sequence[tuple[bytes, ValueSample]]
 ) -> list[ValueSample]:
     commands: list[Command] = []
     for key, reference in requests:
-        sampler = _SAMPLERS.get(reference.kind, _TYPE_ONLY)
+        sampler = _SAMPLERS.get(reference.kind, _TYPE_ONLY_SAMPLER)
         commands.append(("PTTL", key))
         if sampler.length_command and reference.size is not None:
             commands.append((sampler.length_command, key))
@@ -135,7 +143,7 @@ async def _read(
 
 
 def _parse_sample(reference: ValueSample, replies: Iterator[Any]) -> ValueSample:
-    sampler = _SAMPLERS.get(reference.kind, _TYPE_ONLY)
+    sampler = _SAMPLERS.get(reference.kind, _TYPE_ONLY_SAMPLER)
     ttl_ms = next(replies)
     size = next(replies) if sampler.length_command and reference.size is not None else reference.size
     found = next(replies)
@@ -143,8 +151,8 @@ def _parse_sample(reference: ValueSample, replies: Iterator[Any]) -> ValueSample
         return ValueSample("none")
     if isinstance(size, Exception) or isinstance(found, Exception):
         return ValueSample("different type", ttl_ms)
-    if sampler is _TYPE_ONLY:
-        return ValueSample(_text(found), ttl_ms)
+    if sampler is _TYPE_ONLY_SAMPLER:
+        return ValueSample(_decode(found), ttl_ms)
     if sampler.read_all_command and not reference.part:
         cursor, found = found
         size = None if int(cursor) == 0 else size
@@ -153,7 +161,7 @@ def _parse_sample(reference: ValueSample, replies: Iterator[Any]) -> ValueSample
     return ValueSample(reference.kind, ttl_ms, size, sampler.normalize(found))
 
 
-def _text(value: bytes | str) -> str:
+def _decode(value: bytes | str) -> str:
     return value.decode() if isinstance(value, bytes) else value
 
 

@@ -23,7 +23,7 @@ from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions
 from pycluster.transfer.backup.manifest import Manifest
 from pycluster.transfer.backup.reader import open_backup
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
-from pycluster.transfer.backup.writer import FolderWriter
+from pycluster.transfer.backup.writer import DirectoryWriter
 from pycluster.transfer.endpoints import cluster_endpoint
 from pycluster.transfer.errors import SourceError
 
@@ -109,9 +109,9 @@ def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def back_up(pair: Pair, folder: Path) -> None:
-    with Cluster("127.0.0.1", port_of(pair.old)) as client, FolderWriter(folder / "backup") as writer:
+    with Cluster("127.0.0.1", port_of(pair.old)) as client, DirectoryWriter(folder / "backup") as writer:
         client.connect()
-        data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take(client)
+        data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take_snapshots(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
 
 
@@ -125,7 +125,7 @@ def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
         restorer = KeyRestorer(backup, RestoreOptions(existing="replaced"), lambda _done: None)
         restorer.restore(backup.manifest.data[0], cluster_endpoint(target.directory))
         assert client.mget(KEYS) == [b"value"] * len(KEYS)
-        assert restorer.counts.done == len(KEYS)
+        assert restorer.counts.processed_count == len(KEYS)
 
 
 def around_first_snapshot(

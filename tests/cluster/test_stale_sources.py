@@ -27,9 +27,9 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer import freshness
 from pycluster.transfer.backup import snapshotter, sources
 from pycluster.transfer.backup.manifest import Manifest
-from pycluster.transfer.backup.writer import FolderWriter
-from pycluster.transfer.errors import SourceError, StaleError
-from pycluster.transfer.freshness import Position, Verifier
+from pycluster.transfer.backup.writer import DirectoryWriter
+from pycluster.transfer.errors import SourceError, StaleDataError
+from pycluster.transfer.freshness import FreshnessVerifier, Position
 from pycluster.transfer.progress import PlainProgress
 from pycluster.transfer.run import Import, ImportPlan
 
@@ -82,8 +82,8 @@ def address_of(client: Any) -> Address:
 
 def back_up(source: Address, folder: Path) -> bytes:
     """Take a backup, and return the contents of its dump files."""
-    with Cluster(*source, timeout_s=2) as client, FolderWriter(folder) as writer:
-        data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take(client)
+    with Cluster(*source, timeout_s=2) as client, DirectoryWriter(folder) as writer:
+        data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take_snapshots(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
     return b"".join(path.read_bytes() for path in folder.glob("*.rdb"))
 
@@ -136,19 +136,19 @@ def test_backup_refuses_a_fenced_or_replaced_primary(start: Start, tmp_path: Pat
 def test_redis_cluster_primary_must_be_confirmed_by_a_majority(start: Start, tmp_path: Path) -> None:
     first, second = (start("--cluster-enabled", "yes") for _ in range(2))
     first.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8191)
-    with pytest.raises(StaleError, match="its cluster_state is fail"):
-        Verifier(ClientOptions()).check_primary(address_of(first))
+    with pytest.raises(StaleDataError, match="its cluster_state is fail"):
+        FreshnessVerifier(ClientOptions()).check_primary(address_of(first))
     second.execute_command("CLUSTER ADDSLOTSRANGE", 8192, 16383)
     first.execute_command(
         "CLUSTER MEET", *address_of(second), second.config_get("cluster-port")["cluster-port"]
     )
     for node in (first, second):
         wait_until(partial(lambda each: each.cluster("INFO")["cluster_state"] == "ok", node), "all slots")
-    Verifier(ClientOptions()).check_primary(address_of(first))
+    FreshnessVerifier(ClientOptions()).check_primary(address_of(first))
     # The first node reports `cluster_state:ok` until its node timeout expires.
     second.shutdown(nosave=True)
-    with pytest.raises(StaleError, match="only 1 of 2 primaries confirm"):
-        Verifier(ClientOptions()).check_primary(address_of(first))
+    with pytest.raises(StaleDataError, match="only 1 of 2 primaries confirm"):
+        FreshnessVerifier(ClientOptions()).check_primary(address_of(first))
 
 
 def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp_path: Path) -> None:
@@ -160,8 +160,8 @@ def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp
             client.set("key", "unconfirmed")
         assert_refused(source, tmp_path / "unconfirmed", "confirmed by 0 of 1")
     assert b"unconfirmed" in back_up(source, tmp_path / "confirmed")
-    with pytest.raises(StaleError, match="its replication history changed"):
-        Verifier(ClientOptions()).check_copied_position(source, Position("0" * 40, 0))
+    with pytest.raises(StaleDataError, match="its replication history changed"):
+        FreshnessVerifier(ClientOptions()).check_copied_position(source, Position("0" * 40, 0))
 
 
 def test_confirmed_data_is_backed_up_while_the_replica_is_down(cluster: LocalCluster, tmp_path: Path) -> None:
@@ -231,7 +231,7 @@ async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, clust
 
     progress, plan = OnFollow(switch_over), ImportPlan(follow=True, replace=True)
     async with AsyncCluster(*address_of(source)) as old, AsyncCluster(*cluster.address) as new:
-        with no_retries(), pytest.RaisesGroup(pytest.RaisesExc(StaleError, match="no longer a primary")):
+        with no_retries(), pytest.RaisesGroup(pytest.RaisesExc(StaleDataError, match="no longer a primary")):
             await Import(old, new, plan, progress, progress.cut_over).run()
 
 

@@ -9,7 +9,7 @@ from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError
 
 ARCHIVE_ERRORS = (zipfile.BadZipFile, zlib.error, RuntimeError, ValueError)
 """The exceptions that `zipfile` raises for corrupt, encrypted or unsupported archives."""
-INDEX_BYTES_MAX = 8 << 20
+ZIP_DIRECTORY_BYTES_MAX = 8 << 20
 """The size limit for the central directory, which `zipfile` loads into memory."""
 
 
@@ -22,7 +22,7 @@ class Archive:
     """
 
     def __init__(self, file: IO[bytes]) -> None:
-        self._zip = zipfile.ZipFile(cast("IO[bytes]", _BoundedReads(file)))
+        self._zip = zipfile.ZipFile(cast("IO[bytes]", _BoundedReader(file)))
         entries = self._zip.filelist
         # With other compression methods, `zipfile` does not bound the memory used by one read.
         if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in entries):
@@ -50,7 +50,7 @@ class Archive:
         return self._zip.open(self._prefix + name)
 
 
-class _BoundedReads(io.RawIOBase):
+class _BoundedReader(io.RawIOBase):
     """A seekable file wrapper that rejects very large reads, which `zipfile` only makes for the central
     directory.
     """
@@ -65,7 +65,7 @@ class _BoundedReads(io.RawIOBase):
         return self._file.seek(offset, whence)
 
     def read(self, size: int = -1, /) -> bytes:
-        if size > INDEX_BYTES_MAX:
+        if size > ZIP_DIRECTORY_BYTES_MAX:
             raise BackupError(
                 "the archive contains too many files: extract it (`unzip`) and pass the backup's folder"
             )

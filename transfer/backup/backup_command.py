@@ -23,7 +23,7 @@ from pycluster.transfer.endpoints import (
     TLS_URL_EXAMPLE,
     Endpoint,
     all_endpoints,
-    connected,
+    connect_endpoint,
     endpoint_from_url,
     endpoint_name,
 )
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from pycluster.transfer.backup.manifest import Manifest
     from pycluster.transfer.backup.writer import BackupWriter
 
-STREAM = "-"
+STDOUT_ARG = "-"
 TIMEOUT_S = 10.0
 """A server may be slow to reply while it starts a snapshot."""
 
@@ -67,12 +67,12 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     """
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
-    from pycluster.transfer.backup.writer import FolderWriter, StreamWriter
+    from pycluster.transfer.backup.writer import DirectoryWriter, StreamWriter
     from pycluster.transfer.errors import TransferError
 
     started_ms = clock.monotonic_ms()
     reject_url(place, "--from")
-    if place == STREAM and sys.stdout.isatty():
+    if place == STDOUT_ARG and sys.stdout.isatty():
         raise InputError("cannot write a backup to a terminal: redirect standard output to a file or pipe")
     try:
         port_fields: Mapping[int, Mapping[str, Any]] = {}
@@ -82,7 +82,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
             endpoints, cluster_fields = {0: endpoint_from_url(source, client_password(password_file))}, {}
         # Treat SIGTERM from a service manager like Ctrl-C, so that the partial backup is removed.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
-        with StreamWriter(1) if place == STREAM else FolderWriter(Path(place)) as writer:
+        with StreamWriter(1) if place == STDOUT_ARG else DirectoryWriter(Path(place)) as writer:
             manifest = _write_backup(
                 endpoints, cluster_fields, port_fields, writer, endpoint_name(endpoints[0]) if source else ""
             )
@@ -92,19 +92,19 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     except (TransferError, ClusterError) as exc:
         raise SupervisorError(f"backup failed: {exc}") from exc
     except OSError as exc:
-        where = "standard output" if place == STREAM else place
+        where = "standard output" if place == STDOUT_ARG else place
         raise file_error(f"backup failed: cannot write to {where}", exc) from exc
     except KeyboardInterrupt:
         click.echo("interrupted: no backup was created", err=True)
-        if place == STREAM:
+        if place == STDOUT_ARG:
             # A thread may be blocked writing to the stream, and a normal exit would wait for that thread.
             os._exit(130)
         raise
     keys = sum(data.keys for data in manifest.data)
     seconds = (clock.monotonic_ms() - started_ms) / 1_000
     summary = f"{pluralize(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
-    done = f"wrote {summary} to standard output" if place == STREAM else f"wrote {summary} to {place}"
-    click.echo(f"{done}, took {seconds:.1f} s", err=place == STREAM)
+    done = f"wrote {summary} to standard output" if place == STDOUT_ARG else f"wrote {summary} to {place}"
+    click.echo(f"{done}, took {seconds:.1f} s", err=place == STDOUT_ARG)
 
 
 def _cluster_sources(
@@ -147,7 +147,7 @@ def _write_backup(
     started_ms = clock.unix_ms()
     with ExitStack() as stack, make_progress("copying") as progress:
         clients = {
-            port: stack.enter_context(connected("source", endpoint, timeout_s=TIMEOUT_S))
+            port: stack.enter_context(connect_endpoint("source", endpoint, timeout_s=TIMEOUT_S))
             for port, endpoint in endpoints.items()
         }
         first = next(iter(clients.values()))
@@ -163,7 +163,7 @@ def _write_backup(
 
         snapshotter = Snapshotter(writer, show_progress)
         data = tuple(
-            attrs.evolve(snapshotter.take(client, port), **port_fields.get(port, {}))
+            attrs.evolve(snapshotter.take_snapshots(client, port), **port_fields.get(port, {}))
             for port, client in clients.items()
         )
         manifest = Manifest(

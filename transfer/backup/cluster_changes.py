@@ -66,7 +66,7 @@ def has_acl_file(path: Path) -> bool:
     return bool(config.settings.get("aclfile"))
 
 
-def stored_user(line: str) -> str:
+def normalize_user_line(line: str) -> str:
     """Return a user's line as `acl set` would store it; raises `InputError` for an invalid rule."""
     name, *rules = split_on_spaces(line)
     return apply_user_rules({}, name, ["reset", *rules])
@@ -79,7 +79,9 @@ def set_cluster_users(path: Path, users: Sequence[str]) -> list[str]:
     Raises SupervisorError.
     """
     directory, _config = open_cluster(path)
-    given = {USER_SETTING_PREFIX + user_name(line): stored_user(line).partition(" ")[2] for line in users}
+    given = {
+        USER_SETTING_PREFIX + user_name(line): normalize_user_line(line).partition(" ")[2] for line in users
+    }
     return change_cluster_settings(
         directory, lambda common: ChangeSettings(since=common.version, given=given)
     )

@@ -12,7 +12,7 @@ import attrs
 
 from pycluster.client import Address
 from pycluster.transfer.backup.manifest import Part
-from pycluster.transfer.slot_ownership import Peer, SlotOwnership, slots_text
+from pycluster.transfer.slot_ownership import Peer, SlotOwnership, format_slot_bitmap
 
 
 @attrs.frozen(kw_only=True)
@@ -80,8 +80,8 @@ class Snapshot:
         )
         return attrs.evolve(
             self.part,
-            slots=slots_text(slots),
-            open_slots=slots_text(open_slots),
+            slots=format_slot_bitmap(slots),
+            open_slots=format_slot_bitmap(open_slots),
             keys=keys,
             memory_bytes=self.part.memory_bytes * keys // max(self.keys_total, keys, 1),
         )

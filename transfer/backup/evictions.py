@@ -8,7 +8,7 @@ from pycluster.supervisor.directory.node_settings import (
     eviction_policy,
 )
 
-_PROTECT = "eviction-protect"
+_PROTECT_SETTING = "eviction-protect"
 
 
 def eviction_exposure_error(
@@ -24,7 +24,9 @@ def eviction_exposure_error(
             policy.
     """
     old, new = eviction_policy(before, port), eviction_policy(after, port)
-    was_protected, protected = (_settings(each, port).get(_PROTECT, "").split() for each in (before, after))
+    was_protected, protected = (
+        _port_settings(each, port).get(_PROTECT_SETTING, "").split() for each in (before, after)
+    )
     if new == NOEVICTION or "*" in protected:
         return ""
     if new != old and _eviction_scope(new) > min(
@@ -32,7 +34,11 @@ def eviction_exposure_error(
     ):
         detail, name, value = f"under {new}", POLICY_SETTING, new
     elif unprotected := [pattern for pattern in was_protected if pattern not in protected]:
-        detail, name, value = f"matching {' '.join(unprotected)}", _PROTECT, f"'{' '.join(protected)}'"
+        detail, name, value = (
+            f"matching {' '.join(unprotected)}",
+            _PROTECT_SETTING,
+            f"'{' '.join(protected)}'",
+        )
     else:
         return ""
     subject = f"port {port} has" if port else "the cluster's slots have"
@@ -43,15 +49,15 @@ def eviction_exposure_error(
     )
 
 
-def changes_eviction(before: ClusterConfig, after: ClusterConfig, port: int) -> bool:
+def changes_eviction_settings(before: ClusterConfig, after: ClusterConfig, port: int) -> bool:
     """Return whether the memory limit or eviction settings change for a plain port (0: the sharded
     keyspace).
     """
-    old, new = _settings(before, port), _settings(after, port)
-    return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY_SETTING, _PROTECT))
+    old, new = _port_settings(before, port), _port_settings(after, port)
+    return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY_SETTING, _PROTECT_SETTING))
 
 
-def _settings(config: ClusterConfig, port: int) -> dict[str, str]:
+def _port_settings(config: ClusterConfig, port: int) -> dict[str, str]:
     return effective_settings(config, NodePlan(node_id="", port=0, plain_port=port))
 
 

@@ -20,7 +20,7 @@ from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.sources import ALL_SLOTS
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
-from pycluster.transfer.endpoints import Endpoint, connected
+from pycluster.transfer.endpoints import Endpoint, connect_endpoint
 from pycluster.transfer.errors import TargetError, TargetFullError
 from pycluster.transfer.legacy_encodings import LegacyReencoder
 from pycluster.transfer.payloads import lower_rdb_version
@@ -32,7 +32,7 @@ TIMEOUT_S = 60.0
 PROGRESS_INTERVAL_S = 0.25
 REJECTIONS_MAX = 10
 """The maximum number of rejected keys to record per RDB file."""
-_UNKNOWN_VALUE = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
+_UNKNOWN_TYPE_ERRORS = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
 """RESTORE's errors for a value type that the server is too old to know. They only affect that key."""
 
 ExistingKeyPolicy = Literal["kept", "replaced"]
@@ -65,7 +65,7 @@ class RestoreCounts:
         return RestoreCounts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
 
     @property
-    def done(self) -> int:
+    def processed_count(self) -> int:
         """The total number of keys processed."""
         return self.restored + self.already_present + self.expired + self.unmatched + self.rejected
 
@@ -113,7 +113,7 @@ class KeyRestorer:
         return [rejection for worker in self._workers for rejection in worker.rejections]
 
     @property
-    def repeated(self) -> int:
+    def retried_key_count(self) -> int:
         """The number of keys that were restored again after the target lost them."""
         return sum(worker.counts.restored for worker in self._retry_workers)
 
@@ -147,7 +147,7 @@ class KeyRestorer:
                 running = set(futures)
                 while running:
                     done, running = wait(running, PROGRESS_INTERVAL_S, FIRST_EXCEPTION)
-                    self._on_progress(self.counts.done)
+                    self._on_progress(self.counts.processed_count)
                     for future in done:
                         future.result()
             except BaseException:
@@ -184,7 +184,7 @@ class _PartWorker:
                 if client is None or batch[0][0] != database:
                     database = batch[0][0]
                     client = clients.enter_context(
-                        connected("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
+                        connect_endpoint("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
                     )
                 self._send(client, batch)
 
@@ -204,7 +204,7 @@ class _PartWorker:
 
     def _records(self) -> Iterator[Record]:
         matches, now_ms = self._options.matches, clock.unix_ms()
-        slots = _slots_of(self._part, self._lost_slots)
+        slots = _slots_to_restore(self._part, self._lost_slots)
         open_slots = self._part.migrating_slots
         for record in self._backup.records(self._part):
             _database, key, expiry_ms, _value = record
@@ -226,7 +226,7 @@ class _PartWorker:
 
     def _send(self, client: Cluster[bytes], batch: Sequence[Record]) -> None:
         replies = self._execute_batch(client, batch)
-        if rejected := [index for index, reply in enumerate(replies) if _is_unknown_value(reply)]:
+        if rejected := [index for index, reply in enumerate(replies) if _is_unknown_type_error(reply)]:
             # An older server may accept the same value in an older encoding.
             if self._reencoder is None:
                 self._reencoder = self._clients.enter_context(LegacyReencoder())
@@ -237,7 +237,7 @@ class _PartWorker:
         errors = [
             error
             for record, reply in zip(batch, replies, strict=True)
-            if (error := self._count(record[1], reply)) is not None
+            if (error := self._record_outcome(record[1], reply)) is not None
         ]
         if errors:
             raise errors[0]
@@ -260,13 +260,13 @@ class _PartWorker:
         self.counts.unconfirmed -= sum(not _is_outcome_unknown(reply) for reply in replies)
         return replies
 
-    def _count(self, key: bytes, reply: object) -> Exception | None:
+    def _record_outcome(self, key: bytes, reply: object) -> Exception | None:
         """Count the outcome for one key. Return the exception that should abort the restore, if any."""
         if isinstance(reply, ResponseError) and reply.code == "BUSYKEY":
             self.counts.already_present += 1
         elif isinstance(reply, OutOfMemoryError):
             return TargetFullError(TARGET_FULL_MESSAGE)
-        elif _is_unknown_value(reply):
+        elif _is_unknown_type_error(reply):
             self.counts.rejected += 1
             if self.counts.rejected <= REJECTIONS_MAX:
                 self.rejections.append(f"{key!r:.100} ({reply})")
@@ -290,11 +290,11 @@ def _is_outcome_unknown(reply: object) -> bool:
     return isinstance(reply, Exception) and not isinstance(reply, ResponseError)
 
 
-def _is_unknown_value(reply: object) -> bool:
-    return isinstance(reply, ResponseError) and reply.message in _UNKNOWN_VALUE
+def _is_unknown_type_error(reply: object) -> bool:
+    return isinstance(reply, ResponseError) and reply.message in _UNKNOWN_TYPE_ERRORS
 
 
-def _slots_of(part: Part, lost_slots: int) -> frozenset[int] | None:
+def _slots_to_restore(part: Part, lost_slots: int) -> frozenset[int] | None:
     """Return the slots to restore from `part`, limited to `lost_slots` if that is set. None means all
     slots.
     """

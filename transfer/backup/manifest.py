@@ -13,14 +13,14 @@ from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.transfer.errors import TransferError
 
 MANIFEST_NAME = "backup.json"
-FORMAT = 1
+FORMAT_VERSION = 1
 """The manifest format version. Increment it when older releases can no longer read a backup."""
 MANIFEST_BYTES_MAX = 32 << 20
 """The size limit of a manifest, which consists mostly of function library code."""
 
-_FILE_NAME = re.compile(r"\w[\w.-]{0,254}", re.ASCII)
+_FILE_NAME_PATTERN = re.compile(r"\w[\w.-]{0,254}", re.ASCII)
 _SLOT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
-_RELEASE = re.compile(r"[\w.+-]{1,40}", re.ASCII)
+_RELEASE_PATTERN = re.compile(r"[\w.+-]{1,40}", re.ASCII)
 
 
 class BackupError(TransferError):
@@ -122,7 +122,7 @@ class Manifest:
 
     def to_bytes(self) -> bytes:
         """Serialize to JSON. Raises `BackupError` if the result is too large to be read back."""
-        fields = {"format": FORMAT, **attrs.asdict(self)}
+        fields = {"format": FORMAT_VERSION, **attrs.asdict(self)}
         text = (json.dumps(fields, indent=2) + "\n").encode()
         if len(text) > MANIFEST_BYTES_MAX:
             raise BackupError(
@@ -135,11 +135,11 @@ class Manifest:
         """Parse a manifest. Raises BackupError if it is invalid or has a newer format."""
         try:
             fields = _parse(json.loads(text), dict, "the top level")
-            if _parse(fields.get("format"), int, "format") > FORMAT:
-                release = _RELEASE.fullmatch(str(fields.get("release")))
+            if _parse(fields.get("format"), int, "format") > FORMAT_VERSION:
+                release = _RELEASE_PATTERN.fullmatch(str(fields.get("release")))
                 raise BackupError(
                     f"it was created by pycluster {release[0] if release else '?'} in format "
-                    f"{fields['format']}, but this version only supports format {FORMAT}"
+                    f"{fields['format']}, but this version only supports format {FORMAT_VERSION}"
                 )
             manifest: Self = _parse(fields, cls, "the top level")
             _validate(manifest)
@@ -176,7 +176,7 @@ def _validate(manifest: Manifest) -> None:
         raise ValueError("a user has no name")
     files: set[str] = set()
     for part in (part for data in manifest.data for part in data.parts):
-        if not _FILE_NAME.fullmatch(part.file) or part.file in files:
+        if not _FILE_NAME_PATTERN.fullmatch(part.file) or part.file in files:
             raise ValueError(f"file {part.file!r:.80} is not a plain file name, or is listed twice")
         files.add(part.file)
         _slot_ranges(part.slots or "")

@@ -19,17 +19,17 @@ from pycluster.transfer.backup.manifest import (
     Manifest,
     Part,
 )
-from pycluster.transfer.backup.writer import SUMS_NAME
+from pycluster.transfer.backup.writer import CHECKSUM_FILE_NAME
 
 CHUNK_BYTES = 1024 * 1024
-SPOOL_FOLDER_DEFAULT = "/var/tmp"
+SPOOL_DIR_DEFAULT = "/var/tmp"
 """The default spool directory, since ``/tmp`` may be a tmpfs. ``TMPDIR`` overrides it."""
 _HEAD_BYTES = 16
-_DUMP_NAME = "the RDB file"
+_RDB_DISPLAY_NAME = "the RDB file"
 _DATABASES_MAX = 65_536
 _EOF_MARK_BYTES = 40
 """`redis-cli --rdb -` leaves the EOF marker of a diskless transfer after the RDB data."""
-_COMPRESSORS = {
+_COMPRESSION_BY_MAGIC = {
     b"\x1f\x8b": "gzip",
     b"\x28\xb5\x2f\xfd": "zstd",
     b"\xfd7zXZ": "xz",
@@ -46,7 +46,7 @@ class BackupFiles(Protocol):
         """Open a file. Raises KeyError or OSError if it does not exist."""
 
 
-class _Folder:
+class _DirectoryFiles:
     def __init__(self, path: Path) -> None:
         self._path = path
 
@@ -79,10 +79,10 @@ class Backup:
         """Verify the checksums of all files, passing the bytes read so far to ``on_progress``. Raises
         BackupError.
         """
-        sums = _parse_sums(self._read(SUMS_NAME))
+        sums = _parse_checksums(self._read(CHECKSUM_FILE_NAME))
         file_names = {MANIFEST_NAME, *(part.file for data in self.manifest.data for part in data.parts)}
         if missing := file_names - sums.keys():
-            raise BackupError(f"{SUMS_NAME} has no entry for {min(missing)}")
+            raise BackupError(f"{CHECKSUM_FILE_NAME} has no entry for {min(missing)}")
         done_bytes = 0
         for name in sorted(file_names):
             digest = hashlib.sha256()
@@ -129,11 +129,11 @@ class _SingleFile:
         return open(self._file.fileno(), "rb", buffering=0, closefd=False)
 
 
-class _BareDump(Backup):
+class _BareRdbBackup(Backup):
     """An RDB file without a manifest. Opening it reads and validates the complete file."""
 
     def _load_manifest(self) -> Manifest:
-        dump = DumpFile(_DUMP_NAME, self.chunks(_DUMP_NAME), with_functions=True)
+        dump = DumpFile(_RDB_DISPLAY_NAME, self.chunks(_RDB_DISPLAY_NAME), with_functions=True)
         keys, size_bytes, databases = 0, 0, set[int]()
         for database, key, _expiry_ms, value in dump:
             keys += 1
@@ -148,14 +148,14 @@ class _BareDump(Backup):
             )
         self.warnings += dump.warnings
         part = Part(
-            file=_DUMP_NAME,
+            file=_RDB_DISPLAY_NAME,
             keys=keys,
             databases=tuple(sorted(databases)),
             memory_bytes=size_bytes,
             size_bytes=size_bytes,
         )
         data = DataSet(parts=(part,), functions=dump.functions)
-        return Manifest(release="", unix_ms=0, source=_DUMP_NAME, data=(data,))
+        return Manifest(release="", unix_ms=0, source=_RDB_DISPLAY_NAME, data=(data,))
 
     def check(self, on_progress: Callable[[int], None] = lambda _done_bytes: None) -> None:
         """Do nothing: the RDB file's own checksum was verified when it was opened."""
@@ -171,7 +171,7 @@ def open_backup(location: str, stream: BinaryIO) -> Iterator[Backup]:
     """
     path = Path(location)
     if location == "-":
-        folder = os.environ.get("TMPDIR") or SPOOL_FOLDER_DEFAULT
+        folder = os.environ.get("TMPDIR") or SPOOL_DIR_DEFAULT
         with _open_spool_file(folder) as file:
             while chunk := stream.read(CHUNK_BYTES):
                 _spool(chunk, file, folder)
@@ -180,7 +180,7 @@ def open_backup(location: str, stream: BinaryIO) -> Iterator[Backup]:
     elif path.is_dir():
         if not (path / MANIFEST_NAME).exists():
             raise BackupError(f"the folder contains no {MANIFEST_NAME}")
-        yield Backup(_Folder(path))
+        yield Backup(_DirectoryFiles(path))
     else:
         with path.open("rb", buffering=0) as given, _open_file(given) as backup:
             yield backup
@@ -226,7 +226,7 @@ def _open_file(file: IO[bytes]) -> Iterator[Backup]:
     file.seek(0)
     head = file.read(_HEAD_BYTES)
     if head.startswith((b"REDIS", b"VALKEY")):
-        yield _BareDump(_SingleFile(file))
+        yield _BareRdbBackup(_SingleFile(file))
         return
     try:
         archive = Archive(file)
@@ -244,7 +244,7 @@ def _diagnose_format(head: bytes) -> str:
         return "the archive is truncated"
     if head.startswith(b'{\n  "format"'):
         return f"it is only a {MANIFEST_NAME}: pass the folder that contains it"
-    for magic, program in _COMPRESSORS.items():
+    for magic, program in _COMPRESSION_BY_MAGIC.items():
         if head.startswith(magic):
             return (
                 f"it is compressed with {program}: decompress it first (`{program} -dc | pycluster "
@@ -253,7 +253,7 @@ def _diagnose_format(head: bytes) -> str:
     return "it is not a backup: expected a folder, a zip archive or an RDB file"
 
 
-def _parse_sums(text: bytes) -> Mapping[str, str]:
+def _parse_checksums(text: bytes) -> Mapping[str, str]:
     """Parse a SHA256SUMS file into digests by file name."""
     lines = (line.split("  ", maxsplit=1) for line in text.decode("utf-8", "replace").splitlines())
     return {name: digest for digest, name in (line for line in lines if len(line) == 2)}

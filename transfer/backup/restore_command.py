@@ -154,7 +154,7 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
             reason = "interrupted" if isinstance(exc, KeyboardInterrupt) else str(exc)
             done = "nothing was restored"
             if counts.restored and not plan.dry_run:
-                done = _describe_partial_restore(counts.restored, is_intact=run.is_intact)
+                done = _describe_partial_restore(counts.restored, is_intact=run.is_target_intact)
             if counts.unconfirmed and not plan.dry_run:
                 unknown = f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation"
                 done = f"{done}; {unknown}" if counts.restored else unknown

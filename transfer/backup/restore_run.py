@@ -21,10 +21,10 @@ from pycluster.transfer.backup.cluster_changes import (
     check_settings_change,
     configs_before_and_after,
     has_acl_file,
+    normalize_user_line,
     set_cluster_users,
-    stored_user,
 )
-from pycluster.transfer.backup.evictions import changes_eviction, eviction_exposure_error
+from pycluster.transfer.backup.evictions import changes_eviction_settings, eviction_exposure_error
 from pycluster.transfer.backup.functions_and_users import (
     acl_rule_error,
     functions_to_restore,
@@ -44,7 +44,7 @@ from pycluster.transfer.backup.target_state import (
     check_databases,
     fetch_target_state,
 )
-from pycluster.transfer.endpoints import Endpoint, connected, endpoints_by_port
+from pycluster.transfer.endpoints import Endpoint, connect_endpoint, endpoints_by_port
 from pycluster.transfer.errors import TargetError, TargetFullError, TransferError
 from pycluster.transfer.freshness import verify_primaries
 
@@ -152,16 +152,16 @@ class RestoreRun:
             watched = self._check_no_new_eviction(settings)
             restored = self._restore_all(targets)
             if not plan.dry_run:
-                before = self._states(watched)
+                before = self._fetch_target_states(watched)
                 self._apply_users_and_settings(targets[0].client, users, settings)
-                for port, state in self._states(watched).items():
+                for port, state in self._fetch_target_states(watched).items():
                     self._evicted += max(state.evicted_since(before[port]), 0)
         self._report(describe_counts(self.counts, dry_run=plan.dry_run))
-        if plan.patterns and self.counts.done == self.counts.unmatched:
+        if plan.patterns and self.counts.processed_count == self.counts.unmatched:
             self._report(
                 f"no key in the backup matches {join_with_and([repr(each) for each in plan.patterns])}"
             )
-        if repeated := self._restorer.repeated:
+        if repeated := self._restorer.retried_key_count:
             self._report(
                 f"a target server restarted or failed over: {pluralize(repeated, 'key')} "
                 f"{'was' if repeated == 1 else 'were'} restored again"
@@ -187,11 +187,11 @@ class RestoreRun:
         return "; ".join(problems)
 
     @property
-    def is_intact(self) -> bool:
+    def is_target_intact(self) -> bool:
         """Whether the target still appears to have all restored keys. Used after an error."""
         try:
             for target in self._targets:
-                with connected("target", target.endpoint, timeout_s=PROBE_TIMEOUT_S) as client:
+                with connect_endpoint("target", target.endpoint, timeout_s=PROBE_TIMEOUT_S) as client:
                     state = fetch_target_state(client)
                 if state.lost_slots(target.state) or state.evicted_since(target.state):
                     return False
@@ -208,13 +208,13 @@ class RestoreRun:
                     alive = partial(unexpired_fraction, self._backup, target.data)
                     # A real run reports the actual number of evictions instead.
                     if (warning := check_capacity(target.data, target.state, alive)) and plan.dry_run:
-                        self.warnings.append(self._prefixed(target, warning))
+                        self.warnings.append(self._with_data_set_prefix(target, warning))
                 if plan.dry_run:
                     self._restorer.restore(target.data, target.endpoint)
                 else:
                     self._restore(target)
             except TargetFullError as exc:
-                failures.append(self._prefixed(target, str(exc)))
+                failures.append(self._with_data_set_prefix(target, str(exc)))
             else:
                 restored.append(target)
         if not restored:
@@ -224,7 +224,7 @@ class RestoreRun:
         self._failures += failures
         return restored
 
-    def _prefixed(self, target: RestoreTarget, message: str) -> str:
+    def _with_data_set_prefix(self, target: RestoreTarget, message: str) -> str:
         """Prefix `message` with the name of the data set, if there are several."""
         if len(self._targets) == 1:
             return message
@@ -243,7 +243,7 @@ class RestoreRun:
             if not (lost_slots := state.lost_slots(before)):
                 self._record_evictions(target, evicted)
                 return
-            with connected("target", target.endpoint, timeout_s=TIMEOUT_S) as client:
+            with connect_endpoint("target", target.endpoint, timeout_s=TIMEOUT_S) as client:
                 names = functions_to_restore(
                     client, {name: target.data.functions[name] for name in target.functions}, replace=False
                 )
@@ -255,7 +255,7 @@ class RestoreRun:
     def _inspect_target(self, clients: ExitStack, data: DataSet, endpoint: Endpoint) -> RestoreTarget:
         """Connect to the target, read its state, and check that `data` may be restored there."""
         plan = self._plan
-        client = clients.enter_context(connected("target", endpoint, timeout_s=TIMEOUT_S))
+        client = clients.enter_context(connect_endpoint("target", endpoint, timeout_s=TIMEOUT_S))
         state = fetch_target_state(client)
         if plan.dry_run:
             # A primary without a lease rejects writes, but a dry run only reads, so check explicitly.
@@ -275,7 +275,7 @@ class RestoreRun:
         return RestoreTarget(data, endpoint, client, state, names)
 
     def _users_to_restore(self, targets: Sequence[RestoreTarget]) -> list[str]:
-        is_new = not any(each.state.keys for each in targets) and not self._has_data_elsewhere()
+        is_new = not any(each.state.keys for each in targets) and not self._other_keyspace_has_data()
         existing = fetch_users(targets[0].client)
         lines = users_to_restore(
             self._backup.manifest.users, existing, replace=self._plan.replace, is_new=is_new
@@ -291,7 +291,7 @@ class RestoreRun:
             problem = acl_rule_error(client, name, rules)
         else:
             try:
-                stored_user(line)
+                normalize_user_line(line)
             except InputError as exc:
                 problem = str(exc).removeprefix(f"{name}: ")
         if problem:
@@ -303,7 +303,7 @@ class RestoreRun:
             )
         return line
 
-    def _has_data_elsewhere(self) -> bool:
+    def _other_keyspace_has_data(self) -> bool:
         """Return whether another keyspace of the cluster, which shares the same users, has keys. Raises
         ClusterError.
         """
@@ -312,7 +312,7 @@ class RestoreRun:
         known = [endpoint for _data, endpoint in self._plan.targets]
         for endpoint in endpoints_by_port(self._plan.path).values():
             if endpoint not in known:
-                with connected("cluster", endpoint, timeout_s=TIMEOUT_S) as client:
+                with connect_endpoint("cluster", endpoint, timeout_s=TIMEOUT_S) as client:
                     if fetch_target_state(client).keys:
                         return True
         return False
@@ -345,14 +345,14 @@ class RestoreRun:
         if path is None or not settings.names:
             return []
         before, after = configs_before_and_after(path, settings)
-        ports = [port for port in endpoints_by_port(path) if changes_eviction(before, after, port)]
-        for port, state in self._states(ports).items():
+        ports = [port for port in endpoints_by_port(path) if changes_eviction_settings(before, after, port)]
+        for port, state in self._fetch_target_states(ports).items():
             for policy in sorted(state.policies):
                 if state.keys and (reason := eviction_exposure_error(before, after, port, policy)):
                     raise InputError(reason)
         return ports
 
-    def _states(self, ports: Sequence[int]) -> dict[int, TargetState]:
+    def _fetch_target_states(self, ports: Sequence[int]) -> dict[int, TargetState]:
         """Return the state of these keyspaces by plain port. Raises TransferError or ClusterError."""
         if self._plan.path is None or not ports:
             return {}
@@ -382,7 +382,7 @@ class RestoreRun:
             self._evicted += evicted
         elif evicted:
             warning = f"the target reached its maxmemory and evicted {pluralize(evicted, 'key')}"
-            self.warnings.append(self._prefixed(target, warning))
+            self.warnings.append(self._with_data_set_prefix(target, warning))
 
 
 def _eviction_message(evicted: int) -> str:
@@ -394,7 +394,7 @@ def _wait_for_state(endpoint: Endpoint) -> TargetState:
     deadline_ms = clock.monotonic_ms() + round(1_000 * TIMEOUT_S)
     while True:
         try:
-            with connected("target", endpoint, timeout_s=TIMEOUT_S) as client:
+            with connect_endpoint("target", endpoint, timeout_s=TIMEOUT_S) as client:
                 return fetch_target_state(client)
         except (TransferError, ClusterError):
             if clock.monotonic_ms() > deadline_ms:

@@ -14,7 +14,7 @@ _HOST_SPECIFIC_PREFIXES = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", 
 _HOST_SPECIFIC_SUFFIXES = frozenset(
     {"aclfile", "appenddirname", "appendfilename", "dir", "file", "logfile", "pidfile", "port"}
 )
-_POLICY = "maxmemory-policy"
+_POLICY_SETTING = "maxmemory-policy"
 
 
 @attrs.frozen(kw_only=True)
@@ -72,14 +72,14 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
     restored.
     """
     by_port = {
-        each.plain_port: _differing(each.settings, config.port_settings.get(each.plain_port, {}))
+        each.plain_port: _diff_settings(each.settings, config.port_settings.get(each.plain_port, {}))
         for each in data
         if each.plain_port
     }
-    shared = _differing(manifest.settings, config.settings)
+    shared = _diff_settings(manifest.settings, config.settings)
     # A backup has both if `config set maxmemory` overrode `--cache`.
     restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
-    side_effects = {STOP_WRITES_SETTING: "save" in shared, _POLICY: restores_cache}
+    side_effects = {STOP_WRITES_SETTING: "save" in shared, _POLICY_SETTING: restores_cache}
     return Settings(
         shared=shared,
         cache=manifest.cache if restores_cache else None,
@@ -119,5 +119,5 @@ def _settings_by_display_name(config: ClusterConfig) -> dict[str, str]:
     return {**public, "cache": config.cache, **port_settings}
 
 
-def _differing(wanted: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str]:
+def _diff_settings(wanted: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in wanted.items() if current.get(name) != value}

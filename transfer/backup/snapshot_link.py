@@ -55,7 +55,7 @@ class SnapshotLink:
         except OSError as exc:
             raise self._error(exc.strerror or str(exc)) from exc
         if not (reply := _FULL_RESYNC.match(line := self._next_line())):
-            raise self._error(f"the server refused a full sync: {_printable(line)}")
+            raise self._error(f"the server refused a full sync: {_to_printable(line)}")
         self.position = Position(reply[1].decode(), int(reply[2]))
 
     def copy_to(self, write: Callable[[memoryview], object]) -> None:
@@ -66,11 +66,11 @@ class SnapshotLink:
         """
         line = self._next_line()
         if line.startswith(b"$EOF:") and len(line) == 5 + EOF_MARK_BYTES:
-            self._copy_to_mark(line[5:], write)
+            self._copy_until_eof_mark(line[5:], write)
         elif line.startswith(b"$") and line[1:].isdigit():
             self._copy_bytes(int(line[1:]), write)
         else:
-            raise self._error(f"unexpected snapshot header: {_printable(line)}")
+            raise self._error(f"unexpected snapshot header: {_to_printable(line)}")
 
     def keep_alive(self) -> None:
         """Send a keepalive so that the server does not time out the link while the output is slow."""
@@ -107,7 +107,7 @@ class SnapshotLink:
         for each in commands:
             line = self._next_line()
             if line.startswith(_AUTH_ERRORS) or (line.startswith(b"-") and each[0] == "AUTH"):
-                raise self._error(f"the server denied access for replication: {_printable(line)}")
+                raise self._error(f"the server denied access for replication: {_to_printable(line)}")
 
     def _next_line(self) -> bytes:
         """Read the next non-empty line."""
@@ -119,11 +119,11 @@ class SnapshotLink:
                     return bytes(line)
                 continue
             if len(self._received) > LINE_BYTES_MAX:
-                raise self._error(f"unexpected reply: {_printable(bytes(self._received))}")
+                raise self._error(f"unexpected reply: {_to_printable(bytes(self._received))}")
             view = memoryview(bytearray(LINE_BYTES_MAX))
             self._received += view[: self._receive_into(view)]
 
-    def _copy_to_mark(self, mark: bytes, write: Callable[[memoryview], object]) -> None:
+    def _copy_until_eof_mark(self, mark: bytes, write: Callable[[memoryview], object]) -> None:
         """Copy everything before the EOF marker. The server sends nothing after it until the replica
         acknowledges.
         """
@@ -169,5 +169,5 @@ class SnapshotLink:
         return SourceError(f"{self.address}: {reason}")
 
 
-def _printable(line: bytes) -> str:
+def _to_printable(line: bytes) -> str:
     return line[:200].decode("utf-8", "replace").lstrip("-")

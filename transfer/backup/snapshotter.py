@@ -24,9 +24,9 @@ from pycluster.transfer.backup.sources import (
     up_to_date_nodes,
 )
 from pycluster.transfer.backup.writer import BackupWriter
-from pycluster.transfer.errors import SourceError, StaleError
-from pycluster.transfer.freshness import Position, Verifier, verify
-from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, slots_text
+from pycluster.transfer.errors import SourceError, StaleDataError
+from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
+from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, format_slot_bitmap
 
 T = TypeVar("T")
 
@@ -66,7 +66,7 @@ class Snapshotter:
         """The bytes received so far, across all snapshots."""
         return sum(link.received_bytes for link in self._links)
 
-    def take(self, client: Cluster[bytes], plain_port: int = 0) -> DataSet:
+    def take_snapshots(self, client: Cluster[bytes], plain_port: int = 0) -> DataSet:
         """Back up a cluster or a standalone server. Blocking.
 
         Raises:
@@ -83,8 +83,8 @@ class Snapshotter:
             if attempt:
                 time.sleep(ROUND_PAUSE_S)
             self._last_error = None
-            origin = BackupSource(client, Verifier(client.options), plain_port, has_slots)
-            new_parts, slots = self._round(origin, missing)
+            origin = BackupSource(client, FreshnessVerifier(client.options), plain_port, has_slots)
+            new_parts, slots = self._run_round(origin, missing)
             parts += new_parts
             missing &= ~slots
             if not missing:
@@ -93,15 +93,17 @@ class Snapshotter:
                 no_progress_ms += clock.monotonic_ms() - started_ms
             if no_progress_ms > NO_PROGRESS_MS_MAX:
                 break
-        raise self._last_error or SourceError(f"slots {slots_text(missing)} have no owner, or keep migrating")
+        raise self._last_error or SourceError(
+            f"slots {format_slot_bitmap(missing)} have no owner, or keep migrating"
+        )
 
-    def _round(self, origin: BackupSource, missing: int) -> tuple[list[Part], int]:
+    def _run_round(self, origin: BackupSource, missing: int) -> tuple[list[Part], int]:
         """Try once to copy the `missing` slots. Return the files written and the slots that they fully
         cover.
         """
-        owners = self._try(origin.owners) or {}
+        owners = self._try_job(origin.slots_by_primary) or {}
         jobs = [
-            partial(self._copy_owned, origin, owner, slots & missing)
+            partial(self._snapshot_owned_slots, origin, owner, slots & missing)
             for owner, slots in owners.items()
             if slots & missing
         ]
@@ -109,7 +111,7 @@ class Snapshotter:
         # Snapshot the importing nodes last: a key missing from the owner's snapshot has arrived there by now.
         migrations = [migration for snapshot in snapshots for migration in snapshot.migrations]
         supplements = self._copy_all(
-            [partial(self._copy_supplement, origin, migration) for migration in migrations]
+            [partial(self._snapshot_importing_node, origin, migration) for migration in migrations]
         )
         completed = sum(snapshot.slots for snapshot in supplements)
         parts, copied = list[Part](), 0
@@ -128,7 +130,7 @@ class Snapshotter:
     def _copy_all(self, jobs: Sequence[Callable[[], Snapshot]]) -> list[Snapshot]:
         """Run the jobs and return the snapshots of those that succeed."""
         pool = ThreadPoolExecutor(1 if self._writer.is_sequential else CONCURRENCY_MAX)
-        futures = [pool.submit(self._try, job) for job in jobs]
+        futures = [pool.submit(self._try_job, job) for job in jobs]
         try:
             self._watch(futures)
             return [snapshot for future in futures if (snapshot := future.result()) is not None]
@@ -151,7 +153,7 @@ class Snapshotter:
                 for link in self._links:
                     link.keep_alive()
 
-    def _try(self, job: Callable[[], T]) -> T | None:
+    def _try_job(self, job: Callable[[], T]) -> T | None:
         """Run a job. On a retryable error, record the error and return None."""
         try:
             return job()
@@ -161,9 +163,9 @@ class Snapshotter:
             self._last_error = SourceError(str(exc))
             return None
 
-    def _copy_owned(self, origin: BackupSource, primary: Address, slots: int) -> Snapshot:
+    def _snapshot_owned_slots(self, origin: BackupSource, primary: Address, slots: int) -> Snapshot:
         """Snapshot `slots` from the shard that owns them. Raises SourceError or ClusterError."""
-        before = origin.state_before(primary)
+        before = origin.state_before_snapshot(primary)
         migrations = [
             migration
             for peer, migrating in before.ownership.migrating.items()
@@ -176,7 +178,7 @@ class Snapshotter:
             )
             stable &= ~strays
         moved_error = SourceError(
-            f"slots {slots_text(slots)} of {primary} keep migrating: try again when the migration has "
+            f"slots {format_slot_bitmap(slots)} of {primary} keep migrating: try again when the migration has "
             "finished"
         )
         if not (stable or migrations):
@@ -184,7 +186,7 @@ class Snapshotter:
         with self._start_snapshot(origin, primary) as link:
             # Count keys before checking slot ownership, so that the counts of all covered slots are complete.
             slot_key_counts = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
-            after = origin.state_after(primary)
+            after = origin.state_after_snapshot(primary)
             # Slots that left before the snapshot started may be missing from it. The next round copies them
             # from their new owner.
             covered, still_open = stable & covered_slots(before, after), open_slots(before, after)
@@ -209,12 +211,12 @@ class Snapshotter:
             self._last_error = _open_slots_error(slots, peer, str(exc))
         return None
 
-    def _copy_supplement(self, origin: BackupSource, migration: MigratingSlots) -> Snapshot:
+    def _snapshot_importing_node(self, origin: BackupSource, migration: MigratingSlots) -> Snapshot:
         """Snapshot the importing node, for the keys that have already left the owner. Raises SourceError."""
         try:
             with self._start_snapshot(origin, migration.address) as link:
                 slot_key_counts = keys_by_slot(origin.client, migration.address, migration.slots)
-                after = origin.state_after(migration.address)
+                after = origin.state_after_snapshot(migration.address)
                 if not after.counters.sent_no_keys_since(migration.counters):
                     raise SourceError("keys are also being migrated away from that node")
                 if not (slots := migration.slots & (after.ownership.importing | after.ownership.slots)):
@@ -247,7 +249,7 @@ class Snapshotter:
             stem += "-again"
         name = f"{stem}.rdb"
         try:
-            with self._writer.file(name) as file:
+            with self._writer.create_file(name) as file:
                 link.copy_to(file.write)
         except SourceError as exc:
             if self._writer.is_sequential:
@@ -276,7 +278,7 @@ class Snapshotter:
         """
         primary = source if origin.has_slots else origin.verifier.primary_of(source)
         current = origin.verifier.check_primary(primary)
-        error: SourceError = StaleError(source, f"it lags behind its primary {primary}")
+        error: SourceError = StaleDataError(source, f"it lags behind its primary {primary}")
         for address in up_to_date_nodes(origin.client, source, current):
             try:
                 return self._open_link(origin, address, primary, current)
@@ -296,7 +298,7 @@ class Snapshotter:
             # A primary starts a new replication history when its first replica connects.
             is_new_history = address == primary and link.position.replication_id != current.replication_id
             if not (is_new_history or link.position.includes(current)):
-                raise StaleError(address, "its snapshot is older than the start of the backup")
+                raise StaleDataError(address, "its snapshot is older than the start of the backup")
             origin.verifier.check_copied_position(primary, link.position)
         except BaseException:
             link.close()
@@ -306,6 +308,6 @@ class Snapshotter:
 
 def _open_slots_error(slots: int, peer: Peer, reason: str) -> SourceError:
     return SourceError(
-        f"slots {slots_text(slots)} are open, and their keys on {peer} cannot be copied ({reason}): "
+        f"slots {format_slot_bitmap(slots)} are open, and their keys on {peer} cannot be copied ({reason}): "
         f"{OPEN_SLOTS_HINT}"
     )

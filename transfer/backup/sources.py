@@ -15,7 +15,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.freshness import Position, Verifier, online_replicas
+from pycluster.transfer.freshness import FreshnessVerifier, Position, online_replicas
 from pycluster.transfer.slot_ownership import Peer, SlotOwnership
 
 REPLICA_WAIT_MS = 1_000
@@ -27,7 +27,7 @@ stray.
 """
 ALL_SLOTS = (1 << SLOT_COUNT) - 1
 """The bitmap of all slots. Also used for a server without slots."""
-SETTINGS = (
+BACKED_UP_SETTINGS = (
     "maxmemory",
     "maxmemory-policy",
     "appendonly",
@@ -46,21 +46,21 @@ class BackupSource:
     """
 
     client: Cluster[bytes]
-    verifier: Verifier
+    verifier: FreshnessVerifier
     plain_port: int = 0
     has_slots: bool = False
 
-    def owners(self) -> dict[Address, int]:
+    def slots_by_primary(self) -> dict[Address, int]:
         """Return each primary's slot bitmap, as reported by a node that is in contact with a quorum."""
         self.verifier.check_quorum(self.client.primaries[0])
         return slot_owners(self.client) if self.has_slots else {self.client.primaries[0]: ALL_SLOTS}
 
-    def state_before(self, primary: Address) -> PrimaryState:
+    def state_before_snapshot(self, primary: Address) -> PrimaryState:
         """Observe a primary before a snapshot. Counters are read first, so no later migration is missed."""
         migration_counters = self.migration_counters(primary)
         return PrimaryState(self._ownership(primary), migration_counters)
 
-    def state_after(self, primary: Address) -> PrimaryState:
+    def state_after_snapshot(self, primary: Address) -> PrimaryState:
         """Observe a primary after a snapshot has started. Counters are read last, so no earlier migration is
         missed.
         """
@@ -142,7 +142,7 @@ def up_to_date_nodes(client: Cluster[bytes], source: Address, position: Position
     deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
     for _offset, address in sorted(online_replicas(fields, source), reverse=True):
         try:
-            has_reached = _wait_for(client, address, position, deadline_ms)
+            has_reached = _wait_for_position(client, address, position, deadline_ms)
         except ClusterError:
             # The replica may be unreachable from here, or down.
             continue
@@ -150,11 +150,13 @@ def up_to_date_nodes(client: Cluster[bytes], source: Address, position: Position
             yield address
             break
     deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
-    if fields.get("role") == "master" or _wait_for(client, source, position, deadline_ms):
+    if fields.get("role") == "master" or _wait_for_position(client, source, position, deadline_ms):
         yield source
 
 
-def _wait_for(client: Cluster[bytes], replica: Address, position: Position, deadline_ms: int) -> bool:
+def _wait_for_position(
+    client: Cluster[bytes], replica: Address, position: Position, deadline_ms: int
+) -> bool:
     """Wait until a replica has reached `position`; returns False if the deadline passes first."""
     while True:
         fields = info(client, replica, "replication")
@@ -207,27 +209,27 @@ def fetch_functions(client: Cluster[bytes]) -> dict[str, str]:
             return {}
         raise SourceError(f"cannot list function libraries: {exc}") from exc
     found = (_as_dict(library) for library in libraries)
-    return {_text(each[b"library_name"]): _text(each[b"library_code"]) for each in found}
+    return {_decode(each[b"library_name"]): _decode(each[b"library_code"]) for each in found}
 
 
 def fetch_users(client: Cluster[bytes]) -> tuple[str, ...]:
     """Return the ACL LIST line of each user. Raises SourceError or ClusterError."""
     try:
-        return tuple(map(_text, client.execute("ACL", "LIST", node=client.primaries[0])))
+        return tuple(map(_decode, client.execute("ACL", "LIST", node=client.primaries[0])))
     except ResponseError as exc:
         raise SourceError(f"cannot list users: {exc}") from exc
 
 
 def fetch_settings(client: Cluster[bytes]) -> dict[str, str]:
-    """Return those of `SETTINGS` that the server exposes. Raises ClusterError."""
+    """Return those of `BACKED_UP_SETTINGS` that the server exposes. Raises ClusterError."""
     settings: dict[str, str] = {}
-    for name in SETTINGS:
+    for name in BACKED_UP_SETTINGS:
         try:
             reply = client.execute("CONFIG", "GET", name, node=client.primaries[0])
         except ResponseError:
             # Managed services may disable CONFIG GET.
             continue
-        settings |= {_text(key): _text(value) for key, value in _as_dict(reply).items()}
+        settings |= {_decode(key): _decode(value) for key, value in _as_dict(reply).items()}
     return settings
 
 
@@ -236,5 +238,5 @@ def _as_dict(reply: Any) -> dict[bytes, Any]:
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
 
 
-def _text(value: bytes) -> str:
+def _decode(value: bytes) -> str:
     return value.decode("utf-8", "surrogateescape")

@@ -126,22 +126,22 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
     Raises:
         TargetFullError: The keys that the target cannot evict do not fit.
     """
-    if not _shortage(data, state, 1.0):
+    if not _describe_memory_shortage(data, state, 1.0):
         return ""
-    if not (shortage := _shortage(data, state, unexpired_fraction(clock.unix_ms()))):
+    if not (shortage := _describe_memory_shortage(data, state, unexpired_fraction(clock.unix_ms()))):
         return ""
     can_evict = bool(state.policies) and all(
         policy.startswith(("allkeys", "volatile")) for policy in state.policies
     )
     if can_evict and any(policy.startswith("volatile") for policy in state.policies):
         # These policies never evict keys without an expiry.
-        can_evict = not _shortage(data, state, unexpired_fraction(math.inf))
+        can_evict = not _describe_memory_shortage(data, state, unexpired_fraction(math.inf))
     if not can_evict:
         raise TargetFullError(f"the target is too small: {shortage}; raise maxmemory or add nodes")
     return f"the target will evict keys: {shortage}"
 
 
-def _shortage(data: DataSet, state: TargetState, fraction: float) -> str:
+def _describe_memory_shortage(data: DataSet, state: TargetState, fraction: float) -> str:
     """Describe the memory shortage for the fraction `fraction` of the data, or return "" if it may fit."""
     missing = max(round(data.keys * fraction) - state.keys, 0)
     if state.free_bytes is None or not missing:
@@ -153,12 +153,12 @@ def _shortage(data: DataSet, state: TargetState, fraction: float) -> str:
     backlog_bytes = min(state.backlog_bytes, sent_bytes + missing * COMMAND_BYTES_PER_KEY)
     if data_bytes + backlog_bytes <= state.free_bytes * ESTIMATE_TOLERANCE:
         return ""
-    backlog = f" and up to {_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
+    backlog = f" and up to {_format_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
     return (
-        f"the data needs about {_mib(data_bytes)}{backlog}, but maxmemory leaves only "
-        f"{_mib(max(state.free_bytes, 0))}"
+        f"the data needs about {_format_mib(data_bytes)}{backlog}, but maxmemory leaves only "
+        f"{_format_mib(max(state.free_bytes, 0))}"
     )
 
 
-def _mib(count: int) -> str:
+def _format_mib(count: int) -> str:
     return f"{count / 2**20:.1f} MiB"

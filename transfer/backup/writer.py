@@ -18,11 +18,11 @@ from pycluster.supervisor.backups.folders import ForeignDirectoryError, LockedDi
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manifest
 
-SUMS_NAME = "SHA256SUMS"
+CHECKSUM_FILE_NAME = "SHA256SUMS"
 """The checksum file, in the format of ``sha256sum --check``."""
-RELEASE_EVERY_BYTES = 8 << 20
-_INNER_PARTIAL_NAME = "backup" + PARTIAL_SUFFIX
-_IGNORED_NAMES = (_INNER_PARTIAL_NAME, "lost+found")
+PAGE_CACHE_DROP_BYTES = 8 << 20
+_PARTIAL_SUBDIR_NAME = "backup" + PARTIAL_SUFFIX
+_IGNORED_NAMES = (_PARTIAL_SUBDIR_NAME, "lost+found")
 """A folder with only these entries counts as empty."""
 
 
@@ -68,7 +68,7 @@ class BackupWriter(ABC):
         """The total size of all completed files."""
 
     @contextmanager
-    def file(self, name: str) -> Iterator[HashedFile]:
+    def create_file(self, name: str) -> Iterator[HashedFile]:
         """Create a file in the backup. Raises OSError."""
         with self._open(name) as output:
             hashed = HashedFile(output)
@@ -78,10 +78,10 @@ class BackupWriter(ABC):
 
     def finish(self, manifest: Manifest) -> None:
         """Write the manifest and checksums, and finalize the backup. Raises OSError or BackupError."""
-        with self.file(MANIFEST_NAME) as file:
+        with self.create_file(MANIFEST_NAME) as file:
             file.write(manifest.to_bytes())
         sums = "".join(f"{digest}  {name}\n" for name, digest in sorted(self._digests.items()))
-        with self._open(SUMS_NAME) as output:
+        with self._open(CHECKSUM_FILE_NAME) as output:
             output.write(sums.encode())
         self._finalize()
 
@@ -92,7 +92,7 @@ class BackupWriter(ABC):
     def _finalize(self) -> None: ...
 
 
-class FolderWriter(BackupWriter):
+class DirectoryWriter(BackupWriter):
     """Writes into a private `.partial` folder. Use it as a context manager, which removes a failed backup.
 
     A new folder gets its name by a rename. An existing folder may be a mount point, which a rename cannot
@@ -108,14 +108,14 @@ class FolderWriter(BackupWriter):
         if is_symlink and not _has_trusted_owner(path):
             raise BackupError(f"{path} is a symlink owned by another user: pass the folder that it points to")
         self.path = Path(os.path.realpath(path)) if is_symlink else path.absolute()
-        self._check_unused()
+        self._check_destination_unused()
         # Another user's empty folder is replaced if possible: that user could swap the files in it.
         self._is_in_place = self.path.is_dir() and (
             is_symlink or self.path.is_mount() or _has_trusted_owner(self.path)
         )
         self._moved: list[Path] = []
         if self._is_in_place:
-            self._partial = self.path / _INNER_PARTIAL_NAME
+            self._partial = self.path / _PARTIAL_SUBDIR_NAME
         else:
             self._partial = self.path.with_name(self.path.name + PARTIAL_SUFFIX)
             self.path.parent.mkdir(parents=True, exist_ok=True)
@@ -131,7 +131,7 @@ class FolderWriter(BackupWriter):
         except ForeignDirectoryError as exc:
             raise BackupError(f"{exc}: remove it, or choose another name for the backup") from exc
 
-    def __enter__(self) -> "FolderWriter":
+    def __enter__(self) -> "DirectoryWriter":
         return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -141,7 +141,7 @@ class FolderWriter(BackupWriter):
             if self._folder.is_at_path():
                 self._folder.remove()
 
-    def _check_unused(self) -> None:
+    def _check_destination_unused(self) -> None:
         is_empty = self.path.is_dir() and all(each.name in _IGNORED_NAMES for each in self.path.iterdir())
         if os.path.lexists(self.path) and not is_empty:
             raise BackupError(f"{self.path} already exists: choose a new or empty folder")
@@ -155,7 +155,7 @@ class FolderWriter(BackupWriter):
         try:
             # Chunks are large, so buffering would only add a copy.
             with os.fdopen(descriptor, "wb", buffering=0) as file:
-                yield _Uncached(_WriteAll(file), descriptor)
+                yield _UncachedFile(_WriteAllFile(file), descriptor)
                 os.fsync(descriptor)
         except BaseException:
             with contextlib.suppress(FileNotFoundError):
@@ -166,16 +166,16 @@ class FolderWriter(BackupWriter):
         if not self._folder.is_at_path():
             raise BackupError(f"{self._partial} was moved or replaced during the backup")
         if self._is_in_place:
-            self._move_files_up()
+            self._move_files_to_parent()
         else:
             sync_directory(self._partial)
             self._partial.rename(self.path)
             sync_directory(self.path.parent)
 
-    def _move_files_up(self) -> None:
+    def _move_files_to_parent(self) -> None:
         # Another backup may have completed before this one got the lock.
-        self._check_unused()
-        for names in ([*self._digests.keys() - {MANIFEST_NAME}, SUMS_NAME], [MANIFEST_NAME]):
+        self._check_destination_unused()
+        for names in ([*self._digests.keys() - {MANIFEST_NAME}, CHECKSUM_FILE_NAME], [MANIFEST_NAME]):
             for name in names:
                 self._moved.append(self.path / name)
                 os.rename(name, self.path / name, src_dir_fd=self._folder.descriptor)
@@ -189,7 +189,7 @@ def _has_trusted_owner(path: Path) -> bool:
 
 
 @attrs.define
-class _WriteAll:
+class _WriteAllFile:
     """Wraps an unbuffered file and retries short writes, which occur when the disk is nearly full.
 
     Once ``is_discarding`` is set, writes are discarded.
@@ -210,7 +210,7 @@ class _WriteAll:
 
 
 @attrs.define
-class _Uncached:
+class _UncachedFile:
     """Wraps a file and drops its written pages from the page cache, to leave the host's memory to the
     nodes.
     """
@@ -223,7 +223,7 @@ class _Uncached:
         """Write all of `data`. Raises OSError."""
         self._output.write(data)
         self._cached_bytes += len(data)
-        if self._cached_bytes >= RELEASE_EVERY_BYTES:
+        if self._cached_bytes >= PAGE_CACHE_DROP_BYTES:
             self._cached_bytes = 0
             # Starts writeback of dirty pages and drops clean ones. The final fsync reports any I/O errors.
             with contextlib.suppress(OSError):
@@ -237,7 +237,7 @@ class StreamWriter(BackupWriter):
 
     def __init__(self, descriptor: int) -> None:
         super().__init__()
-        self._output = _WriteAll(open(descriptor, "wb", buffering=0, closefd=False))  # noqa: SIM115
+        self._output = _WriteAllFile(open(descriptor, "wb", buffering=0, closefd=False))  # noqa: SIM115
         self._archive = zipfile.ZipFile(cast("IO[bytes]", self._output), "w", zipfile.ZIP_STORED)
 
     def __enter__(self) -> "StreamWriter":

@@ -53,7 +53,7 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     """
     from pycluster.client import Address
     from pycluster.client.errors import ClusterError
-    from pycluster.transfer.endpoints import connected
+    from pycluster.transfer.endpoints import connect_endpoint
     from pycluster.transfer.shell.session import Session
 
     if url is None:
@@ -73,7 +73,7 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     else:
         commands = prompt_commands() if is_interactive else read_commands(sys.stdin.buffer)
     is_raw = not sys.stdout.isatty() if raw is None else raw
-    with connected("server" if url else "cluster", endpoint, protocol=2) as client:
+    with connect_endpoint("server" if url else "cluster", endpoint, protocol=2) as client:
         session = Session(client, None if node is None else Address(*node))
         for args in itertools.takewhile(lambda args: args[0].upper() not in (b"QUIT", b"EXIT"), commands):
             try:

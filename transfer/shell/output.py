@@ -17,10 +17,10 @@ def format_readable(reply: object) -> str:
     if isinstance(reply, bytes) and b"\n" in reply:
         # Multi-line text, such as INFO or CLUSTER NODES.
         return escape_text(_decode(reply).replace("\r\n", "\n")).removesuffix("\n") + "\n"
-    return "".join(f"{line}\n" for line in _lines(reply))
+    return "".join(f"{line}\n" for line in _format_lines(reply))
 
 
-def _lines(reply: object) -> list[str]:
+def _format_lines(reply: object) -> list[str]:
     match reply:
         case None:
             return ["(nil)"]
@@ -35,7 +35,7 @@ def _lines(reply: object) -> list[str]:
             return [
                 (" " * (width + 2) if row else f"{number:>{width}}) ") + line
                 for number, element in enumerate(reply, 1)
-                for row, line in enumerate(_lines(element))
+                for row, line in enumerate(_format_lines(element))
             ]
         case Exception():
             return [f"(error) {escape_line(str(reply))}"]

@@ -9,7 +9,7 @@ from pycluster.transfer.translation.key_specs import KeySpec, parse_key_specs
 
 # Commands that can be split into one command per key, with the number of arguments per key.
 _ARGS_PER_KEY = {b"DEL": 1, b"UNLINK": 1, b"TOUCH": 1, b"MSET": 2, b"MSETNX": 2}
-_SPLIT_NAMES = {b"MSETNX": b"MSET"}
+_COMMAND_AFTER_SPLIT = {b"MSETNX": b"MSET"}
 
 
 @attrs.frozen
@@ -103,5 +103,5 @@ def split_by_key(args: Sequence[bytes]) -> list[list[bytes]] | None:
     width = _ARGS_PER_KEY.get(name)
     if width is None or (len(args) - 1) % width:
         return None
-    name = _SPLIT_NAMES.get(name, name)
+    name = _COMMAND_AFTER_SPLIT.get(name, name)
     return [[name, *args[at : at + width]] for at in range(1, len(args), width)]

@@ -53,7 +53,7 @@ class SourceStream:
         self._reader = hiredis.Reader()
 
     @property
-    def functions(self) -> int:
+    def function_library_count(self) -> int:
         """The number of function libraries in the snapshot, which are skipped."""
         return self._splitter.functions
 
@@ -140,13 +140,13 @@ class SourceStream:
                     raise SourceError(
                         f"expected a command in the source's replication stream, got {args!r:.60}"
                     )
-                self.offset += encoded_bytes(args)
+                self.offset += encoded_size(args)
                 items.append(StreamCommand(args, self.offset))
         except hiredis.ProtocolError as exc:
             raise SourceError(f"cannot parse the source's replication stream: {exc}") from exc
 
 
-def encoded_bytes(args: Sequence[bytes]) -> int:
+def encoded_size(args: Sequence[bytes]) -> int:
     """Return a command's size in the replication stream, where its RESP encoding is canonical."""
     # The framing is 3 bytes for the array ("*", CRLF) and 5 per argument ("$", two CRLFs).
     return 3 + len(str(len(args))) + sum(5 + len(str(len(arg))) + len(arg) for arg in args)

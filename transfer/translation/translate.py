@@ -19,12 +19,12 @@ TRANSACTION_COMMANDS_MAX = 1_000
 _IGNORED_COMMANDS = frozenset(
     (b"PING", b"REPLCONF", b"PUBLISH", b"SPUBLISH", b"SCRIPT", b"FUNCTION", b"PFCOUNT", b"CLUSTER")
 )
-_FLUSHES = frozenset((b"FLUSHALL", b"FLUSHDB"))
-_SLOT_FLUSHES = frozenset((b"SFLUSH", b"TRIMSLOTS"))
+_FLUSH_COMMANDS = frozenset((b"FLUSHALL", b"FLUSHDB"))
+_SLOT_FLUSH_COMMANDS = frozenset((b"SFLUSH", b"TRIMSLOTS"))
 
 
 @attrs.frozen
-class Send:
+class SendCommand:
     """A command for the target, and its keys, which are all in the same slot."""
 
     args: Sequence[bytes | int]
@@ -35,7 +35,7 @@ class Send:
 class Transaction:
     """A transaction: commands on a single slot that are applied atomically."""
 
-    sends: Sequence[Send]
+    sends: Sequence[SendCommand]
 
     @property
     def keys(self) -> Sequence[bytes]:
@@ -64,7 +64,7 @@ class ResolveKeys:
     original: Sequence[bytes]
 
 
-Action = Send | Transaction | Flush | ResolveKeys
+Action = SendCommand | Transaction | Flush | ResolveKeys
 
 
 @attrs.define
@@ -102,7 +102,7 @@ class Translator:
             if item.db:
                 raise SourceError(nonzero_database_message(item.db))
             return [
-                Send(
+                SendCommand(
                     (b"RESTORE", item.key, item.expiry_ms or 0, item.payload, b"REPLACE", b"ABSTTL"),
                     (item.key,),
                 )
@@ -130,7 +130,7 @@ class Translator:
             # The target knows the command by its original name, even if the source has renamed it.
             name = source_info.name.split()[0]
             args = [name, *args[1:]]
-        if name in _SLOT_FLUSHES or (name == b"CLUSTER" and args[1].upper() == b"FLUSHSLOT"):
+        if name in _SLOT_FLUSH_COMMANDS or (name == b"CLUSTER" and args[1].upper() == b"FLUSHSLOT"):
             self.changes.slot_flushes += 1
             return []
         if name == b"RESTORE-ASKING" and not self._db:
@@ -142,7 +142,7 @@ class Translator:
             return []
         if self._db or name in (b"SWAPDB", b"MOVE"):
             raise SourceError(nonzero_database_message(self._db or 1))
-        if name in _FLUSHES:
+        if name in _FLUSH_COMMANDS:
             if not self.may_flush:
                 raise SourceError(
                     f"the source executed {name.decode()} during the import: run the import again"
@@ -176,7 +176,7 @@ class Translator:
                 self.changes.mark_dirty(dirty)
                 self.changes.touch(key for key in keys if key not in dirty)
                 return [
-                    Send(subcommand, (subcommand[1],))
+                    SendCommand(subcommand, (subcommand[1],))
                     for subcommand in subcommands
                     if subcommand[1] not in dirty
                 ]
@@ -184,12 +184,12 @@ class Translator:
             self.changes.mark_dirty(keys)
             return []
         self.changes.touch(keys)
-        return [Send(args, keys)]
+        return [SendCommand(args, keys)]
 
 
 def _as_transaction(actions: list[Action]) -> list[Action]:
     """Combine a transaction's actions into one if the target can execute them atomically."""
-    sends = [action for action in actions if isinstance(action, Send)]
+    sends = [action for action in actions if isinstance(action, SendCommand)]
     slots = {key_slot(key) for send in sends for key in send.keys}
     if len(sends) < len(actions) or not 1 < len(sends) <= TRANSACTION_COMMANDS_MAX or len(slots) > 1:
         return actions

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from support.page_cache import is_first_page_cached, skip_unless_pages_are_evictable
 
-from pycluster.transfer.backup.archive import INDEX_BYTES_MAX
+from pycluster.transfer.backup.archive import ZIP_DIRECTORY_BYTES_MAX
 from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError, DataSet, Manifest, Part
 from pycluster.transfer.backup.reader import open_backup
-from pycluster.transfer.backup.writer import RELEASE_EVERY_BYTES, FolderWriter, StreamWriter
+from pycluster.transfer.backup.writer import PAGE_CACHE_DROP_BYTES, DirectoryWriter, StreamWriter
 
 MANIFEST = Manifest(
     release="0.1.0",
@@ -29,8 +29,8 @@ CONTENT = b"dump file" * 1_000
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    with FolderWriter(tmp_path / "backup") as writer:
-        with writer.file("slots-0-16383.rdb") as file:
+    with DirectoryWriter(tmp_path / "backup") as writer:
+        with writer.create_file("slots-0-16383.rdb") as file:
             file.write(CONTENT)
         writer.finish(MANIFEST)
     return tmp_path / "backup"
@@ -40,7 +40,7 @@ def folder(tmp_path: Path) -> Path:
 def archive(tmp_path: Path) -> Path:
     path = tmp_path / "backup.zip"
     with path.open("wb") as output, StreamWriter(output.fileno()) as writer:
-        with writer.file("slots-0-16383.rdb") as file:
+        with writer.create_file("slots-0-16383.rdb") as file:
             file.write(CONTENT)
         writer.finish(MANIFEST)
     return path
@@ -169,15 +169,15 @@ def test_fifo_and_unsupported_zip_compression_are_rejected(folder: Path) -> None
         check("-", stream.getvalue())
 
 
-def write_then_fail(writer: FolderWriter | StreamWriter) -> None:
-    with writer, writer.file("slots-0-16383.rdb") as file:
+def write_then_fail(writer: DirectoryWriter | StreamWriter) -> None:
+    with writer, writer.create_file("slots-0-16383.rdb") as file:
         file.write(CONTENT)
         raise ZeroDivisionError
 
 
 def test_failed_backup_leaves_no_files(tmp_path: Path) -> None:
     with pytest.raises(ZeroDivisionError):
-        write_then_fail(FolderWriter(tmp_path / "new" / "backup"))
+        write_then_fail(DirectoryWriter(tmp_path / "new" / "backup"))
     assert list((tmp_path / "new").iterdir()) == []
 
 
@@ -191,7 +191,7 @@ def test_failed_stream_backup_is_not_a_valid_archive(tmp_path: Path) -> None:
 
 def test_non_empty_folder_is_not_overwritten(folder: Path) -> None:
     with pytest.raises(BackupError, match="already exists"):
-        FolderWriter(folder)
+        DirectoryWriter(folder)
     check(str(folder))
 
 
@@ -200,9 +200,9 @@ def test_concurrent_backups_to_one_folder_are_refused(tmp_path: Path) -> None:
     # The leftover of a killed backup.
     location.with_name("backup.partial").mkdir()
     location.with_name("backup.partial").joinpath("old.rdb").touch()
-    with FolderWriter(location) as writer:
+    with DirectoryWriter(location) as writer:
         with pytest.raises(BackupError, match="another backup is being written"):
-            FolderWriter(location)
+            DirectoryWriter(location)
         writer.finish(MANIFEST)
     assert {path.name for path in location.iterdir()} == {"backup.json", "SHA256SUMS"}
 
@@ -221,21 +221,21 @@ def test_foreign_partial_folder_is_neither_reused_nor_emptied(case: str, tmp_pat
             pytest.skip("only root can chown a folder to another user")
         os.chown(foreign, 12345, 12345)
     with pytest.raises(BackupError, match=f"backup.partial .*{case}"):
-        FolderWriter(tmp_path / "backup")
+        DirectoryWriter(tmp_path / "backup")
     assert list(foreign.iterdir()) == [file]
 
 
 def test_backup_does_not_inherit_the_permissions_of_a_leftover_folder(tmp_path: Path) -> None:
     (tmp_path / "backup.partial").mkdir()
     (tmp_path / "backup.partial").chmod(0o777)
-    with FolderWriter(tmp_path / "backup") as writer:
+    with DirectoryWriter(tmp_path / "backup") as writer:
         writer.finish(MANIFEST)
     assert (tmp_path / "backup").stat().st_mode & 0o777 == 0o700
 
 
 def test_replacing_the_partial_folder_does_not_redirect_the_backup(tmp_path: Path) -> None:
     (tmp_path / "theirs").mkdir()
-    with FolderWriter(tmp_path / "backup") as writer:
+    with DirectoryWriter(tmp_path / "backup") as writer:
         (tmp_path / "backup.partial").rename(tmp_path / "moved")
         (tmp_path / "backup.partial").symlink_to("theirs")
         with pytest.raises(BackupError, match="was moved or replaced"):
@@ -246,18 +246,18 @@ def test_replacing_the_partial_folder_does_not_redirect_the_backup(tmp_path: Pat
 
 def test_synced_data_is_dropped_from_page_cache(tmp_path):
     skip_unless_pages_are_evictable(tmp_path)
-    with FolderWriter(tmp_path / "backup") as writer, writer.file("large") as file:
+    with DirectoryWriter(tmp_path / "backup") as writer, writer.create_file("large") as file:
         path = tmp_path / "backup.partial" / "large"
-        file.write(bytes(RELEASE_EVERY_BYTES))
+        file.write(bytes(PAGE_CACHE_DROP_BYTES))
         with path.open("rb") as written:
             os.fsync(written.fileno())
-        file.write(bytes(RELEASE_EVERY_BYTES))
+        file.write(bytes(PAGE_CACHE_DROP_BYTES))
         assert not is_first_page_cached(path)
 
 
 def write_backup(location: Path) -> None:
-    with FolderWriter(location) as writer:
-        with writer.file("slots-0-16383.rdb") as file:
+    with DirectoryWriter(location) as writer:
+        with writer.create_file("slots-0-16383.rdb") as file:
             file.write(CONTENT)
         writer.finish(MANIFEST)
 
@@ -270,14 +270,14 @@ def test_existing_empty_folder_is_filled_in_place(name: str, tmp_path: Path) -> 
     (tmp_path / "link").symlink_to("volume")
     before = volume.stat()
     with pytest.raises(ZeroDivisionError):
-        write_then_fail(FolderWriter(tmp_path / name))
+        write_then_fail(DirectoryWriter(tmp_path / name))
     assert [path.name for path in volume.iterdir()] == ["lost+found"]
     # The leftover of a killed backup.
     (volume / "backup.partial").mkdir()
-    with FolderWriter(tmp_path / name):
+    with DirectoryWriter(tmp_path / name):
         assert {path.name for path in tmp_path.iterdir()} == {"volume", "link"}
         with pytest.raises(BackupError, match="another backup is being written"):
-            FolderWriter(volume)
+            DirectoryWriter(volume)
     write_backup(tmp_path / name)
     assert check(str(tmp_path / name)) == MANIFEST
     assert os.path.samestat(before, volume.stat())
@@ -294,7 +294,7 @@ def test_partial_symlink_in_an_existing_folder_is_not_followed(tmp_path: Path) -
     (tmp_path / "volume").mkdir()
     (tmp_path / "volume" / "backup.partial").symlink_to(tmp_path)
     with pytest.raises(BackupError, match=r"backup\.partial is a symlink"):
-        FolderWriter(tmp_path / "volume")
+        DirectoryWriter(tmp_path / "volume")
 
 
 def test_symlink_of_another_user_is_not_followed(tmp_path: Path) -> None:
@@ -303,7 +303,7 @@ def test_symlink_of_another_user_is_not_followed(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to("theirs")
     os.lchown(tmp_path / "link", 12345, 12345)
     with pytest.raises(BackupError, match="symlink owned by another user"):
-        FolderWriter(tmp_path / "link")
+        DirectoryWriter(tmp_path / "link")
 
 
 def zipped(folder: Path, *prefixes: str) -> bytes:
@@ -334,7 +334,7 @@ def test_archive_must_contain_exactly_one_backup(folder: Path) -> None:
 def test_archive_with_a_huge_index_is_refused() -> None:
     stream = io.BytesIO()
     with zipfile.ZipFile(stream, "w") as archive:
-        for number in range(INDEX_BYTES_MAX // 60_000 + 1):
+        for number in range(ZIP_DIRECTORY_BYTES_MAX // 60_000 + 1):
             archive.writestr(f"{number:060000}", b"")
     with pytest.raises(BackupError, match="too many files"):
         check("-", stream.getvalue())

@@ -12,7 +12,7 @@ from pycluster.transfer.errors import TargetError
 from pycluster.transfer.sink import FAILED_BATCHES_MAX, Sink
 from pycluster.transfer.translation.command_catalog import CommandCatalog
 from pycluster.transfer.translation.commands import CommandTable
-from pycluster.transfer.translation.translate import Send, Translator
+from pycluster.transfer.translation.translate import SendCommand, Translator
 
 
 class RefusingCluster:
@@ -41,7 +41,7 @@ async def apply_failing(error: str) -> ChangeTracker:
     translator = Translator(CommandTable({}), catalog, changes, may_flush=True)
     for number in range(3 * FAILED_BATCHES_MAX):
         key = b"key:%d" % number
-        actions: Sequence[Send] = [Send((b"SET", key, b"v", b"LATER"), (key,))]
+        actions: Sequence[SendCommand] = [SendCommand((b"SET", key, b"v", b"LATER"), (key,))]
         await sink.apply(actions, translator)
     return changes
 

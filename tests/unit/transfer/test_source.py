@@ -63,8 +63,8 @@ async def test_snapshot_counts_as_applied_only_after_target_has_it(
 async def test_source_reconnects_as_long_as_it_makes_progress(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(source_module, "RETRY_FIRST_S", 0.001)
-    monkeypatch.setattr(source_module, "RETRY_MAX_S", 0.001)
+    monkeypatch.setattr(source_module, "RETRY_DELAY_INITIAL_S", 0.001)
+    monkeypatch.setattr(source_module, "RETRY_DELAY_MAX_S", 0.001)
     full = b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + EOF_MARK + b"\r\n" + SNAPSHOT + EOF_MARK
     # The second connection delivers one complete and one partial command; the third is a full resync.
     replies = [full + SET, b"+CONTINUE\r\n" + SET + SET[:9], full]
@@ -102,7 +102,7 @@ async def test_source_reconnects_as_long_as_it_makes_progress(
 async def test_source_lost_mid_snapshot_raises_with_cause(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(source_module, "RETRY_MAX_S", 0.001)
+    monkeypatch.setattr(source_module, "RETRY_DELAY_MAX_S", 0.001)
     (listener,) = await trio.open_tcp_listeners(0, host=HOST)
     source = Source(Address(HOST, listener.socket.getsockname()[1]))
 

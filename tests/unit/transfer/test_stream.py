@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from pycluster.node.replication.handshake import SyncStart
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand, encoded_bytes
+from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand, encoded_size
 
 ID = "a" * 40
 EOF_MARK = b"m" * 40
@@ -57,7 +57,7 @@ def test_partial_command_advances_only_received_offset() -> None:
 @given(args=st.lists(st.binary(max_size=120), min_size=1, max_size=120))
 def test_encoded_bytes_matches_resp_length(args: list[bytes]) -> None:
     encoded = b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in args)
-    assert encoded_bytes(args) == len(encoded)
+    assert encoded_size(args) == len(encoded)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.translation.commands import CommandInfo, CommandTable
 from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
-from pycluster.transfer.translation.translate import Flush, ResolveKeys, Send, Transaction, Translator
+from pycluster.transfer.translation.translate import Flush, ResolveKeys, SendCommand, Transaction, Translator
 
 
 def entry(
@@ -65,13 +65,13 @@ def sent(actions: Sequence[object]) -> list[str]:
     return [
         " ".join(str(arg, "ascii") if isinstance(arg, bytes) else str(arg) for arg in action.args)
         for action in actions
-        if isinstance(action, Send)
+        if isinstance(action, SendCommand)
     ]
 
 
 def test_snapshot_key_becomes_restore_with_replace(translator: Translator) -> None:
     (action,) = translator.translate(KeyRecord(0, b"k", 5, b"payload"))
-    assert action == Send((b"RESTORE", b"k", 5, b"payload", b"REPLACE", b"ABSTTL"), (b"k",))
+    assert action == SendCommand((b"RESTORE", b"k", 5, b"payload", b"REPLACE", b"ABSTTL"), (b"k",))
     (action,) = translator.translate(KeyRecord(0, b"k", None, b"payload"))
     assert sent([action]) == ["RESTORE k 0 payload REPLACE ABSTTL"]
 
@@ -110,7 +110,7 @@ def test_keys_of_cross_slot_command_are_marked_dirty(translator: Translator) -> 
 def test_movable_keys_are_resolved_by_server(translator: Translator) -> None:
     args = command("ZUNIONSTORE d 1 s").args
     assert translator.translate(command("ZUNIONSTORE d 1 s")) == [ResolveKeys(args, args)]
-    assert translator.route(args, [b"{d}1", b"d"]) == [Send(args, [b"{d}1", b"d"])]
+    assert translator.route(args, [b"{d}1", b"d"]) == [SendCommand(args, [b"{d}1", b"d"])]
     assert translator.route(args, [b"d", b"s"]) == []
     assert translator.changes.dirty == {b"d", b"s"}
 
