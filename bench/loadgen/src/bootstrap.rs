@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::config::{Config, Topology};
 use crate::error::RunError;
 use crate::resp::{self, Value};
-use crate::slots::{SlotRange, slot_ranges};
+use crate::slots::{SlotRange, parse_slot_ranges};
 
 /// Timeout for the initial connections.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub(crate) fn bootstrap(config: &Config) -> Result<(SocketAddr, Option<Vec<SlotR
         return Ok((address, None));
     }
     let reply = send_command(&stream, SLOTS_COMMAND).map_err(connect_error)?;
-    let ranges = slot_ranges(&reply).filter(|ranges| !ranges.is_empty());
+    let ranges = parse_slot_ranges(&reply).filter(|ranges| !ranges.is_empty());
     if ranges.is_none() && config.topology == Topology::Cluster {
         let message = match reply {
             Value::Error(error) => String::from_utf8_lossy(&error).into_owned(),
@@ -58,7 +58,7 @@ fn send_command(mut stream: &TcpStream, command: &[u8]) -> io::Result<Value> {
     let mut bytes = Vec::new();
     let mut chunk = [0; 4096];
     loop {
-        if let Some(reply) = resp::scan(&bytes).map_err(|error| invalid(error.to_string()))? {
+        if let Some(reply) = resp::scan_reply(&bytes).map_err(|error| invalid(error.to_string()))? {
             return resp::parse(&bytes[..reply.len]).ok_or_else(|| invalid("malformed reply".to_owned()));
         }
         match stream.read(&mut chunk)? {

@@ -141,27 +141,32 @@ impl Config {
     ///
     /// Returns the first setting that is out of range.
     pub fn check(&self) -> Result<(), ConfigError> {
-        in_range("connections", u64::from(self.connections), 1, u64::from(CONNECTIONS_MAX))?;
+        check_range("connections", u64::from(self.connections), 1, u64::from(CONNECTIONS_MAX))?;
         match self.pace {
             Pace::Open { rate_per_s } if !(rate_per_s > 0.0 && rate_per_s <= RATE_MAX) => {
                 return Err(ConfigError::new("rate", format!("must be above 0 and at most {RATE_MAX}")));
             }
             Pace::Open { .. } => {}
             Pace::Closed { pipeline } => {
-                in_range("pipeline", u64::from(pipeline), 1, u64::from(PIPELINE_MAX))?
+                check_range("pipeline", u64::from(pipeline), 1, u64::from(PIPELINE_MAX))?
             }
         }
         if matches!(self.length, RunLength::Ops(0) | RunLength::Time(Duration::ZERO)) {
             return Err(ConfigError::new("length", "must be above 0"));
         }
         if let RunLength::Time(time) = self.length {
-            in_range("duration_s", time.as_secs(), 0, RUN_SECONDS_MAX)?;
+            check_range("duration_s", time.as_secs(), 0, RUN_SECONDS_MAX)?;
         }
-        in_range("warmup_s", self.warmup.as_secs(), 0, RUN_SECONDS_MAX)?;
-        in_range("keys", self.key_count, 1, KEY_COUNT_MAX)?;
+        check_range("warmup_s", self.warmup.as_secs(), 0, RUN_SECONDS_MAX)?;
+        check_range("keys", self.key_count, 1, KEY_COUNT_MAX)?;
         let digits = (self.key_count - 1).checked_ilog10().map_or(1, |log| log as usize + 1);
-        in_range("key_size", self.key_size as u64, (KEY_PREFIX.len() + digits) as u64, KEY_BYTES_MAX as u64)?;
-        in_range("value_size", self.value_size as u64, 0, VALUE_BYTES_MAX as u64)?;
+        check_range(
+            "key_size",
+            self.key_size as u64,
+            (KEY_PREFIX.len() + digits) as u64,
+            KEY_BYTES_MAX as u64,
+        )?;
+        check_range("value_size", self.value_size as u64, 0, VALUE_BYTES_MAX as u64)?;
         if self.reads == 0 && self.writes == 0 {
             return Err(ConfigError::new("reads", "and writes must not both be 0"));
         }
@@ -178,7 +183,7 @@ impl Config {
         {
             return Err(ConfigError::new("protocol", "must be redis for a cluster or with authentication"));
         }
-        in_range("lag_max_s", self.lag_max.as_secs(), 0, LAG_SECONDS_MAX)
+        check_range("lag_max_s", self.lag_max.as_secs(), 0, LAG_SECONDS_MAX)
     }
 }
 
@@ -188,7 +193,7 @@ const LAG_SECONDS_MAX: u64 = 600;
 /// Keeps key numbers exactly representable as `f64`, the type that the Zipf distribution produces.
 const KEY_COUNT_MAX: u64 = 1 << 50;
 
-fn in_range(name: &'static str, value: u64, min: u64, max: u64) -> Result<(), ConfigError> {
+fn check_range(name: &'static str, value: u64, min: u64, max: u64) -> Result<(), ConfigError> {
     if (min..=max).contains(&value) {
         return Ok(());
     }

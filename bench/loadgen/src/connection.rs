@@ -14,7 +14,7 @@ use crate::resp::{self, ProtocolError, ReplyKind, Value};
 use crate::workload::Op;
 
 /// Initial size of the input buffer. It grows only for a longer reply.
-const INPUT_BYTES_START: usize = 64 << 10;
+const INITIAL_INPUT_BYTES: usize = 64 << 10;
 /// An output buffer that has grown beyond this size is freed once it is empty.
 const OUTPUT_BYTES_RETAINED: usize = 1 << 20;
 
@@ -57,7 +57,7 @@ pub(crate) enum Response {
 
 /// The reason why a connection was lost.
 #[derive(Debug)]
-pub(crate) enum Disconnect {
+pub(crate) enum DisconnectReason {
     Closed,
     Socket(Errno),
     Protocol(ProtocolError),
@@ -65,7 +65,7 @@ pub(crate) enum Disconnect {
     UnexpectedReply,
 }
 
-impl From<Errno> for Disconnect {
+impl From<Errno> for DisconnectReason {
     fn from(error: Errno) -> Self {
         Self::Socket(error)
     }
@@ -134,9 +134,9 @@ impl Connection {
     }
 
     /// Completes the connect once the socket is writable, or returns its error.
-    pub fn finish_connect(&mut self, poller: &Poller) -> Result<(), Disconnect> {
-        let socket = self.socket.as_ref().ok_or(Disconnect::Closed)?;
-        sockopt::socket_error(socket)?.map_err(Disconnect::Socket)?;
+    pub fn finish_connect(&mut self, poller: &Poller) -> Result<(), DisconnectReason> {
+        let socket = self.socket.as_ref().ok_or(DisconnectReason::Closed)?;
+        sockopt::socket_error(socket)?.map_err(DisconnectReason::Socket)?;
         self.state = ConnectionState::Up;
         self.flush(poller)
     }
@@ -173,7 +173,7 @@ impl Connection {
     }
 
     /// Writes the buffered output. If the socket is full, the rest is sent when it becomes writable.
-    pub fn flush(&mut self, poller: &Poller) -> Result<(), Disconnect> {
+    pub fn flush(&mut self, poller: &Poller) -> Result<(), DisconnectReason> {
         let Some(socket) = &self.socket else {
             return Ok(());
         };
@@ -204,7 +204,7 @@ impl Connection {
     }
 
     /// Reads once and returns the number of bytes read, or 0 if the read would block.
-    pub fn receive(&mut self) -> Result<usize, Disconnect> {
+    pub fn receive(&mut self) -> Result<usize, DisconnectReason> {
         let Some(socket) = &self.socket else {
             return Ok(0);
         };
@@ -217,12 +217,12 @@ impl Connection {
                 self.input_end -= self.input_start;
                 self.input_start = 0;
             } else {
-                // A single reply fills the buffer. `resp::scan` limits the length of a reply.
-                self.input.resize((2 * self.input.len()).max(INPUT_BYTES_START), 0);
+                // A single reply fills the buffer. `resp::scan_reply` limits the length of a reply.
+                self.input.resize((2 * self.input.len()).max(INITIAL_INPUT_BYTES), 0);
             }
         }
         match rustix::io::read(socket, &mut self.input[self.input_end..]) {
-            Ok(0) => Err(Disconnect::Closed),
+            Ok(0) => Err(DisconnectReason::Closed),
             Ok(count) => {
                 self.input_end += count;
                 Ok(count)
@@ -233,16 +233,16 @@ impl Connection {
     }
 
     /// Returns the next complete reply from the input buffer.
-    pub fn next_response(&mut self) -> Result<Option<Response>, Disconnect> {
+    pub fn next_response(&mut self) -> Result<Option<Response>, DisconnectReason> {
         let bytes = &self.input[self.input_start..self.input_end];
         if bytes.is_empty() {
             return Ok(None);
         }
-        let scan = if self.protocol == Protocol::Redis { resp::scan } else { memcached::scan };
-        let Some(reply) = scan(bytes).map_err(Disconnect::Protocol)? else {
+        let scan = if self.protocol == Protocol::Redis { resp::scan_reply } else { memcached::scan_reply };
+        let Some(reply) = scan(bytes).map_err(DisconnectReason::Protocol)? else {
             return Ok(None);
         };
-        let expected = self.pending.pop_front().ok_or(Disconnect::UnexpectedReply)?;
+        let expected = self.pending.pop_front().ok_or(DisconnectReason::UnexpectedReply)?;
         let bytes = &bytes[..reply.len];
         self.input_start += reply.len;
         Ok(Some(match (expected, reply.kind) {

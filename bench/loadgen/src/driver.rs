@@ -6,30 +6,30 @@ use std::net::SocketAddr;
 use crate::bootstrap::{SLOTS_COMMAND, START_TIMEOUT, bootstrap};
 use crate::clock::{MILLISECOND_NS, SECOND_NS, monotonic_ns, thread_cpu_ns};
 use crate::config::{Config, Pace};
-use crate::connection::{ConnectionState, Disconnect, PendingRequest, Response, Task};
+use crate::connection::{ConnectionState, DisconnectReason, PendingRequest, Response, Task};
 use crate::error::RunError;
-use crate::pace::Source;
-use crate::poller::{Poller, Ready};
+use crate::pace::OpSource;
+use crate::poller::{Poller, ReadyEvent};
 use crate::pools::ConnectionPools;
 use crate::report::{Recorder, Report};
 use crate::resp::Value;
-use crate::slots::{SLOT_COUNT, host_and_port, key_slot, slot_ranges};
+use crate::slots::{SLOT_COUNT, key_slot, parse_slot_ranges, split_host_port};
 use crate::workload::Workload;
 
 /// Maximum number of redirects that an operation follows before it fails.
 const REDIRECTS_MAX: u8 = 5;
 /// Maximum number of operations that wait for a connection, across all servers. Further operations are shed.
-const WAITING_MAX: usize = 1 << 20;
+const WAITING_TASKS_MAX: usize = 1 << 20;
 /// Maximum number of due operations dispatched before the loop polls for events again.
 const DISPATCH_BATCH_MAX: u32 = 1_000;
 /// Interval for reconnecting, shedding late operations and refreshing the slot table.
-const HOUSEKEEPING_NS: u64 = 10 * MILLISECOND_NS;
+const HOUSEKEEPING_INTERVAL_NS: u64 = 10 * MILLISECOND_NS;
 /// Interval between calls of the stop callback.
-const STOP_CHECK_NS: u64 = 100 * MILLISECOND_NS;
+const STOP_CHECK_INTERVAL_NS: u64 = 100 * MILLISECOND_NS;
 /// Minimum interval between slot table requests, and the timeout of each request.
 const REFRESH_INTERVAL_NS: u64 = 100 * MILLISECOND_NS;
 /// How long to wait for replies after the last operation, in addition to the maximum lag.
-const DRAIN_MAX_NS: u64 = SECOND_NS;
+const DRAIN_TIMEOUT_NS: u64 = SECOND_NS;
 const ASKING_COMMAND: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
 
 /// Runs the load to completion.
@@ -55,7 +55,7 @@ pub fn run_until(config: &Config, should_stop: &mut dyn FnMut() -> bool) -> Resu
     fleet.auth_command.clone_from(&config.auth_command);
     fleet.protocol = config.protocol;
     match &ranges {
-        None => fleet.serve_single(&config.host, address),
+        None => fleet.use_standalone_server(&config.host, address),
         Some(ranges) => {
             // Use the address that accepted the connection, not the host name, whose other addresses may have
             // no listener.
@@ -68,7 +68,7 @@ pub fn run_until(config: &Config, should_stop: &mut dyn FnMut() -> bool) -> Resu
     let mut driver = Driver::new(config, fleet)?;
     driver.connect_all(&address)?;
     let interrupted = driver.drive(should_stop)?;
-    let primaries = driver.primaries();
+    let primaries = driver.primary_count();
     Ok(driver.recorder.finish(interrupted, primaries, thread_cpu_ns() - cpu_start_ns))
 }
 
@@ -90,7 +90,7 @@ struct SlotRefresh {
 struct Driver<'a> {
     config: &'a Config,
     workload: Workload,
-    source: Source,
+    source: OpSource,
     fleet: ConnectionPools,
     poller: Poller,
     recorder: Recorder,
@@ -113,7 +113,7 @@ impl<'a> Driver<'a> {
         Ok(Self {
             config,
             workload: Workload::new(config),
-            source: Source::new(config, 0),
+            source: OpSource::new(config, 0),
             fleet,
             poller: Poller::new(config.spin)?,
             recorder: Recorder::new(0),
@@ -133,15 +133,15 @@ impl<'a> Driver<'a> {
         let deadline_ns = monotonic_ns() + START_TIMEOUT.as_nanos() as u64;
         let connect_error = |source: io::Error| RunError::Connect { address: address.to_string(), source };
         let mut ready = Vec::new();
-        while !self.fleet.all_up() {
+        while !self.fleet.all_connected() {
             let now_ns = monotonic_ns();
             if now_ns >= deadline_ns {
                 return Err(connect_error(io::ErrorKind::TimedOut.into()));
             }
-            if let Some((_, error)) = self.fleet.connect_due(&self.poller, now_ns).into_iter().next() {
+            if let Some((_, error)) = self.fleet.start_due_connects(&self.poller, now_ns).into_iter().next() {
                 return Err(connect_error(error.into()));
             }
-            self.poller.wait(now_ns + HOUSEKEEPING_NS, &mut ready)?;
+            self.poller.wait(now_ns + HOUSEKEEPING_INTERVAL_NS, &mut ready)?;
             for event in &ready {
                 let Some(connection) = self.fleet.connections.get_mut(event.token) else {
                     continue;
@@ -149,7 +149,7 @@ impl<'a> Driver<'a> {
                 if event.writable && matches!(connection.state, ConnectionState::Connecting { .. }) {
                     connection.finish_connect(&self.poller).map_err(|reason| {
                         connect_error(match reason {
-                            Disconnect::Socket(error) => error.into(),
+                            DisconnectReason::Socket(error) => error.into(),
                             _ => io::ErrorKind::ConnectionReset.into(),
                         })
                     })?;
@@ -162,17 +162,17 @@ impl<'a> Driver<'a> {
     /// Runs the load. Returns true if `should_stop` interrupted it.
     fn drive(&mut self, should_stop: &mut dyn FnMut() -> bool) -> Result<bool, RunError> {
         let start_ns = monotonic_ns();
-        self.source = Source::new(self.config, start_ns);
+        self.source = OpSource::new(self.config, start_ns);
         self.recorder = Recorder::new(start_ns + self.config.warmup.as_nanos() as u64);
-        let mut ready: Vec<Ready> = Vec::new();
-        let mut housekeeping_ns = start_ns + HOUSEKEEPING_NS;
-        let mut stop_check_ns = start_ns + STOP_CHECK_NS;
+        let mut ready: Vec<ReadyEvent> = Vec::new();
+        let mut housekeeping_ns = start_ns + HOUSEKEEPING_INTERVAL_NS;
+        let mut stop_check_ns = start_ns + STOP_CHECK_INTERVAL_NS;
         let mut drain_until_ns = u64::MAX;
         loop {
             let now_ns = monotonic_ns();
             self.dispatch_due(now_ns);
             if self.source_exhausted {
-                drain_until_ns = drain_until_ns.min(now_ns + self.lag_max_ns + DRAIN_MAX_NS);
+                drain_until_ns = drain_until_ns.min(now_ns + self.lag_max_ns + DRAIN_TIMEOUT_NS);
                 if self.in_flight == 0 {
                     return Ok(false);
                 }
@@ -184,22 +184,22 @@ impl<'a> Driver<'a> {
             if now_ns >= housekeeping_ns {
                 self.run_housekeeping(now_ns);
                 self.flush_dirty(now_ns);
-                housekeeping_ns = now_ns + HOUSEKEEPING_NS;
+                housekeeping_ns = now_ns + HOUSEKEEPING_INTERVAL_NS;
             }
             if now_ns >= stop_check_ns {
                 if should_stop() {
                     return Ok(true);
                 }
-                stop_check_ns = now_ns + STOP_CHECK_NS;
+                stop_check_ns = now_ns + STOP_CHECK_INTERVAL_NS;
             }
             let due_ns = match &self.source {
-                Source::Open(schedule) => schedule.next_due_ns().unwrap_or(u64::MAX),
-                Source::Closed { .. } if self.idle_clients.is_empty() => u64::MAX,
-                Source::Closed { .. } => now_ns,
+                OpSource::Open(schedule) => schedule.next_due_ns().unwrap_or(u64::MAX),
+                OpSource::Closed { .. } if self.idle_clients.is_empty() => u64::MAX,
+                OpSource::Closed { .. } => now_ns,
             };
             self.poller.wait(due_ns.min(housekeeping_ns), &mut ready)?;
             for event in &ready {
-                self.handle(*event);
+                self.handle_event(*event);
                 // Handling fifty replies takes longer than the interval between operations, so dispatch after
                 // each event.
                 self.dispatch_due(monotonic_ns());
@@ -210,15 +210,15 @@ impl<'a> Driver<'a> {
     /// Sends all due operations, batched into as few writes as possible.
     fn dispatch_due(&mut self, now_ns: u64) {
         match &self.source {
-            Source::Open(_) => self.dispatch_scheduled(now_ns),
-            Source::Closed { .. } => self.dispatch_idle_clients(now_ns),
+            OpSource::Open(_) => self.dispatch_scheduled(now_ns),
+            OpSource::Closed { .. } => self.dispatch_idle_clients(now_ns),
         }
         self.flush_dirty(now_ns);
     }
 
     fn dispatch_scheduled(&mut self, now_ns: u64) {
         for _ in 0..DISPATCH_BATCH_MAX {
-            let Source::Open(schedule) = &mut self.source else {
+            let OpSource::Open(schedule) = &mut self.source else {
                 return;
             };
             let Some(due_ns) = schedule.take(now_ns) else {
@@ -234,7 +234,7 @@ impl<'a> Driver<'a> {
         // A client that becomes idle during this loop, because an operation failed immediately, waits for the
         // next call.
         for client in std::mem::take(&mut self.idle_clients) {
-            let Source::Closed { quota, pipeline } = &mut self.source else {
+            let OpSource::Closed { quota, pipeline } = &mut self.source else {
                 return;
             };
             let count = quota.take(*pipeline, now_ns);
@@ -263,7 +263,7 @@ impl<'a> Driver<'a> {
             return self.fail(task, "no owner");
         };
         if self.fleet.endpoints[endpoint].waiting.is_empty()
-            && let Some(token) = self.pick(endpoint, &task)
+            && let Some(token) = self.pick_connection(endpoint, &task)
         {
             self.recorder.record_sent(&task, now_ns);
             return self.send(token, task);
@@ -271,13 +271,13 @@ impl<'a> Driver<'a> {
         self.queue_task(endpoint, task);
     }
 
-    fn pick(&mut self, endpoint: usize, task: &Task) -> Option<usize> {
-        let client = matches!(self.source, Source::Closed { .. }).then_some(task.client);
-        self.fleet.pick(endpoint, client)
+    fn pick_connection(&mut self, endpoint: usize, task: &Task) -> Option<usize> {
+        let client = matches!(self.source, OpSource::Closed { .. }).then_some(task.client);
+        self.fleet.pick_connection(endpoint, client)
     }
 
     fn queue_task(&mut self, endpoint: usize, task: Task) {
-        if self.waiting >= WAITING_MAX {
+        if self.waiting >= WAITING_TASKS_MAX {
             return self.shed(task);
         }
         self.waiting += 1;
@@ -308,7 +308,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn handle(&mut self, event: Ready) {
+    fn handle_event(&mut self, event: ReadyEvent) {
         let Some(connection) = self.fleet.connections.get_mut(event.token) else {
             return;
         };
@@ -323,11 +323,11 @@ impl<'a> Driver<'a> {
             return self.handle_disconnect(event.token, &reason, monotonic_ns());
         }
         if !self.fleet.endpoints[endpoint].waiting.is_empty() {
-            self.send_waiting(endpoint);
+            self.send_waiting_tasks(endpoint);
         }
     }
 
-    fn receive(&mut self, token: usize) -> Result<(), Disconnect> {
+    fn receive(&mut self, token: usize) -> Result<(), DisconnectReason> {
         if self.fleet.connections[token].receive()? == 0 {
             return Ok(());
         }
@@ -359,10 +359,11 @@ impl<'a> Driver<'a> {
             return self.fail(task, kind);
         }
         let slot = tokens.next().and_then(|slot| slot.parse().ok()).filter(|&slot: &usize| slot < SLOT_COUNT);
-        let target = tokens.next().and_then(host_and_port);
+        let target = tokens.next().and_then(split_host_port);
         let queried = self.fleet.connections[token].endpoint;
         let queried_host = self.fleet.endpoints[queried].host().to_owned();
-        let endpoint = target.and_then(|(host, port)| self.fleet.endpoint(host, port, &queried_host));
+        let endpoint =
+            target.and_then(|(host, port)| self.fleet.get_or_add_endpoint(host, port, &queried_host));
         let (Some(slot), Some(endpoint)) = (slot, endpoint) else {
             return self.fail(task, kind);
         };
@@ -374,7 +375,7 @@ impl<'a> Driver<'a> {
         if kind == "MOVED" {
             self.refresh.needed = true;
             self.fleet.move_slot(slot, endpoint);
-            return match self.pick(endpoint, &task) {
+            return match self.pick_connection(endpoint, &task) {
                 Some(token) => self.send(token, task),
                 None => self.queue_task(endpoint, task),
             };
@@ -382,7 +383,7 @@ impl<'a> Driver<'a> {
         self.fleet.ensure_connection(endpoint);
         // If no connection to the target is available, retry on the source, which may have finished the
         // migration by then.
-        match self.pick(endpoint, &task) {
+        match self.pick_connection(endpoint, &task) {
             Some(token) => {
                 let connection = &mut self.fleet.connections[token];
                 connection.enqueue(PendingRequest::Asking).extend_from_slice(ASKING_COMMAND);
@@ -396,7 +397,7 @@ impl<'a> Driver<'a> {
         self.refresh.unanswered = false;
         let queried = self.fleet.connections[token].endpoint;
         let queried_host = self.fleet.endpoints[queried].host().to_owned();
-        let ranges = reply.and_then(slot_ranges).unwrap_or_default();
+        let ranges = reply.and_then(parse_slot_ranges).unwrap_or_default();
         if !self.fleet.apply_slot_table(&ranges, &queried_host) {
             self.refresh.needed = true;
             return;
@@ -413,13 +414,13 @@ impl<'a> Driver<'a> {
             }
         }
         for endpoint in 0..self.fleet.endpoints.len() {
-            self.send_waiting(endpoint);
+            self.send_waiting_tasks(endpoint);
         }
     }
 
-    fn send_waiting(&mut self, endpoint: usize) {
+    fn send_waiting_tasks(&mut self, endpoint: usize) {
         while let Some(task) = self.fleet.endpoints[endpoint].waiting.front().copied() {
-            let Some(token) = self.pick(endpoint, &task) else {
+            let Some(token) = self.pick_connection(endpoint, &task) else {
                 break;
             };
             self.fleet.endpoints[endpoint].waiting.pop_front();
@@ -449,13 +450,13 @@ impl<'a> Driver<'a> {
     }
 
     /// Handles a lost connection: fails its in-flight operations and schedules a reconnect.
-    fn handle_disconnect(&mut self, token: usize, reason: &Disconnect, now_ns: u64) {
+    fn handle_disconnect(&mut self, token: usize, reason: &DisconnectReason, now_ns: u64) {
         self.recorder.record_disconnect();
         self.refresh.needed |= self.fleet.is_cluster();
         let kind = match reason {
-            Disconnect::Closed | Disconnect::Socket(_) => "connection lost".to_owned(),
-            Disconnect::Protocol(error) => format!("protocol error: {error}"),
-            Disconnect::UnexpectedReply => "protocol error: unasked reply".to_owned(),
+            DisconnectReason::Closed | DisconnectReason::Socket(_) => "connection lost".to_owned(),
+            DisconnectReason::Protocol(error) => format!("protocol error: {error}"),
+            DisconnectReason::UnexpectedReply => "protocol error: unasked reply".to_owned(),
         };
         for expected in self.fleet.connections[token].reset(ConnectionPools::retry_at_ns(now_ns)) {
             match expected {
@@ -467,14 +468,14 @@ impl<'a> Driver<'a> {
     }
 
     fn run_housekeeping(&mut self, now_ns: u64) {
-        for (token, error) in self.fleet.connect_due(&self.poller, now_ns) {
-            self.handle_disconnect(token, &Disconnect::Socket(error), now_ns);
+        for (token, error) in self.fleet.start_due_connects(&self.poller, now_ns) {
+            self.handle_disconnect(token, &DisconnectReason::Socket(error), now_ns);
         }
-        self.shed_late(now_ns);
+        self.shed_late_tasks(now_ns);
         let refresh = self.refresh.needed || self.refresh.unanswered;
         if refresh && self.refresh.requested_ns + REFRESH_INTERVAL_NS <= now_ns {
             self.refresh.attempt += 1;
-            if let Some(token) = self.fleet.any_up(self.refresh.attempt) {
+            if let Some(token) = self.fleet.find_live_connection(self.refresh.attempt) {
                 self.refresh =
                     SlotRefresh { needed: false, unanswered: true, requested_ns: now_ns, ..self.refresh };
                 self.fleet.connections[token]
@@ -485,7 +486,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn shed_late(&mut self, now_ns: u64) {
+    fn shed_late_tasks(&mut self, now_ns: u64) {
         for endpoint in 0..self.fleet.endpoints.len() {
             while let Some(task) = self.fleet.endpoints[endpoint].waiting.front().copied() {
                 if now_ns.saturating_sub(task.due_ns) <= self.lag_max_ns {
@@ -507,10 +508,10 @@ impl<'a> Driver<'a> {
                 }
             }
         }
-        self.shed_late(u64::MAX);
+        self.shed_late_tasks(u64::MAX);
     }
 
-    fn primaries(&self) -> usize {
+    fn primary_count(&self) -> usize {
         self.fleet.endpoints.iter().filter(|endpoint| endpoint.is_serving()).count()
     }
 }

@@ -3,18 +3,18 @@
 
 use crate::resp::{ProtocolError, REPLY_BYTES_MAX, Reply, ReplyKind};
 
-const VALUES_END: usize = b"END\r\n".len();
+const END_LINE_BYTES: usize = b"END\r\n".len();
 
 /// Finds the end of the first reply. Returns `Ok(None)` if more bytes are needed.
-pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
+pub(crate) fn scan_reply(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
     let Some(end) = memchr::memchr(b'\n', bytes) else {
         return if bytes.len() > REPLY_BYTES_MAX { Err(ProtocolError::TooLong) } else { Ok(None) };
     };
     let line = bytes[..end].trim_ascii_end();
     let mut tokens = line.split(|&byte| byte == b' ');
     let (kind, more) = match tokens.next().unwrap_or_default() {
-        b"VALUE" => (ReplyKind::Value, length(tokens.nth(2))? + 2 + VALUES_END),
-        b"VA" => (ReplyKind::Value, length(tokens.next())? + 2),
+        b"VALUE" => (ReplyKind::Value, parse_length(tokens.nth(2))? + 2 + END_LINE_BYTES),
+        b"VA" => (ReplyKind::Value, parse_length(tokens.next())? + 2),
         b"STORED" | b"HD" => (ReplyKind::Value, 0),
         b"END" | b"EN" => (ReplyKind::Nil, 0),
         b"ERROR" | b"CLIENT_ERROR" | b"SERVER_ERROR" | b"NOT_STORED" | b"NS" => (ReplyKind::Error, 0),
@@ -24,7 +24,7 @@ pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
     Ok((len <= bytes.len()).then_some(Reply { kind, len }))
 }
 
-fn length(token: Option<&[u8]>) -> Result<usize, ProtocolError> {
+fn parse_length(token: Option<&[u8]>) -> Result<usize, ProtocolError> {
     let text = token.and_then(|token| std::str::from_utf8(token).ok());
     let length = text.and_then(|text| text.parse().ok()).ok_or(ProtocolError::BadLength)?;
     if length > REPLY_BYTES_MAX { Err(ProtocolError::TooLong) } else { Ok(length) }
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reply_is_found_only_when_complete() {
+    fn reply_is_detected_only_when_complete() {
         for (complete, kind) in [
             (b"VALUE key:1 0 5\r\nab\r\nc\r\nEND\r\n".as_slice(), ReplyKind::Value),
             (b"VALUE key:1 0 0\r\n\r\nEND\r\n", ReplyKind::Value),
@@ -48,17 +48,17 @@ mod tests {
             (b"SERVER_ERROR out of memory storing object\r\n", ReplyKind::Error),
         ] {
             for cut in 0..complete.len() {
-                assert_eq!(scan(&complete[..cut]), Ok(None), "cut at {cut} of {complete:?}");
+                assert_eq!(scan_reply(&complete[..cut]), Ok(None), "cut at {cut} of {complete:?}");
             }
             let more = [complete, b"END\r\n"].concat();
-            assert_eq!(scan(&more), Ok(Some(Reply { kind, len: complete.len() })));
+            assert_eq!(scan_reply(&more), Ok(Some(Reply { kind, len: complete.len() })));
         }
     }
 
     #[test]
     fn malformed_reply_is_a_protocol_error() {
-        assert_eq!(scan(b"+OK\r\n"), Err(ProtocolError::UnknownType(b'+')));
-        assert_eq!(scan(b"VALUE key:1 0\r\n"), Err(ProtocolError::BadLength));
-        assert_eq!(scan(b"VA 99999999999\r\n"), Err(ProtocolError::TooLong));
+        assert_eq!(scan_reply(b"+OK\r\n"), Err(ProtocolError::UnknownType(b'+')));
+        assert_eq!(scan_reply(b"VALUE key:1 0\r\n"), Err(ProtocolError::BadLength));
+        assert_eq!(scan_reply(b"VA 99999999999\r\n"), Err(ProtocolError::TooLong));
     }
 }

@@ -74,12 +74,12 @@ impl Quota {
 }
 
 /// The source of operations for an open or a closed loop.
-pub(crate) enum Source {
+pub(crate) enum OpSource {
     Open(Schedule),
     Closed { quota: Quota, pipeline: u32 },
 }
 
-impl Source {
+impl OpSource {
     pub fn new(config: &Config, start_ns: u64) -> Self {
         match config.pace {
             Pace::Open { rate_per_s } => Self::Open(Schedule::new(rate_per_s, config, start_ns)),
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_are_due_evenly_without_drift() {
+    fn operations_are_scheduled_evenly_without_drift() {
         let mut schedule = Schedule::new(30_000.0, &config(RunLength::Time(Duration::from_secs(9))), 500);
         let mut last_ns = 0;
         let mut count = 0_u64;
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn late_driver_gets_every_operation_with_its_scheduled_time() {
+    fn lagging_driver_skips_no_scheduled_operation() {
         let mut schedule = Schedule::new(1_000.0, &config(RunLength::Ops(10)), 0);
         let dues: Vec<u64> = std::iter::from_fn(|| schedule.take(3_500_000)).collect();
         assert_eq!(dues, [0, 1_000_000, 2_000_000, 3_000_000]);

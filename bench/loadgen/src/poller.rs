@@ -14,11 +14,11 @@ use crate::clock::to_timespec;
 /// Maximum number of events per poll. Due operations are sent between polls and between events.
 const EVENTS_MAX: usize = 256;
 const TIMER_TOKEN: u64 = u64::MAX;
-const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
+const ZERO_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 /// A readiness event for a socket.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ready {
+pub(crate) struct ReadyEvent {
     /// The token with which the socket was registered.
     pub token: usize,
     /// The socket is readable, closed or in error. A read distinguishes these cases.
@@ -48,25 +48,25 @@ impl Poller {
 
     /// Registers a socket for read events, and for write events if `write` is true.
     pub fn add(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
-        epoll::add(&self.epoll, socket, EventData::new_u64(token as u64), interest(write))
+        epoll::add(&self.epoll, socket, EventData::new_u64(token as u64), interest_flags(write))
     }
 
     /// Enables or disables write events for a socket.
     pub fn set_write_interest(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
-        epoll::modify(&self.epoll, socket, EventData::new_u64(token as u64), interest(write))
+        epoll::modify(&self.epoll, socket, EventData::new_u64(token as u64), interest_flags(write))
     }
 
     /// Waits for events until `deadline_ns` at the latest, and replaces the contents of `ready` with them.
-    pub fn wait(&mut self, deadline_ns: u64, ready: &mut Vec<Ready>) -> Result<(), Errno> {
+    pub fn wait(&mut self, deadline_ns: u64, ready: &mut Vec<ReadyEvent>) -> Result<(), Errno> {
         ready.clear();
         self.events.clear();
         let timeout = if self.spin {
-            Some(&NO_WAIT)
+            Some(&ZERO_TIMEOUT)
         } else {
             // Use a timerfd, because epoll's own timeout is rounded and is delayed by the thread's timer
             // slack.
             if self.armed_ns != deadline_ns {
-                let at = Itimerspec { it_interval: NO_WAIT, it_value: to_timespec(deadline_ns.max(1)) };
+                let at = Itimerspec { it_interval: ZERO_TIMEOUT, it_value: to_timespec(deadline_ns.max(1)) };
                 timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &at)?;
                 self.armed_ns = deadline_ns;
             }
@@ -81,7 +81,7 @@ impl Poller {
             match event.data.u64() {
                 // An expired timer stays readable until it is rearmed.
                 TIMER_TOKEN => self.armed_ns = 0,
-                token => ready.push(Ready {
+                token => ready.push(ReadyEvent {
                     token: token as usize,
                     readable: flags.intersects(EventFlags::IN | EventFlags::ERR | EventFlags::HUP),
                     writable: flags.intersects(EventFlags::OUT | EventFlags::ERR | EventFlags::HUP),
@@ -92,6 +92,6 @@ impl Poller {
     }
 }
 
-fn interest(write: bool) -> EventFlags {
+fn interest_flags(write: bool) -> EventFlags {
     if write { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN }
 }

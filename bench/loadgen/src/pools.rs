@@ -60,7 +60,7 @@ impl ConnectionPools {
     }
 
     /// Routes all operations to one standalone server.
-    pub fn serve_single(&mut self, host: &str, address: SocketAddr) {
+    pub fn use_standalone_server(&mut self, host: &str, address: SocketAddr) {
         self.endpoints.push(Endpoint::new(host.to_owned(), address));
         self.grow_pools(&[0]);
     }
@@ -73,7 +73,7 @@ impl ConnectionPools {
         let mut owners = Box::new([NO_OWNER; SLOT_COUNT]);
         let mut serving = Vec::new();
         for range in ranges {
-            let Some(endpoint) = self.endpoint(&range.host, range.port, queried_host) else {
+            let Some(endpoint) = self.get_or_add_endpoint(&range.host, range.port, queried_host) else {
                 continue;
             };
             owners[range.start..=range.end].fill(endpoint as u16);
@@ -93,7 +93,7 @@ impl ConnectionPools {
     /// `queried_host`.
     ///
     /// Returns `None` if the host does not resolve or there are too many servers.
-    pub fn endpoint(&mut self, host: &str, port: u16, queried_host: &str) -> Option<usize> {
+    pub fn get_or_add_endpoint(&mut self, host: &str, port: u16, queried_host: &str) -> Option<usize> {
         let host = if host.is_empty() { queried_host } else { host };
         let known = self.endpoints.iter().position(|endpoint| endpoint.port == port && endpoint.host == host);
         if known.is_some() {
@@ -143,7 +143,7 @@ impl ConnectionPools {
 
     /// Picks an available connection to the endpoint: round-robin, or always the same one for a given
     /// `client`.
-    pub fn pick(&mut self, endpoint: usize, client: Option<u32>) -> Option<usize> {
+    pub fn pick_connection(&mut self, endpoint: usize, client: Option<u32>) -> Option<usize> {
         let Endpoint { pool, next, .. } = self.endpoints.get_mut(endpoint)?;
         if let Some(client) = client {
             let token = *pool.get(client as usize % pool.len().max(1))?;
@@ -164,14 +164,14 @@ impl ConnectionPools {
     }
 
     /// Returns an established connection, searching from index `start` so that retries rotate.
-    pub fn any_up(&self, start: usize) -> Option<usize> {
+    pub fn find_live_connection(&self, start: usize) -> Option<usize> {
         let count = self.connections.len();
         (0..count).map(|step| (start + step) % count).find(|&token| self.connections[token].is_up())
     }
 
     /// Starts the connection attempts that are due. Returns the tokens and errors of attempts that failed or
     /// timed out.
-    pub fn connect_due(&mut self, poller: &Poller, now_ns: u64) -> Vec<(usize, Errno)> {
+    pub fn start_due_connects(&mut self, poller: &Poller, now_ns: u64) -> Vec<(usize, Errno)> {
         let mut failed = Vec::new();
         for (token, connection) in self.connections.iter_mut().enumerate() {
             let endpoint = &self.endpoints[connection.endpoint];
@@ -204,7 +204,7 @@ impl ConnectionPools {
     }
 
     /// Returns true if all connections to servers that own slots are established.
-    pub fn all_up(&self) -> bool {
+    pub fn all_connected(&self) -> bool {
         self.connections
             .iter()
             .all(|connection| connection.is_up() || !self.endpoints[connection.endpoint].serving)
@@ -285,13 +285,13 @@ mod tests {
     #[test]
     fn empty_host_means_the_queried_host() {
         let mut fleet = ConnectionPools::new(1);
-        let first = fleet.endpoint("", 7, "127.0.0.1");
-        assert_eq!(first, fleet.endpoint("127.0.0.1", 7, "::1"));
-        assert_ne!(first, fleet.endpoint("", 7, "::1"));
+        let first = fleet.get_or_add_endpoint("", 7, "127.0.0.1");
+        assert_eq!(first, fleet.get_or_add_endpoint("127.0.0.1", 7, "::1"));
+        assert_ne!(first, fleet.get_or_add_endpoint("", 7, "::1"));
     }
 
     #[test]
-    fn new_primary_gets_connections_and_old_primary_is_not_reconnected() {
+    fn connections_move_to_the_new_primary() {
         let mut fleet = ConnectionPools::new(4);
         assert!(fleet.apply_slot_table(&[range(0, 99, 1), range(100, 16_383, 2)], ""));
         assert!(fleet.apply_slot_table(&[range(0, 99, 3), range(100, 16_383, 2)], ""));
@@ -302,11 +302,15 @@ mod tests {
     #[test]
     fn only_established_connections_are_picked() {
         let mut fleet = ConnectionPools::new(2);
-        fleet.serve_single("127.0.0.1", "127.0.0.1:1".parse().unwrap());
-        assert_eq!((fleet.pick(0, None), fleet.pick(0, Some(1))), (None, None));
+        fleet.use_standalone_server("127.0.0.1", "127.0.0.1:1".parse().unwrap());
+        assert_eq!((fleet.pick_connection(0, None), fleet.pick_connection(0, Some(1))), (None, None));
         fleet.connections[1].state = ConnectionState::Up;
         assert_eq!(
-            (fleet.pick(0, None), fleet.pick(0, Some(0)), fleet.pick(0, Some(1))),
+            (
+                fleet.pick_connection(0, None),
+                fleet.pick_connection(0, Some(0)),
+                fleet.pick_connection(0, Some(1))
+            ),
             (Some(1), None, Some(1))
         );
     }

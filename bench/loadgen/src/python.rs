@@ -151,16 +151,16 @@ fn to_dict<'py>(py: Python<'py>, report: &Report) -> PyResult<Bound<'py, PyDict>
     dict.set_item("redirects", report.redirects)?;
     dict.set_item("refreshes", report.refreshes)?;
     dict.set_item("connections_lost", report.connections_lost)?;
-    dict.set_item("latency", summary(py, &report.latency)?)?;
-    dict.set_item("read_latency", summary(py, &report.read_latency)?)?;
-    dict.set_item("write_latency", summary(py, &report.write_latency)?)?;
-    dict.set_item("lateness", summary(py, &report.lateness)?)?;
+    dict.set_item("latency", summary_to_dict(py, &report.latency)?)?;
+    dict.set_item("read_latency", summary_to_dict(py, &report.read_latency)?)?;
+    dict.set_item("write_latency", summary_to_dict(py, &report.write_latency)?)?;
+    dict.set_item("lateness", summary_to_dict(py, &report.lateness)?)?;
     dict.set_item("cpu_s", report.cpu_s)?;
     dict.set_item("primaries", report.primaries)?;
     Ok(dict)
 }
 
-fn summary<'py>(py: Python<'py>, summary: &LatencySummary) -> PyResult<Bound<'py, PyDict>> {
+fn summary_to_dict<'py>(py: Python<'py>, summary: &LatencySummary) -> PyResult<Bound<'py, PyDict>> {
     let dict = PyDict::new(py);
     dict.set_item("count", summary.count)?;
     dict.set_item("min_us", summary.min_us)?;

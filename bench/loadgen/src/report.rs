@@ -90,9 +90,9 @@ impl Recorder {
         Self {
             measure_from_ns,
             last_reply_ns: measure_from_ns,
-            reads: histogram(),
-            writes: histogram(),
-            lateness: histogram(),
+            reads: new_histogram(),
+            writes: new_histogram(),
+            lateness: new_histogram(),
             report: Report::default(),
         }
     }
@@ -163,7 +163,7 @@ impl Recorder {
     pub fn finish(self, interrupted: bool, primaries: usize, cpu_ns: u64) -> Report {
         let elapsed_s = (self.last_reply_ns - self.measure_from_ns) as f64 / SECOND_NS as f64;
         let mut all = self.reads.clone();
-        // Both come from `histogram` and have the same bounds, so the merge cannot fail.
+        // Both come from `new_histogram` and have the same bounds, so the merge cannot fail.
         if all.add(&self.writes).is_err() {
             all.reset();
         }
@@ -173,10 +173,10 @@ impl Recorder {
             rate_per_s,
             saturated: self.report.ops_shed > 0,
             interrupted,
-            latency: summary(&all),
-            read_latency: summary(&self.reads),
-            write_latency: summary(&self.writes),
-            lateness: summary(&self.lateness),
+            latency: summarize(&all),
+            read_latency: summarize(&self.reads),
+            write_latency: summarize(&self.writes),
+            lateness: summarize(&self.lateness),
             cpu_s: cpu_ns as f64 / SECOND_NS as f64,
             primaries,
             ..self.report
@@ -184,12 +184,12 @@ impl Recorder {
     }
 }
 
-fn histogram() -> Histogram<u64> {
+fn new_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(LATENCY_NS_MIN, LATENCY_NS_MAX, SIGNIFICANT_DIGITS)
         .expect("the bounds are constants that hdrhistogram accepts")
 }
 
-fn summary(histogram: &Histogram<u64>) -> LatencySummary {
+fn summarize(histogram: &Histogram<u64>) -> LatencySummary {
     if histogram.is_empty() {
         return LatencySummary::default();
     }
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn latency_is_measured_from_the_scheduled_time_and_excludes_the_warmup() {
+    fn latency_is_measured_from_the_scheduled_time_after_warmup() {
         let mut recorder = Recorder::new(1_000_000);
         for (due_ns, reply_ns) in [(999_999, 9_000_000), (1_000_000, 6_000_000), (2_000_000, 3_000_000)] {
             let task = task(OpKind::Read, due_ns);

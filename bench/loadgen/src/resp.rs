@@ -46,7 +46,7 @@ impl fmt::Display for ProtocolError {
 
 /// Finds the end of the first reply. Returns `Ok(None)` if more bytes are needed. Skips bulk strings in
 /// constant time.
-pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
+pub(crate) fn scan_reply(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
     let mut kind = None;
     let mut position = 0;
     let mut elements_left: usize = 1;
@@ -59,14 +59,14 @@ pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
         let element = match tag {
             b'+' | b':' => ReplyKind::Value,
             b'-' => ReplyKind::Error,
-            b'$' => match length(line)? {
+            b'$' => match parse_length(line)? {
                 None => ReplyKind::Nil,
                 Some(len) => {
                     position += len + 2;
                     ReplyKind::Value
                 }
             },
-            b'*' => match length(line)? {
+            b'*' => match parse_length(line)? {
                 None => ReplyKind::Nil,
                 Some(len) => {
                     elements_left += len;
@@ -101,8 +101,8 @@ fn line_at(bytes: &[u8], position: usize) -> Result<Option<Line<'_>>, ProtocolEr
 }
 
 /// Parses a length. Returns `None` for -1, which means null.
-fn length(line: &[u8]) -> Result<Option<usize>, ProtocolError> {
-    match integer(line)? {
+fn parse_length(line: &[u8]) -> Result<Option<usize>, ProtocolError> {
+    match parse_integer(line)? {
         -1 => Ok(None),
         length => match usize::try_from(length) {
             Ok(length) if length <= REPLY_BYTES_MAX => Ok(Some(length)),
@@ -112,7 +112,7 @@ fn length(line: &[u8]) -> Result<Option<usize>, ProtocolError> {
     }
 }
 
-fn integer(line: &[u8]) -> Result<i64, ProtocolError> {
+fn parse_integer(line: &[u8]) -> Result<i64, ProtocolError> {
     std::str::from_utf8(line).ok().and_then(|text| text.parse().ok()).ok_or(ProtocolError::BadLength)
 }
 
@@ -126,7 +126,7 @@ pub(crate) enum Value {
     Array(Vec<Value>),
 }
 
-/// Parses one complete reply, as delimited by [`scan`]. Returns `None` if it is malformed or nested too
+/// Parses one complete reply, as delimited by [`scan_reply`]. Returns `None` if it is malformed or nested too
 /// deeply.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Value> {
     parse_at(bytes, &mut 0, 0)
@@ -138,8 +138,8 @@ fn parse_at(bytes: &[u8], position: &mut usize, depth: usize) -> Option<Value> {
     Some(match tag {
         b'+' => Value::Text(line.to_vec()),
         b'-' => Value::Error(line.to_vec()),
-        b':' => Value::Integer(integer(line).ok()?),
-        b'$' => match length(line).ok()? {
+        b':' => Value::Integer(parse_integer(line).ok()?),
+        b'$' => match parse_length(line).ok()? {
             None => Value::Nil,
             Some(len) => {
                 let text = bytes.get(after..after + len)?.to_vec();
@@ -147,7 +147,7 @@ fn parse_at(bytes: &[u8], position: &mut usize, depth: usize) -> Option<Value> {
                 Value::Text(text)
             }
         },
-        b'*' if depth < DEPTH_MAX => match length(line).ok()? {
+        b'*' if depth < DEPTH_MAX => match parse_length(line).ok()? {
             None => Value::Nil,
             Some(len) => {
                 // The length comes from the peer and is untrusted, so do not preallocate.
@@ -166,24 +166,24 @@ fn parse_at(bytes: &[u8], position: &mut usize, depth: usize) -> Option<Value> {
 mod tests {
     use super::*;
 
-    const NESTED: &[u8] = b"*3\r\n:0\r\n*2\r\n$9\r\n127.0.0.1\r\n:7000\r\n$-1\r\n";
+    const NESTED_REPLY: &[u8] = b"*3\r\n:0\r\n*2\r\n$9\r\n127.0.0.1\r\n:7000\r\n$-1\r\n";
 
     #[test]
-    fn reply_is_found_only_when_complete() {
+    fn reply_is_detected_only_when_complete() {
         for complete in
-            [b"+OK\r\n".as_slice(), b":12\r\n", b"$5\r\nab\r\nc\r\n", b"$0\r\n\r\n", b"*0\r\n", NESTED]
+            [b"+OK\r\n".as_slice(), b":12\r\n", b"$5\r\nab\r\nc\r\n", b"$0\r\n\r\n", b"*0\r\n", NESTED_REPLY]
         {
             for cut in 0..complete.len() {
-                assert_eq!(scan(&complete[..cut]), Ok(None), "cut at {cut} of {complete:?}");
+                assert_eq!(scan_reply(&complete[..cut]), Ok(None), "cut at {cut} of {complete:?}");
             }
             let more = [complete, b"+NEXT\r\n"].concat();
-            assert_eq!(scan(&more), Ok(Some(Reply { kind: ReplyKind::Value, len: complete.len() })));
+            assert_eq!(scan_reply(&more), Ok(Some(Reply { kind: ReplyKind::Value, len: complete.len() })));
         }
     }
 
     #[test]
     fn nulls_and_errors_are_distinguished() {
-        let kind = |bytes| scan(bytes).unwrap().unwrap().kind;
+        let kind = |bytes| scan_reply(bytes).unwrap().unwrap().kind;
         assert_eq!(kind(b"$-1\r\n"), ReplyKind::Nil);
         assert_eq!(kind(b"*-1\r\n"), ReplyKind::Nil);
         assert_eq!(kind(b"-MOVED 1 :7000\r\n"), ReplyKind::Error);
@@ -192,23 +192,23 @@ mod tests {
 
     #[test]
     fn malformed_reply_is_a_protocol_error() {
-        assert_eq!(scan(b"HTTP/1.1 200\r\n"), Err(ProtocolError::UnknownType(b'H')));
-        assert_eq!(scan(b"$x\r\n"), Err(ProtocolError::BadLength));
-        assert_eq!(scan(b"$-2\r\n"), Err(ProtocolError::BadLength));
-        assert_eq!(scan(b"$99999999999\r\n"), Err(ProtocolError::TooLong));
+        assert_eq!(scan_reply(b"HTTP/1.1 200\r\n"), Err(ProtocolError::UnknownType(b'H')));
+        assert_eq!(scan_reply(b"$x\r\n"), Err(ProtocolError::BadLength));
+        assert_eq!(scan_reply(b"$-2\r\n"), Err(ProtocolError::BadLength));
+        assert_eq!(scan_reply(b"$99999999999\r\n"), Err(ProtocolError::TooLong));
     }
 
     #[test]
     fn parse_returns_the_reply_content() {
         let node = Value::Array(vec![Value::Text(b"127.0.0.1".to_vec()), Value::Integer(7000)]);
-        assert_eq!(parse(NESTED), Some(Value::Array(vec![Value::Integer(0), node, Value::Nil])));
+        assert_eq!(parse(NESTED_REPLY), Some(Value::Array(vec![Value::Integer(0), node, Value::Nil])));
         assert_eq!(parse(b"-ERR no\r\n"), Some(Value::Error(b"ERR no".to_vec())));
     }
 
     #[test]
     fn parse_rejects_excessive_nesting() {
         let deep = [b"*1\r\n".repeat(DEPTH_MAX + 1), b":1\r\n".to_vec()].concat();
-        assert!(scan(&deep).unwrap().is_some());
+        assert!(scan_reply(&deep).unwrap().is_some());
         assert_eq!(parse(&deep), None);
     }
 }

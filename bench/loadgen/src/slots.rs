@@ -55,14 +55,14 @@ pub(crate) struct SlotRange {
 /// Extracts the primary of each range from a CLUSTER SLOTS reply, skipping invalid ranges.
 ///
 /// Returns `None` if the reply is not an array, for example an error.
-pub(crate) fn slot_ranges(reply: &Value) -> Option<Vec<SlotRange>> {
+pub(crate) fn parse_slot_ranges(reply: &Value) -> Option<Vec<SlotRange>> {
     let Value::Array(rows) = reply else {
         return None;
     };
-    Some(rows.iter().filter_map(slot_range).collect())
+    Some(rows.iter().filter_map(parse_slot_range).collect())
 }
 
-fn slot_range(row: &Value) -> Option<SlotRange> {
+fn parse_slot_range(row: &Value) -> Option<SlotRange> {
     let Value::Array(fields) = row else {
         return None;
     };
@@ -83,7 +83,7 @@ fn slot_range(row: &Value) -> Option<SlotRange> {
 }
 
 /// Split `host:port`, as MOVED and ASK name a node; the host may be empty or an IPv6 address.
-pub(crate) fn host_and_port(endpoint: &str) -> Option<(&str, u16)> {
+pub(crate) fn split_host_port(endpoint: &str) -> Option<(&str, u16)> {
     let (host, port) = endpoint.rsplit_once(':')?;
     Some((host, port.parse().ok()?))
 }
@@ -107,12 +107,12 @@ mod tests {
     }
 
     #[test]
-    fn ranges_contain_their_primary_address() {
+    fn slot_ranges_include_their_primary_address() {
         let reply = Value::Array(vec![
             row(0, 99, Value::Text(b"127.0.0.1".to_vec()), 7000),
             row(100, 16_383, Value::Nil, 7001),
         ]);
-        let ranges = slot_ranges(&reply).unwrap();
+        let ranges = parse_slot_ranges(&reply).unwrap();
         assert_eq!(ranges[0], SlotRange { start: 0, end: 99, host: "127.0.0.1".into(), port: 7000 });
         assert_eq!((ranges[1].host.as_str(), ranges[1].port), ("", 7001));
     }
@@ -126,14 +126,14 @@ mod tests {
             row(9, 8, host(), 1),
             row(1, 2, host(), 70_000),
         ];
-        assert_eq!(slot_ranges(&Value::Array(rows)), Some(Vec::new()));
-        assert_eq!(slot_ranges(&Value::Error(b"ERR".to_vec())), None);
+        assert_eq!(parse_slot_ranges(&Value::Array(rows)), Some(Vec::new()));
+        assert_eq!(parse_slot_ranges(&Value::Error(b"ERR".to_vec())), None);
     }
 
     #[test]
     fn endpoints_split_at_the_last_colon() {
-        assert_eq!(host_and_port("::1:7000"), Some(("::1", 7000)));
-        assert_eq!(host_and_port(":7000"), Some(("", 7000)));
-        assert_eq!(host_and_port("host"), None);
+        assert_eq!(split_host_port("::1:7000"), Some(("::1", 7000)));
+        assert_eq!(split_host_port(":7000"), Some(("", 7000)));
+        assert_eq!(split_host_port("host"), None);
     }
 }

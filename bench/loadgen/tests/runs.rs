@@ -65,7 +65,7 @@ fn default_reply(command: &[String]) -> Vec<u8> {
     }
 }
 
-fn open_loop(port: u16, rate_per_s: f64, ops: u64) -> Config {
+fn open_loop_config(port: u16, rate_per_s: f64, ops: u64) -> Config {
     Config {
         pace: Pace::Open { rate_per_s },
         length: RunLength::Ops(ops),
@@ -74,14 +74,14 @@ fn open_loop(port: u16, rate_per_s: f64, ops: u64) -> Config {
     }
 }
 
-fn closed_loop(port: u16, pipeline: u32, ops: u64) -> Config {
-    Config { pace: Pace::Closed { pipeline }, ..open_loop(port, 1.0, ops) }
+fn closed_loop_config(port: u16, pipeline: u32, ops: u64) -> Config {
+    Config { pace: Pace::Closed { pipeline }, ..open_loop_config(port, 1.0, ops) }
 }
 
 #[test]
 fn every_operation_is_answered_and_counted() {
     let port = serve(Arc::new(|command| Some(default_reply(command))));
-    for config in [open_loop(port, 5_000.0, 1_000), closed_loop(port, 16, 1_000)] {
+    for config in [open_loop_config(port, 5_000.0, 1_000), closed_loop_config(port, 16, 1_000)] {
         let report = run(&config).unwrap();
         assert_eq!((report.ops, report.ops_done, report.latency.count), (1_000, 1_000, 1_000));
         assert_eq!(report.hits + report.write_latency.count, 1_000);
@@ -98,7 +98,7 @@ fn misses_and_errors_are_counted_by_kind() {
             _ => default_reply(command),
         })
     }));
-    let report = run(&Config { reads: 1, writes: 1, ..closed_loop(port, 4, 400) }).unwrap();
+    let report = run(&Config { reads: 1, writes: 1, ..closed_loop_config(port, 4, 400) }).unwrap();
     let refused = report.errors["OOM"];
     assert_eq!((report.misses + refused, report.ops_done), (400, report.misses));
     assert!(refused > 0 && report.misses > 0);
@@ -113,7 +113,7 @@ fn server_stall_delays_every_operation_scheduled_during_it() {
         }
         Some(default_reply(command))
     }));
-    let config = Config { connections: 1, reads: 1, writes: 0, ..open_loop(port, 1_000.0, 500) };
+    let config = Config { connections: 1, reads: 1, writes: 0, ..open_loop_config(port, 1_000.0, 500) };
     let report = run(&config).unwrap();
     // 300 of the 500 operations were scheduled during the stall, half of them at least 150 ms before its end.
     assert_eq!(report.ops_done, 500);
@@ -126,8 +126,11 @@ fn a_server_that_never_answers_is_reported_as_saturated() {
     let port = serve(Arc::new(|command| {
         Some(if command[0] == "CLUSTER" { default_reply(command) } else { Vec::new() })
     }));
-    let config =
-        Config { connections: 1, lag_max: Duration::from_millis(100), ..open_loop(port, 5_000.0, 2_000) };
+    let config = Config {
+        connections: 1,
+        lag_max: Duration::from_millis(100),
+        ..open_loop_config(port, 5_000.0, 2_000)
+    };
     let report = run(&config).unwrap();
     assert!(report.saturated);
     assert_eq!((report.ops, report.ops_done), (2_000, 0));
@@ -141,7 +144,7 @@ fn lost_connection_is_counted_and_reestablished() {
         let lose = command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 50;
         (!lose).then(|| default_reply(command))
     }));
-    let report = run(&Config { connections: 1, ..open_loop(port, 1_000.0, 300) }).unwrap();
+    let report = run(&Config { connections: 1, ..open_loop_config(port, 1_000.0, 300) }).unwrap();
     assert_eq!(report.connections_lost, 1);
     let lost = report.errors["connection lost"];
     assert_eq!((report.ops, report.ops_done), (300, 300 - lost));
@@ -155,19 +158,19 @@ fn malformed_reply_closes_the_connection_but_the_run_continues() {
         let garbage = command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 50;
         Some(if garbage { b"garbage\r\n".to_vec() } else { default_reply(command) })
     }));
-    let report = run(&Config { connections: 1, ..closed_loop(port, 1, 300) }).unwrap();
+    let report = run(&Config { connections: 1, ..closed_loop_config(port, 1, 300) }).unwrap();
     assert_eq!(report.errors["protocol error: unknown reply type 0x67"], 1);
     assert_eq!(report.ops_done, 299);
 }
 
 /// Returns a CLUSTER SLOTS reply that assigns all slots to one server.
-fn all_slots(port: u64) -> Vec<u8> {
+fn all_slots_reply(port: u64) -> Vec<u8> {
     format!("*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$1\r\nx\r\n").into_bytes()
 }
 
 /// Starts a two-server cluster whose slots all move from the first server to the second after `moved_at`
 /// commands.
-fn moving_cluster(moved_at: u64) -> u16 {
+fn start_migrating_cluster(moved_at: u64) -> u16 {
     let (count, target) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     let (seen, to) = (Arc::clone(&count), Arc::clone(&target));
     let first = serve(Arc::new(move |command| {
@@ -177,7 +180,7 @@ fn moving_cluster(moved_at: u64) -> u16 {
             (ports >> 16, ports & 0xFFFF)
         };
         Some(match command[0].as_str() {
-            "CLUSTER" => all_slots(if moved { other } else { own }),
+            "CLUSTER" => all_slots_reply(if moved { other } else { own }),
             _ if moved => format!("-MOVED 1 127.0.0.1:{other}\r\n").into_bytes(),
             _ => {
                 seen.fetch_add(1, Ordering::Relaxed);
@@ -188,7 +191,7 @@ fn moving_cluster(moved_at: u64) -> u16 {
     let to = Arc::clone(&target);
     let second = serve(Arc::new(move |command| {
         Some(match command[0].as_str() {
-            "CLUSTER" => all_slots(to.load(Ordering::Relaxed) & 0xFFFF),
+            "CLUSTER" => all_slots_reply(to.load(Ordering::Relaxed) & 0xFFFF),
             _ => default_reply(command),
         })
     }));
@@ -199,11 +202,11 @@ fn moving_cluster(moved_at: u64) -> u16 {
 #[test]
 fn moved_redirect_is_followed_and_refreshes_the_slot_table() {
     for pipeline in [1, 8] {
-        let report = run(&closed_loop(moving_cluster(200), pipeline, 2_000)).unwrap();
+        let report = run(&closed_loop_config(start_migrating_cluster(200), pipeline, 2_000)).unwrap();
         assert_eq!((report.ops, report.ops_done), (2_000, 2_000), "{report:?}");
         assert!(report.redirects > 0 && report.errors.is_empty(), "{report:?}");
     }
-    let report = run(&open_loop(moving_cluster(200), 4_000.0, 2_000)).unwrap();
+    let report = run(&open_loop_config(start_migrating_cluster(200), 4_000.0, 2_000)).unwrap();
     assert_eq!((report.ops_done, report.primaries), (2_000, 1), "{report:?}");
     assert!(report.refreshes > 0 && report.redirects > 0, "{report:?}");
 }
@@ -215,20 +218,20 @@ fn redirect_loop_fails_after_the_redirect_limit() {
     let port = serve(Arc::new(move |command| {
         let own = to.load(Ordering::Relaxed);
         Some(match command[0].as_str() {
-            "CLUSTER" => all_slots(own),
+            "CLUSTER" => all_slots_reply(own),
             _ => format!("-MOVED 1 127.0.0.1:{own}\r\n").into_bytes(),
         })
     }));
     own_port.store(u64::from(port), Ordering::Relaxed);
-    let report = run(&closed_loop(port, 1, 20)).unwrap();
+    let report = run(&closed_loop_config(port, 1, 20)).unwrap();
     assert_eq!((report.errors["too many redirects"], report.redirects), (20, 100));
 }
 
 #[test]
 fn unreachable_server_or_missing_cluster_is_an_error() {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    assert!(matches!(run(&closed_loop(port, 1, 1)), Err(RunError::Connect { .. })));
+    assert!(matches!(run(&closed_loop_config(port, 1, 1)), Err(RunError::Connect { .. })));
     let standalone = serve(Arc::new(|command| Some(default_reply(command))));
-    let config = Config { topology: Topology::Cluster, ..closed_loop(standalone, 1, 1) };
+    let config = Config { topology: Topology::Cluster, ..closed_loop_config(standalone, 1, 1) };
     assert!(matches!(run(&config), Err(RunError::NoCluster { .. })));
 }

@@ -31,14 +31,14 @@ fn main() {
         let name =
             path.file_name().expect("a directory entry has a file name").to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).expect("the Lua sources should be readable UTF-8 text");
-        fs::write(edited.join(&name), apply(&name, text)).expect("OUT_DIR should be writable");
+        fs::write(edited.join(&name), apply_patches(&name, text)).expect("OUT_DIR should be writable");
     }
     compile(&edited);
 }
 
 /// Applies the patches for one file. Panics if a patch does not match exactly as often as expected, because a
 /// silently skipped patch could leave a vulnerability.
-fn apply(file: &str, mut text: String) -> String {
+fn apply_patches(file: &str, mut text: String) -> String {
     for Patch { old, new, occurrences: times, .. } in PATCHES.iter().filter(|edit| edit.file == file) {
         let found = text.matches(old).count();
         assert_eq!(found, *times, "Lua's {file} does not match a patch in build/edits.rs: {old}");

@@ -15,7 +15,7 @@ use pycluster_engine::slot::SLOT_COUNT;
 use rustix::event::{PollFd, PollFlags, poll};
 
 /// Time budget of one event-loop iteration in microseconds, the same as in a real node process.
-const TURN_BUDGET_US: u64 = 1_000;
+const ITERATION_BUDGET_US: u64 = 1_000;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args: Vec<String> = std::env::args().skip(1).collect();
@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let fd = engine.fd();
         let mut polled = [PollFd::new(&fd, PollFlags::IN)];
         poll(&mut polled, None)?;
-        for request in engine.turn(TURN_BUDGET_US)? {
+        for request in engine.turn(ITERATION_BUDGET_US)? {
             engine.reply(
                 request.id,
                 &ReplyValue::Error(

@@ -2,13 +2,13 @@
 
 /// Returns the number of set bits.
 #[inline]
-pub fn count(bytes: &[u8]) -> u64 {
+pub fn popcount(bytes: &[u8]) -> u64 {
     #[cfg(target_arch = "x86_64")]
     if bytes.len() >= SIMD_BYTES_MIN && std::arch::is_x86_feature_detected!("avx2") {
         // SAFETY: AVX2 support was just detected at run time, and every CPU with AVX2 also has POPCNT.
-        return unsafe { count_avx2(bytes) };
+        return unsafe { popcount_avx2(bytes) };
     }
-    count_words(bytes)
+    popcount_by_words(bytes)
 }
 
 /// Minimum length in bytes at which CPU feature detection pays off.
@@ -19,44 +19,44 @@ const SIMD_BYTES_MIN: usize = 64;
 // POPCNT.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "avx2,popcnt")]
-fn count_avx2(bytes: &[u8]) -> u64 {
-    count_words(bytes)
+fn popcount_avx2(bytes: &[u8]) -> u64 {
+    popcount_by_words(bytes)
 }
 
 #[inline(always)]
-fn count_words(bytes: &[u8]) -> u64 {
+fn popcount_by_words(bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
     let words: u64 = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
     words + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
 /// Returns the number of set bits in `first..=last`. The range must lie within `bytes`.
-pub fn count_between(bytes: &[u8], first: u64, last: u64) -> u64 {
-    let (first_byte, last_byte) = (byte_of(first), byte_of(last));
+pub fn popcount_in_range(bytes: &[u8], first: u64, last: u64) -> u64 {
+    let (first_byte, last_byte) = (byte_index_of(first), byte_index_of(last));
     let before = bytes[first_byte] & !head_mask(first);
     let after = bytes[last_byte] & !tail_mask(last);
-    count(&bytes[first_byte..=last_byte]) - u64::from(before.count_ones() + after.count_ones())
+    popcount(&bytes[first_byte..=last_byte]) - u64::from(before.count_ones() + after.count_ones())
 }
 
 /// Returns the position of the first bit equal to `bit` in `first..=last`. The range must lie within `bytes`.
-pub fn find_between(bytes: &[u8], bit: bool, first: u64, last: u64) -> Option<u64> {
-    let (first_byte, last_byte) = (byte_of(first), byte_of(last));
+pub fn find_bit_in_range(bytes: &[u8], bit: bool, first: u64, last: u64) -> Option<u64> {
+    let (first_byte, last_byte) = (byte_index_of(first), byte_index_of(last));
     // Invert the byte if necessary, so that matching bits are ones.
     let wanted = |index: usize| if bit { bytes[index] } else { !bytes[index] };
     let head = wanted(first_byte) & head_mask(first);
     if first_byte == last_byte {
-        return position(first_byte, head & tail_mask(last));
+        return first_set_bit_position(first_byte, head & tail_mask(last));
     }
-    position(first_byte, head)
+    first_set_bit_position(first_byte, head)
         .or_else(|| {
             let middle = &bytes[first_byte + 1..last_byte];
             let index = first_byte + 1 + find_byte_other_than(middle, if bit { 0 } else { 0xff })?;
-            position(index, wanted(index))
+            first_set_bit_position(index, wanted(index))
         })
-        .or_else(|| position(last_byte, wanted(last_byte) & tail_mask(last)))
+        .or_else(|| first_set_bit_position(last_byte, wanted(last_byte) & tail_mask(last)))
 }
 
-fn byte_of(bit: u64) -> usize {
+fn byte_index_of(bit: u64) -> usize {
     (bit / 8) as usize
 }
 
@@ -71,7 +71,7 @@ fn tail_mask(bit: u64) -> u8 {
 }
 
 /// Returns the absolute position of the first set bit in `byte`, which is located at `index`.
-fn position(index: usize, byte: u8) -> Option<u64> {
+fn first_set_bit_position(index: usize, byte: u8) -> Option<u64> {
     (byte != 0).then(|| 8 * index as u64 + u64::from(byte.leading_zeros()))
 }
 
@@ -129,7 +129,7 @@ pub fn write_field(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     let shift = 128 - width - (offset % 8) as u32;
     let mask = u128::from(u64::MAX >> (64 - width)) << shift;
     let window = field_window(bytes, offset) & !mask | u128::from(value) << shift & mask;
-    let first = byte_of(offset);
+    let first = byte_index_of(offset);
     let end = (first + FIELD_BYTES_MAX).min(bytes.len());
     bytes[first..end].copy_from_slice(&window.to_be_bytes()[..end - first]);
 }
@@ -138,7 +138,7 @@ pub fn write_field(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
 #[inline]
 fn field_window(bytes: &[u8], offset: u64) -> u128 {
     let mut window = [0; 16];
-    let rest = bytes.get(byte_of(offset)..).unwrap_or_default();
+    let rest = bytes.get(byte_index_of(offset)..).unwrap_or_default();
     let rest = &rest[..rest.len().min(FIELD_BYTES_MAX)];
     window[..rest.len()].copy_from_slice(rest);
     u128::from_be_bytes(window)
@@ -150,7 +150,7 @@ mod tests {
 
     use super::*;
 
-    fn bits(bytes: &[u8]) -> Vec<bool> {
+    fn unpack_bits(bytes: &[u8]) -> Vec<bool> {
         bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte >> (7 - bit) & 1 == 1)).collect()
     }
 
@@ -166,11 +166,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn count_and_find_match_a_bit_by_bit_model((bytes, first, last) in bytes_and_range(), bit: bool) {
-            let part = &bits(&bytes)[first as usize..=last as usize];
-            prop_assert_eq!(count_between(&bytes, first, last), part.iter().filter(|bit| **bit).count() as u64);
+        fn bitcount_and_bitpos_match_a_bit_by_bit_model((bytes, first, last) in bytes_and_range(), bit: bool) {
+            let part = &unpack_bits(&bytes)[first as usize..=last as usize];
+            prop_assert_eq!(popcount_in_range(&bytes, first, last), part.iter().filter(|bit| **bit).count() as u64);
             let found = part.iter().position(|other| *other == bit).map(|index| first + index as u64);
-            prop_assert_eq!(find_between(&bytes, bit, first, last), found);
+            prop_assert_eq!(find_bit_in_range(&bytes, bit, first, last), found);
         }
 
         #[test]
@@ -183,18 +183,18 @@ mod tests {
             let end = offset as usize + width as usize;
             let mut padded = bytes.clone();
             padded.resize(bytes.len().max(end.div_ceil(8)), 0);
-            let before = bits(&padded);
+            let before = unpack_bits(&padded);
             let number = |bits: &[bool]| bits.iter().fold(0u64, |number, bit| number << 1 | u64::from(*bit));
             prop_assert_eq!(read_field(&bytes, offset, width), number(&before[offset as usize..end]));
             write_field(&mut padded, offset, width, value);
-            let after = bits(&padded);
+            let after = unpack_bits(&padded);
             prop_assert_eq!(number(&after[offset as usize..end]), value & u64::MAX >> (64 - width));
             prop_assert_eq!(&after[..offset as usize], &before[..offset as usize]);
             prop_assert_eq!(&after[end..], &before[end..]);
         }
 
         #[test]
-        fn combine_pads_the_shorter_string_with_zeros(
+        fn bitop_pads_the_shorter_string_with_zeros(
             one in prop::collection::vec(any::<u8>(), 0..50),
             other in prop::collection::vec(any::<u8>(), 0..50),
         ) {

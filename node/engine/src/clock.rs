@@ -65,14 +65,14 @@ pub fn ticks() -> u64 {
 /// Converts a difference of [`ticks`] to microseconds.
 #[inline]
 pub fn ticks_to_us(ticks: u64) -> f64 {
-    ticks as f64 * *US_PER_TICK.get_or_init(calibrate)
+    ticks as f64 * *US_PER_TICK.get_or_init(calibrate_ticks)
 }
 
 static US_PER_TICK: OnceLock<f64> = OnceLock::new();
 
 /// Measures the counter against the monotonic clock for 1 ms. The resulting accuracy of 0.1% is enough for
 /// command statistics.
-fn calibrate() -> f64 {
+fn calibrate_ticks() -> f64 {
     let (start_us, start_ticks) = (monotonic_us(), ticks());
     loop {
         let elapsed_us = monotonic_us() - start_us;
@@ -111,13 +111,13 @@ impl Rng {
 
     /// Returns a number in `0..bound`, or 0 if `bound` is 0. The bias is below `bound` / 2^64.
     #[inline]
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub fn next_below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
     /// Returns a number in `0.0..1.0`.
     #[inline]
-    pub fn unit(&mut self) -> f64 {
+    pub fn next_f64(&mut self) -> f64 {
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 }
@@ -147,12 +147,12 @@ mod tests {
     fn rng_is_deterministic_and_stays_below_the_bound() {
         let (mut a, mut b) = (Rng::from_seed(7), Rng::from_seed(7));
         for _ in 0..1_000 {
-            let value = a.below(10);
-            assert_eq!(value, b.below(10));
+            let value = a.next_below(10);
+            assert_eq!(value, b.next_below(10));
             assert!(value < 10);
         }
-        assert_eq!(a.below(0), 0);
-        assert!(a.unit() < 1.0);
+        assert_eq!(a.next_below(0), 0);
+        assert!(a.next_f64() < 1.0);
     }
 
     #[test]

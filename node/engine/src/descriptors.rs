@@ -39,7 +39,7 @@ pub(crate) struct SpareFd(Option<OwnedFd>);
 
 impl SpareFd {
     /// Opens the spare descriptor, if it is not open and one is available.
-    pub fn fill(&mut self) {
+    pub fn reserve(&mut self) {
         if self.0.is_none() {
             self.0 = rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok();
         }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn client_capacity_is_the_limit_minus_the_reserved_descriptors() {
+    fn maxclients_is_the_fd_limit_minus_reserved_descriptors() {
         assert_eq!(client_capacity(None, 10_000), 10_000);
         assert_eq!(client_capacity(Some(20_000), 10_000), 10_000);
         assert_eq!(client_capacity(Some(1_024), 10_000), 896);
@@ -75,7 +75,7 @@ mod tests {
     fn spare_descriptor_is_released_only_once() {
         let mut reserve = SpareFd::default();
         assert!(!reserve.release());
-        reserve.fill();
+        reserve.reserve();
         assert!(reserve.release());
         assert!(!reserve.release());
     }

@@ -16,11 +16,11 @@ mod slot_import;
 pub use eviction::evict_for_input;
 pub use memcached::{prepare_memcached, run_memcached};
 pub use memcached_binary::{prepare_memcached_binary, run_memcached_binary};
-pub use prepared::{Prepared, prefetch_cells, prefetch_entry, prepare};
+pub use prepared::{PreparedRequest, prefetch_cells, prefetch_entry, prepare};
 pub use replay::replay;
 pub use sampling::{count_keys, count_memcached_keys};
 
-use crate::clients::{Session, SessionFlags, Waiting};
+use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::command_table::{CommandError, CommandSpec, Entry, FirstKey, Flags};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Outcome, execute, execute_with, handler};
@@ -28,7 +28,7 @@ use crate::keyspace::ExpiryMode;
 use crate::memory_limit;
 use crate::ownership::{check_transaction_slot, cluster_slot};
 use crate::resp::{Args, Mark, Reply};
-use crate::scripts::flags_of_script;
+use crate::scripts::script_command_flags;
 use crate::server::Core;
 use crate::server::clients::{AclRequest, needs_replication_check};
 use crate::slot::SlotIndex;
@@ -46,7 +46,7 @@ pub fn run(
     session: &mut Session,
     reply: &mut Reply,
     args: Args<'_>,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
 ) -> Outcome {
     let start = ReplyStart::of(reply);
     if session.flags.contains(SessionFlags::REPLY_SKIP_NEXT) {
@@ -83,7 +83,7 @@ pub fn resume(
     session: &mut Session,
     reply: &mut Reply,
     args: Args<'_>,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
 ) -> Outcome {
     let Ok(entry) = resolve_and_check_arity(prepared.entry, args) else { return Outcome::Done };
     let start = ReplyStart::of(reply);
@@ -118,12 +118,12 @@ fn finish(
     reply: &mut Reply,
     start: ReplyStart,
     outcome: Outcome,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
 ) {
-    const SILENT: SessionFlags = SessionFlags::REPLY_SKIP.union(SessionFlags::REPLY_OFF);
-    if session.flags.intersects(SILENT | SessionFlags::ASKING) {
-        end_asking(session, outcome, prepared);
-        if session.flags.intersects(SILENT) {
+    const NO_REPLY_FLAGS: SessionFlags = SessionFlags::REPLY_SKIP.union(SessionFlags::REPLY_OFF);
+    if session.flags.intersects(NO_REPLY_FLAGS | SessionFlags::ASKING) {
+        clear_asking(session, outcome, prepared);
+        if session.flags.intersects(NO_REPLY_FLAGS) {
             suppress_reply(session, reply, start.mark, outcome);
         }
     }
@@ -134,7 +134,7 @@ fn finish(
             let range = (start.empty_reply_is_result || !range.is_empty()).then_some(range);
             core.server.defer_reply(session, range, reply.request);
         } else {
-            core.server.postpone_reply(session);
+            core.server.retain_reply_dependencies(session);
         }
     }
     core.server.pubsub.deliver_pending(session, reply);
@@ -143,7 +143,7 @@ fn finish(
 
 /// Clears the ASKING flag, which applies only to the next command or to the transaction that it starts.
 #[cold]
-fn end_asking(session: &mut Session, outcome: Outcome, prepared: &Prepared) {
+fn clear_asking(session: &mut Session, outcome: Outcome, prepared: &PreparedRequest) {
     let is_asking_command = prepared.entry.is_some_and(|entry| entry.spec.name == "asking");
     if outcome == Outcome::Done && !is_asking_command && !session.flags.contains(SessionFlags::MULTI) {
         session.flags.remove(SessionFlags::ASKING);
@@ -160,8 +160,8 @@ fn suppress_reply(session: &mut Session, reply: &mut Reply, mark: Mark, outcome:
         return;
     }
     reply.truncate(mark);
-    if matches!(session.waiting, Waiting::Control(_) | Waiting::Until(_)) {
-        session.flags.set(SessionFlags::REPLY_SKIP_CONTROL, skip);
+    if matches!(session.waiting, WaitReason::Control(_) | WaitReason::Until(_)) {
+        session.flags.set(SessionFlags::SKIP_CONTROL_REPLY, skip);
     }
 }
 
@@ -256,7 +256,7 @@ fn check_and_run<const SLOW_PATH: bool>(
     let spec = entry.spec;
     let mut slot = None;
     if flags.contains(Flags::NO_MANDATORY_KEYS) {
-        flags = flags_of_script(&core.server.scripts, &core.server.functions, spec, args);
+        flags = script_command_flags(&core.server.scripts, &core.server.functions, spec, args);
     }
     if SLOW_PATH && session.flags.contains(SessionFlags::MULTI) && flags.contains(Flags::NO_MULTI) {
         let error =
@@ -265,7 +265,7 @@ fn check_and_run<const SLOW_PATH: bool>(
         return Outcome::Done;
     }
     if SLOW_PATH
-        && session.flags.contains(SessionFlags::RESTRICTED)
+        && session.flags.contains(SessionFlags::ACL_RESTRICTED)
         && let Err(error) = core.server.authorize(AclRequest { session, reply, entry, args })
     {
         reject(core, session, reply, spec.name, Some(entry.id), error);
@@ -313,7 +313,7 @@ fn check_and_run<const SLOW_PATH: bool>(
         .and_then(|()| core.server.check_node_state::<SLOW_PATH>(session, reply.protocol, spec, flags));
     if let Err(error) = permitted {
         if core.server.scripts.has_control_request() {
-            session.waiting = Waiting::Turn;
+            session.waiting = WaitReason::Turn;
             return Outcome::Postponed;
         }
         reject(core, session, reply, spec.name, Some(entry.id), error);
@@ -322,7 +322,7 @@ fn check_and_run<const SLOW_PATH: bool>(
     if core.server.pauses.is_active()
         && core.server.is_paused_for(flags, slot.or_else(|| slot_of_exec(spec, session)))
     {
-        session.waiting = Waiting::Pause;
+        session.waiting = WaitReason::Pause;
         return Outcome::Postponed;
     }
     if SLOW_PATH && session.flags.contains(SessionFlags::MULTI) && !is_never_queued(spec) {
@@ -340,7 +340,7 @@ fn check_and_run<const SLOW_PATH: bool>(
         && (core.keyspace.has_snapshot() || core.server.migrations.may_block_writes())
         && writes_held_keys(core, session, spec, args, first_key)
     {
-        session.waiting = Waiting::Snapshot;
+        session.waiting = WaitReason::Snapshot;
         return Outcome::Postponed;
     }
     let Core { keyspace, server, .. } = core;

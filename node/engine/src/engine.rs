@@ -18,7 +18,7 @@ use crate::clock::{Now, Rng, random_seeds};
 use crate::command_table::error_code;
 use crate::commands::registry;
 use crate::config::Config;
-use crate::disk::DirectoryLocked;
+use crate::disk::DirectoryLockedError;
 use crate::evict::SampledEvictor;
 use crate::keyspace::Keyspace;
 use crate::log_lines;
@@ -26,7 +26,7 @@ use crate::migration::Migrations;
 use crate::ownership::Topology;
 use crate::reactor::{Reactor, SocketPermissions};
 use crate::server::observe::info::{self, InfoContext};
-use crate::server::snapshots::cancel;
+use crate::server::snapshots::cancel_snapshot;
 use crate::server::{Core, Identity, Server};
 use crate::snapshot::{Purpose, Snapshots, remove_stale_files};
 use crate::tls::TlsStream;
@@ -59,7 +59,7 @@ impl Engine {
         let users = (!lines.is_empty()).then(|| Users::from_settings(&lines, basis)).transpose();
         let users = users.map_err(EngineError::Invalid)?;
         if users.is_some() && !config.aclfile.is_empty() {
-            return Err(EngineError::Invalid(USERS_DEFINED_TWICE.to_owned()));
+            return Err(EngineError::Invalid(USERS_DEFINED_TWICE_ERROR.to_owned()));
         }
         config.tls.is_member = identity.cluster;
         if identity.cluster {
@@ -184,7 +184,7 @@ impl Engine {
         if let Some(failure) = self.core.server.loading.take_failure() {
             return Err(failure.into());
         }
-        Ok(self.core.server.control.take_outgoing())
+        Ok(self.core.server.control.take_unfetched_requests())
     }
 
     /// Returns the shared-memory heartbeat page, from which other processes can read this node's liveness and
@@ -195,7 +195,7 @@ impl Engine {
     pub fn heartbeat_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
         self.ensure_open()?;
         let server = &mut self.core.server;
-        Ok(server.heartbeat.share(server.commands)?)
+        Ok(server.heartbeat.share_via_memfd(server.commands)?)
     }
 
     /// Accepts writes only under the lease in `file` from now on. With `None`, the topology alone decides.
@@ -254,17 +254,17 @@ impl Engine {
         value.write(&mut client.reply);
         if let Some(partial) = &mut client.session.partial_reply {
             let answer = client.reply.take_since(mark);
-            let Some(full_reply) = partial.fill(request_id, answer) else {
+            let Some(full_reply) = partial.fill_placeholder(request_id, answer) else {
                 return Ok(());
             };
             client.session.partial_reply = None;
             client.reply.raw(&full_reply);
         }
         let flags = &mut client.session.flags;
-        if flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL) {
+        if flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::SKIP_CONTROL_REPLY) {
             client.reply.truncate(mark);
         }
-        flags.remove(SessionFlags::REPLY_SKIP_CONTROL);
+        flags.remove(SessionFlags::SKIP_CONTROL_REPLY);
         Ok(self.reactor.resume(&mut self.core, key)?)
     }
 
@@ -272,7 +272,7 @@ impl Engine {
     ///
     /// # Errors
     /// Another node holds the lock.
-    pub fn lock_directory(&mut self) -> Result<(), DirectoryLocked> {
+    pub fn lock_directory(&mut self) -> Result<(), DirectoryLockedError> {
         let Server { config, file_locks: owner, .. } = &mut self.core.server;
         if config.aof.enabled {
             owner.lock_aof(config)?;
@@ -287,12 +287,12 @@ impl Engine {
     pub fn set_topology(&mut self, topology: Topology) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.set_topology(topology);
-        Ok(self.reactor.topology_changed(&mut self.core)?)
+        Ok(self.reactor.on_topology_changed(&mut self.core)?)
     }
 
     /// Returns the names and values of the settings that match a glob pattern.
     pub fn config_get(&self, pattern: &str) -> Vec<(&'static str, Vec<u8>)> {
-        self.core.server.config.matching(pattern.as_bytes())
+        self.core.server.config.get_matching(pattern.as_bytes())
     }
 
     /// Changes settings atomically.
@@ -312,7 +312,7 @@ impl Engine {
     /// Returns the INFO fields of the given sections, or of the default sections if none are given.
     pub fn info(&self, sections: &[&str]) -> Vec<(String, String)> {
         let subject = InfoContext { keyspace: &self.core.keyspace, server: &self.core.server, session: None };
-        info::fields(&subject, sections)
+        info::collect_fields(&subject, sections)
     }
 
     /// Returns the number of keys in all databases.
@@ -342,12 +342,12 @@ impl Engine {
             self.reactor.stop_listening();
             let server = &mut self.core.server;
             server.aof.drain(&server.stream.log);
-            server.release_deferred();
+            server.release_deferred_replies();
             self.reactor.close_all(&mut self.core);
             self.core.stop_aof();
             // Cancel a running save. The disk thread removes the partial file before it exits.
             let Core { keyspace, server, .. } = &mut self.core;
-            cancel(keyspace, server, Purpose::Save);
+            cancel_snapshot(keyspace, server, Purpose::Save);
             server.snapshots = Snapshots::default();
             server.file_locks.release();
         }
@@ -367,7 +367,7 @@ impl Engine {
     }
 }
 
-const USERS_DEFINED_TWICE: &str =
+const USERS_DEFINED_TWICE_ERROR: &str =
     "users are defined both in the settings and in an ACL file: use only one of the two";
 
 #[cfg(test)]
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn half_closed_client_receives_python_reply_and_pipelined_replies() {
+    fn half_closed_client_receives_replies_to_forwarded_commands() {
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: true };
         let mut engine = Engine::new::<&str>(identity, []).unwrap();
         let port = engine.listen("127.0.0.1", 0).unwrap();

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn take_returns_each_line_once_and_the_newest_are_retained() {
+    fn log_buffer_drains_each_line_once_and_keeps_the_newest() {
         for number in 0..=LINES_MAX {
             add(&format!("line {number} of this test"));
         }

@@ -16,17 +16,17 @@ use crate::observe::LatencyEvent;
 use crate::server::Server;
 
 /// Keys evicted, or batches freed, between two checks of the time budget.
-const STEPS_PER_CHECK: usize = 16;
+const STEPS_PER_TIME_CHECK: usize = 16;
 /// Keys or members freed lazily per step.
-const FREED_PER_STEP: usize = 64;
+const LAZY_FREES_PER_STEP: usize = 64;
 /// Eviction time allowed for a whole batch of requests, as a multiple of the per-command budget. Other
 /// clients wait during that time.
-const BUDGETS_PER_BATCH: u64 = 10;
+const BATCH_TIME_BUDGET_FACTOR: u64 = 10;
 /// Once eviction has taken this long in a batch of requests, reading of large values pauses for the rest of
 /// the batch.
 const HIGH_PRESSURE_US: u64 = 2_000;
 /// When the time budget runs out, usage may remain above the limit by 1/256 of the limit.
-const SLACK_SHIFT: u32 = 8;
+const OVERSHOOT_TOLERANCE_SHIFT: u32 = 8;
 
 /// Eviction continues below the limit by `limit >> AHEAD_SHIFT`, at most `HEADROOM_BYTES_MAX`, so that not every
 /// new key triggers it.
@@ -34,9 +34,9 @@ const HEADROOM_SHIFT: u32 = 14;
 const HEADROOM_BYTES_MAX: u64 = 64 << 10;
 
 /// A single request may cause at most half of the limit to be evicted.
-const DISPLACED_SHIFT: u32 = 1;
+const REQUEST_EVICTION_SHIFT: u32 = 1;
 /// Requests up to this size always pass the size checks.
-const REQUEST_BYTES_MIN: u64 = 1 << 20;
+const ALWAYS_ALLOWED_REQUEST_BYTES: u64 = 1 << 20;
 
 /// Reads allocate a little memory for stats and logs. Until the next write, this may exceed the limit by this
 /// many bytes, or by 1/8 of the limit if that is less.
@@ -71,7 +71,7 @@ pub struct MemoryPressure {
 }
 
 impl MemoryPressure {
-    fn spent_in_batch(&mut self, batch_start_us: u64) -> &mut u64 {
+    fn batch_eviction_us_mut(&mut self, batch_start_us: u64) -> &mut u64 {
         if self.batch_start_us != batch_start_us {
             (self.batch_start_us, self.spent_us) = (batch_start_us, 0);
         }
@@ -111,7 +111,7 @@ pub fn record_within_limit(keyspace: &Keyspace, server: &mut Server) {
 
 /// Records that the limit may have been lowered, so that the memory now in use may be freed in time slices.
 pub fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
-    server.clients.count_buffers(server.config.maxmemory > 0);
+    server.clients.set_buffer_accounting(server.config.maxmemory > 0);
     server.pressure.end_read_overhead();
     (server.pressure.baseline_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
 }
@@ -125,7 +125,7 @@ pub fn charged_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 #[inline]
 fn transient_bytes(server: &Server) -> u64 {
     server.clients.buffers.bytes()
-        + (server.scripts.machine_bytes() + server.functions.machine_bytes()) as u64
+        + (server.scripts.interpreter_bytes() + server.functions.interpreter_bytes()) as u64
 }
 
 /// Whether usage exceeds the limit and this node is currently allowed to evict.
@@ -145,21 +145,21 @@ pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
 /// where the estimate has no effect.
 pub fn update_unevictable_estimate(keyspace: &Keyspace, server: &mut Server) {
     let (limit_bytes, policy) = (server.config.maxmemory, server.config.maxmemory_policy);
-    let is_relevant = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> DISPLACED_SHIFT;
+    let is_relevant = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> REQUEST_EVICTION_SHIFT;
     server.pressure.unevictable_bytes =
         if is_relevant { unevictable_bytes(keyspace, policy, &mut server.rng) } else { 0 };
 }
 
 /// Returns the maximum bytes that may be evicted for one client: half of the limit, but no more than eviction
 /// can actually free. Under `noeviction`, this is the whole limit.
-fn displaced_bytes_max(server: &Server) -> u64 {
+fn client_eviction_bytes_max(server: &Server) -> u64 {
     let limit_bytes = server.config.maxmemory;
     if server.config.maxmemory_policy == Policy::NoEviction {
         return limit_bytes;
     }
     let backlog_bytes = server.stream.log.len().min(backlog_bytes_max(server));
     let fixed_bytes = server.startup_bytes + backlog_bytes + server.pressure.unevictable_bytes;
-    limit_bytes.saturating_sub(fixed_bytes).min(limit_bytes >> DISPLACED_SHIFT)
+    limit_bytes.saturating_sub(fixed_bytes).min(limit_bytes >> REQUEST_EVICTION_SHIFT)
 }
 
 fn backlog_bytes_max(server: &Server) -> u64 {
@@ -187,8 +187,8 @@ pub fn request_bytes_max(
         return u64::MAX;
     }
     let free_bytes = (limit_bytes + received_bytes).saturating_sub(charged_bytes(keyspace, server));
-    let displaced_bytes = displaced_bytes_max(server).saturating_sub(queued_bytes);
-    free_bytes.max(displaced_bytes).max(REQUEST_BYTES_MIN)
+    let displaced_bytes = client_eviction_bytes_max(server).saturating_sub(queued_bytes);
+    free_bytes.max(displaced_bytes).max(ALWAYS_ALLOWED_REQUEST_BYTES)
 }
 
 /// Whether a value of `total_bytes` may be stored, of which `added_bytes` are new.
@@ -196,7 +196,7 @@ pub fn request_bytes_max(
 pub fn may_store(keyspace: &Keyspace, server: &Server, total_bytes: u64, added_bytes: u64) -> bool {
     let limit_bytes = server.config.maxmemory;
     limit_bytes == 0
-        || total_bytes <= REQUEST_BYTES_MIN
+        || total_bytes <= ALWAYS_ALLOWED_REQUEST_BYTES
         || total_bytes <= limit_bytes && added_bytes <= added_bytes_max(keyspace, server)
 }
 
@@ -205,10 +205,10 @@ pub fn may_store(keyspace: &Keyspace, server: &Server, total_bytes: u64, added_b
 pub fn may_queue(keyspace: &Keyspace, server: &Server, queued_bytes: u64) -> bool {
     let limit_bytes = server.config.maxmemory;
     limit_bytes == 0
-        || queued_bytes <= REQUEST_BYTES_MIN
-        || queued_bytes <= displaced_bytes_max(server)
+        || queued_bytes <= ALWAYS_ALLOWED_REQUEST_BYTES
+        || queued_bytes <= client_eviction_bytes_max(server)
         // More memory is free than the eviction for the last request would have left.
-        || charged_bytes(keyspace, server) + REQUEST_BYTES_MIN <= limit_bytes
+        || charged_bytes(keyspace, server) + ALWAYS_ALLOWED_REQUEST_BYTES <= limit_bytes
 }
 
 /// Returns the bytes in use that do not count towards the limit.
@@ -245,9 +245,9 @@ pub fn enforce_limit(
     let limit_bytes = config.maxmemory;
     let budget_us = time_budget_us(u32::try_from(config.maxmemory_eviction_tenacity).unwrap_or_default());
     let batch_start_us = server.now.monotonic_us;
-    let spent_us = *server.pressure.spent_in_batch(batch_start_us);
-    let allowed_us =
-        budget_us.map(|budget_us| budget_us.min((budget_us * BUDGETS_PER_BATCH).saturating_sub(spent_us)));
+    let spent_us = *server.pressure.batch_eviction_us_mut(batch_start_us);
+    let allowed_us = budget_us
+        .map(|budget_us| budget_us.min((budget_us * BATCH_TIME_BUDGET_FACTOR).saturating_sub(spent_us)));
     // Memory usage peaks just before eviction.
     server.stats.memory_peak_bytes = server.stats.memory_peak_bytes.max(keyspace.used_bytes());
     let baseline_bytes = server.pressure.baseline_bytes;
@@ -263,8 +263,8 @@ pub fn enforce_limit(
         }
         let over_bytes = counted_bytes.saturating_sub(limit_bytes);
         if steps > 0
-            && steps % STEPS_PER_CHECK == 0
-            && (used_bytes <= baseline_bytes || over_bytes <= limit_bytes >> SLACK_SHIFT)
+            && steps % STEPS_PER_TIME_CHECK == 0
+            && (used_bytes <= baseline_bytes || over_bytes <= limit_bytes >> OVERSHOOT_TOLERANCE_SHIFT)
             && allowed_us.is_some_and(|allowed_us| monotonic_us() - start_us >= allowed_us)
         {
             break Ok(if over_bytes == 0 {
@@ -276,14 +276,14 @@ pub fn enforce_limit(
         steps += 1;
         // Free already deleted data before evicting anything.
         if keyspace.has_lazy_free_pending() {
-            keyspace.free_step(FREED_PER_STEP);
+            keyspace.free_step(LAZY_FREES_PER_STEP);
         } else if evictor.evict_one(keyspace, &mut server.rng).is_err() && !evict_by_search(keyspace, policy)
         {
             break if over_bytes == 0 { Ok(EvictionOutcome::WithinLimit) } else { Err(NoCandidate) };
         }
     };
     let elapsed_us = monotonic_us() - start_us;
-    *server.pressure.spent_in_batch(batch_start_us) += elapsed_us;
+    *server.pressure.batch_eviction_us_mut(batch_start_us) += elapsed_us;
     server.pressure.baseline_bytes = charged_bytes(keyspace, server);
     server.pressure.dirty_at_last_fit =
         (result == Ok(EvictionOutcome::WithinLimit)).then_some(keyspace.stats.dirty);
@@ -312,5 +312,7 @@ fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
 
 /// Falls back to a full search for an evictable key when most keys are protected.
 fn evict_by_search(keyspace: &mut Keyspace, policy: Policy) -> bool {
-    policy != Policy::NoEviction && keyspace.has_protected() && keyspace.evict_any(policy.is_volatile_only())
+    policy != Policy::NoEviction
+        && keyspace.has_protected_patterns()
+        && keyspace.evict_any(policy.is_volatile_only())
 }

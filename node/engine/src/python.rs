@@ -29,7 +29,7 @@ use crate::version::REDIS_VERSION;
 use control_request::ControlRequest;
 use error::{DirectoryLockedError, EngineError, to_py_err};
 use reply::{Reply, to_reply};
-use settings::{pairs, read_settings, settings_to_dict};
+use settings::{as_slice_pairs, read_settings, settings_to_dict};
 use tls::TlsLink;
 
 /// The data path of one node. The mutex only makes the type `Sync`. It is never locked, because every method
@@ -65,9 +65,9 @@ impl Engine {
     ) -> PyResult<Self> {
         let settings = config.map_or_else(|| Ok(Vec::new()), read_settings)?;
         let identity = Identity { node_id, run_id, cluster };
-        let mut engine = engine::Engine::new(identity, pairs(&settings)).map_err(to_py_err)?;
+        let mut engine = engine::Engine::new(identity, as_slice_pairs(&settings)).map_err(to_py_err)?;
         if member {
-            engine.join_charter();
+            engine.mark_cluster_member();
         }
         Ok(Self(Mutex::new(engine)))
     }
@@ -114,7 +114,7 @@ impl Engine {
     }
 
     fn attach_tls(&mut self, fd: i32, tls: PyRefMut<'_, TlsLink>) -> PyResult<()> {
-        let stream = tls::take(tls)?;
+        let stream = tls::take_stream(tls)?;
         self.core().attach_tls(borrow_fd(fd)?, stream);
         Ok(())
     }
@@ -150,7 +150,7 @@ impl Engine {
 
     #[getter]
     fn plain_clients_count(&mut self) -> usize {
-        self.core().plain_clients_len()
+        self.core().plain_client_count()
     }
 
     #[pyo3(signature = (path, *, mode = None, group = None))]
@@ -204,7 +204,7 @@ impl Engine {
 
     fn config_set(&mut self, settings: &Bound<'_, PyAny>) -> PyResult<()> {
         let settings = read_settings(settings)?;
-        self.core().config_set(pairs(&settings)).map_err(to_py_err)
+        self.core().config_set(as_slice_pairs(&settings)).map_err(to_py_err)
     }
 
     fn load_users(&mut self, text: &[u8], path: &str) -> PyResult<()> {
@@ -321,7 +321,7 @@ impl Engine {
     }
 
     fn bus_lost(&mut self) {
-        self.core().bus_lost();
+        self.core().on_bus_lost();
     }
 
     fn take_subscriptions<'py>(&mut self, py: Python<'py>) -> Option<pubsub::BatchTuple<'py>> {
@@ -396,7 +396,7 @@ impl Engine {
     }
 
     fn replication<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        replication::describe(py, self.core().core())
+        replication::replication_to_dict(py, self.core().core())
     }
 
     #[getter]
@@ -449,11 +449,11 @@ impl Engine {
 
     #[pyo3(signature = (reason, *, ends_in_ms = None))]
     fn pause_writes(&mut self, reason: &str, ends_in_ms: Option<u64>) -> PyResult<u64> {
-        self.core().pause_writes(replication::write_pause(reason)?, ends_in_ms).map_err(to_py_err)
+        self.core().pause_writes(replication::parse_write_pause(reason)?, ends_in_ms).map_err(to_py_err)
     }
 
     fn resume_writes(&mut self, reason: &str) -> PyResult<()> {
-        self.core().resume_writes(replication::write_pause(reason)?).map_err(to_py_err)
+        self.core().resume_writes(replication::parse_write_pause(reason)?).map_err(to_py_err)
     }
 
     #[pyo3(signature = (*, name = None))]

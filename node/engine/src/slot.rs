@@ -36,16 +36,16 @@ impl SlotIndex {
 
 /// A set of slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SlotSet(Box<[u64; SET_WORDS]>);
+pub struct SlotSet(Box<[u64; SLOT_SET_WORDS]>);
 
-const SET_WORDS: usize = SLOT_COUNT as usize / u64::BITS as usize;
+const SLOT_SET_WORDS: usize = SLOT_COUNT as usize / u64::BITS as usize;
 
 /// Size of a slot bitmap in bytes.
 pub const SLOT_BITMAP_BYTES: usize = SLOT_COUNT as usize / 8;
 
 impl Default for SlotSet {
     fn default() -> Self {
-        Self(Box::new([0; SET_WORDS]))
+        Self(Box::new([0; SLOT_SET_WORDS]))
     }
 }
 
@@ -55,7 +55,7 @@ impl SlotSet {
     pub fn from_bitmap(bytes: &[u8]) -> Option<Self> {
         let mut set = Self::default();
         let (words, rest) = bytes.as_chunks();
-        if words.len() != SET_WORDS || !rest.is_empty() {
+        if words.len() != SLOT_SET_WORDS || !rest.is_empty() {
             return None;
         }
         set.0.iter_mut().zip(words).for_each(|(word, bytes)| *word = u64::from_le_bytes(*bytes));
@@ -153,19 +153,19 @@ pub fn pattern_slot(pattern: &[u8]) -> Option<SlotIndex> {
     (close > 1).then(|| key_slot(literal))
 }
 
-const POLYNOMIAL: u16 = 0x1021;
+const CRC16_POLYNOMIAL: u16 = 0x1021;
 
 /// `TABLES[k][b]`: the CRC of byte `b` followed by `k` zero bytes.
-const TABLES: [[u16; 256]; 8] = make_tables();
+const CRC16_TABLES: [[u16; 256]; 8] = make_crc16_tables();
 
-const fn make_tables() -> [[u16; 256]; 8] {
+const fn make_crc16_tables() -> [[u16; 256]; 8] {
     let mut tables = [[0u16; 256]; 8];
     let mut byte = 0;
     while byte < 256 {
         let mut crc = (byte as u16) << 8;
         let mut bit = 0;
         while bit < 8 {
-            crc = if crc & 0x8000 != 0 { (crc << 1) ^ POLYNOMIAL } else { crc << 1 };
+            crc = if crc & 0x8000 != 0 { (crc << 1) ^ CRC16_POLYNOMIAL } else { crc << 1 };
             bit += 1;
         }
         tables[0][byte] = crc;
@@ -190,17 +190,17 @@ fn crc16(bytes: &[u8]) -> u16 {
     let mut crc = 0u16;
     let mut chunks = bytes.chunks_exact(8);
     for chunk in &mut chunks {
-        crc = TABLES[7][usize::from(chunk[0] ^ (crc >> 8) as u8)]
-            ^ TABLES[6][usize::from(chunk[1] ^ crc as u8)]
-            ^ TABLES[5][usize::from(chunk[2])]
-            ^ TABLES[4][usize::from(chunk[3])]
-            ^ TABLES[3][usize::from(chunk[4])]
-            ^ TABLES[2][usize::from(chunk[5])]
-            ^ TABLES[1][usize::from(chunk[6])]
-            ^ TABLES[0][usize::from(chunk[7])];
+        crc = CRC16_TABLES[7][usize::from(chunk[0] ^ (crc >> 8) as u8)]
+            ^ CRC16_TABLES[6][usize::from(chunk[1] ^ crc as u8)]
+            ^ CRC16_TABLES[5][usize::from(chunk[2])]
+            ^ CRC16_TABLES[4][usize::from(chunk[3])]
+            ^ CRC16_TABLES[3][usize::from(chunk[4])]
+            ^ CRC16_TABLES[2][usize::from(chunk[5])]
+            ^ CRC16_TABLES[1][usize::from(chunk[6])]
+            ^ CRC16_TABLES[0][usize::from(chunk[7])];
     }
     for &byte in chunks.remainder() {
-        crc = (crc << 8) ^ TABLES[0][usize::from((crc >> 8) as u8 ^ byte)];
+        crc = (crc << 8) ^ CRC16_TABLES[0][usize::from((crc >> 8) as u8 ^ byte)];
     }
     crc
 }
@@ -214,14 +214,14 @@ mod tests {
         for &byte in bytes {
             crc ^= u16::from(byte) << 8;
             for _ in 0..8 {
-                crc = if crc & 0x8000 != 0 { (crc << 1) ^ POLYNOMIAL } else { crc << 1 };
+                crc = if crc & 0x8000 != 0 { (crc << 1) ^ CRC16_POLYNOMIAL } else { crc << 1 };
             }
         }
         crc
     }
 
     #[test]
-    fn crc16_gives_the_check_value_of_the_specification() {
+    fn crc16_matches_the_specification_test_vector() {
         assert_eq!(crc16(b"123456789"), 0x31C3);
     }
 

@@ -60,7 +60,7 @@ impl Node {
     }
 
     /// Connects `count` more clients, with ids starting at 2. Returns the client ends of their sockets.
-    pub fn connect_others(&mut self, count: usize) -> Vec<UnixStream> {
+    pub fn connect_extra_clients(&mut self, count: usize) -> Vec<UnixStream> {
         let server = &mut self.core.server;
         if server.clients.is_empty() {
             // The session under test is the first client.
@@ -120,7 +120,7 @@ impl Node {
     /// Runs a command with binary arguments.
     pub fn run_binary(&mut self, raw_args: &[&[u8]]) -> Vec<u8> {
         let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.to_vec())).collect();
-        self.run_args(Args::owned(&args))
+        self.run_args(Args::from_owned(&args))
     }
 
     /// Runs a command whose arguments are separately allocated.
@@ -134,12 +134,12 @@ impl Node {
     /// Enables the replication stream, as if a replica were connected.
     pub fn enable_replication(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
-        server.set_stream_wanted(keyspace, true);
-        server.stream.set_messages_wanted(true);
+        server.set_stream_enabled(keyspace, true);
+        server.stream.set_replicates_pubsub(true);
     }
 
     /// Returns the commands replicated since the last call, separated by `; `.
-    pub fn replicated(&mut self) -> String {
+    pub fn take_replicated_commands(&mut self) -> String {
         take_replicated(&mut self.core)
     }
 
@@ -147,7 +147,7 @@ impl Node {
     pub fn expect_replicated(&mut self, cases: &[(&str, &str)]) {
         for (command, replicated) in cases {
             self.run(command);
-            assert_eq!(self.replicated(), *replicated, "{command}");
+            assert_eq!(self.take_replicated_commands(), *replicated, "{command}");
         }
     }
 
@@ -165,7 +165,7 @@ pub fn take_replicated(core: &mut Core) -> String {
     server.dispatch_changes(keyspace);
     let log = &mut server.stream.log;
     let bytes = log.chunks_from(log.start()).collect::<Vec<_>>().concat();
-    *log = Log::at(log.end());
+    *log = Log::starting_at(log.end());
     let (mut parser, mut commands, mut at) = (Parser::default(), Vec::new(), 0);
     while let Ok(Progress::Complete { consumed }) = parser.advance(&bytes[at..], &RequestLimits::default()) {
         let args = parser.args(&bytes[at..]).to_vec();

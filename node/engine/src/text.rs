@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn line_breaks_and_terminal_escapes_are_escaped_and_other_text_is_unchanged() {
+    fn only_line_breaks_and_terminal_control_characters_are_escaped() {
         for (text, escaped) in [
             ("naïve \\ 键", "naïve \\ 键"),
             ("a\r\nb", "a\\x0d\\x0ab"),

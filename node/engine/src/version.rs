@@ -9,7 +9,7 @@ pub const RDB_REDIS_VERSION: &str = "7.2.4";
 /// The Valkey version whose commands and settings are implemented.
 pub const VALKEY_VERSION: Version = Version([9, 1, 0]);
 /// The server name in HELLO. redis-py enables client-side caching only with this name and version 7.4 or later.
-pub const HELLO_SERVER: &str = "redis";
+pub const HELLO_SERVER_NAME: &str = "redis";
 /// The memcached version whose protocol is implemented.
 pub const MEMCACHED_VERSION: &str = "1.6.41";
 /// The server name in INFO.

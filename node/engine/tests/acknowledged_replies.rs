@@ -22,7 +22,7 @@ use pycluster_engine::command_table::{CommandSpec, Flags, Group};
 use pycluster_engine::commands::registry;
 
 /// One key of each type, each in a separate slot.
-const DATA: &[&str] = &[
+const SETUP_COMMANDS: &[&str] = &[
     "SET string 1",
     "SET {string}2 x PX 100000",
     "PFADD hll x y",
@@ -37,10 +37,10 @@ const DATA: &[&str] = &[
     "XREADGROUP GROUP x x COUNT 1 STREAMS stream >",
 ];
 const KEYS: &[&str] = &["string", "{string}2", "hll", "list", "set", "zset", "hash", "stream"];
-const LIBRARY: &str = "#!lua name=x\nredis.register_function{function_name='x', flags={'no-writes'}, callback=function() return 1 end}";
+const LIBRARY_SOURCE: &str = "#!lua name=x\nredis.register_function{function_name='x', flags={'no-writes'}, callback=function() return 1 end}";
 
 /// Valid forms of the commands for which arguments generated from the usage line are rarely valid or effective.
-const EXAMPLES: &[&str] = &[
+const EXAMPLE_COMMANDS: &[&str] = &[
     "BITFIELD string SET i8 0 1",
     "BITOP NOT {string}3 string",
     "CLUSTER COUNTKEYSINSLOT 12291",
@@ -69,11 +69,11 @@ const EXAMPLES: &[&str] = &[
     "ZREMRANGEBYLEX zset - +",
 ];
 /// The payload of DUMP for the string `x`.
-const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
+const DUMP_PAYLOAD: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
 
 /// Name prefixes of the commands that describe a node or a connection rather than the data set. They are
 /// exempt from the rule (see `docs/concepts/reliability.md`).
-const DIAGNOSTICS: &[&str] = &[
+const DIAGNOSTIC_COMMAND_PREFIXES: &[&str] = &[
     "acl|genpass",
     "bgrewriteaof",
     "bgsave",
@@ -98,7 +98,7 @@ const DIAGNOSTICS: &[&str] = &[
     "wait",
 ];
 
-/// A primary and an in-sync replica, both loaded with [`DATA`].
+/// A primary and an in-sync replica, both loaded with [`SETUP_COMMANDS`].
 struct Shard {
     primary: Node,
     replica: Node,
@@ -112,8 +112,8 @@ impl Shard {
         let (mut primary, mut replica) = (Node::new(port, 1), Node::new(port, 2));
         let link = replica.replicate_from(&mut primary);
         let mut shard = Self { primary, replica, link, requests: Vec::new() };
-        shard.send(DATA.iter().map(|line| field_values(line)).collect());
-        shard.send(vec![["FUNCTION", "LOAD", LIBRARY].map(Vec::from).to_vec()]);
+        shard.send(SETUP_COMMANDS.iter().map(|line| split_args(line)).collect());
+        shard.send(vec![["FUNCTION", "LOAD", LIBRARY_SOURCE].map(Vec::from).to_vec()]);
         shard.link.catch_up(&mut shard.primary, &mut shard.replica);
         for (client, _) in shard.requests.drain(..) {
             let replies = shard.primary.receive(client);
@@ -187,9 +187,10 @@ impl Shard {
     }
 }
 
-fn field_values(line: &str) -> Command {
-    let word =
-        |word: &str| if word == "DUMPED" { DUMPED.to_vec() } else { word.replace('\t', " ").into_bytes() };
+fn split_args(line: &str) -> Command {
+    let word = |word: &str| {
+        if word == "DUMPED" { DUMP_PAYLOAD.to_vec() } else { word.replace('\t', " ").into_bytes() }
+    };
     line.split(' ').map(word).collect()
 }
 
@@ -201,15 +202,15 @@ fn format_commands(commands: &[Command]) -> String {
 
 /// Generates deterministic invocations of a command on keys of its type. MIGRATE always targets
 /// `migration_port`.
-fn invocations(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item = Command> {
+fn generate_invocations(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item = Command> {
     let prefix = format!("{} ", spec.name.replace('|', " ").to_ascii_uppercase());
     let examples =
-        EXAMPLES.iter().filter(move |line| line.starts_with(&prefix)).map(|line| field_values(line));
+        EXAMPLE_COMMANDS.iter().filter(move |line| line.starts_with(&prefix)).map(|line| split_args(line));
     let mut rng =
         Rng::from_seed(spec.name.bytes().fold(0, |seed, byte| seed * 31 % 1_000_003 + u64::from(byte)));
     examples.chain(std::iter::repeat_with(move || {
         if spec.name == "migrate" {
-            return field_values(&format!("MIGRATE 127.0.0.1 {migration_port} string 0 1"));
+            return split_args(&format!("MIGRATE 127.0.0.1 {migration_port} string 0 1"));
         }
         let key = match spec.group {
             Group::String | Group::Bitmap => "string",
@@ -219,7 +220,7 @@ fn invocations(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator
             Group::SortedSet | Group::Geo => "zset",
             Group::Hash => "hash",
             Group::Stream => "stream",
-            _ => KEYS[rng.below(KEYS.len() as u64) as usize],
+            _ => KEYS[rng.next_below(KEYS.len() as u64) as usize],
         };
         let bytes: Vec<u8> = (0..128).map(|_| rng.next_u64() as u8).collect();
         let rename = |word: Vec<u8>| match &word[..] {
@@ -227,7 +228,7 @@ fn invocations(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator
             b"c" => format!("{{{key}}}3").into_bytes(),
             _ => word,
         };
-        Choices::new(&bytes).command_for(spec).into_iter().map(rename).collect()
+        Choices::new(&bytes).generate_command_for(spec).into_iter().map(rename).collect()
     }))
 }
 
@@ -235,8 +236,8 @@ fn invocations(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator
 fn wrap_command(command: Command, variant: usize) -> Vec<Command> {
     match variant % 3 {
         0 => vec![command],
-        1 => vec![field_values("MULTI"), command, field_values("PING"), field_values("EXEC")],
-        _ => vec![[field_values("EVAL return(redis.call(unpack(ARGV))) 0"), command].concat()],
+        1 => vec![split_args("MULTI"), command, split_args("PING"), split_args("EXEC")],
+        _ => vec![[split_args("EVAL return(redis.call(unpack(ARGV))) 0"), command].concat()],
     }
 }
 
@@ -248,24 +249,28 @@ fn local_listener() -> (TcpListener, u16) {
 
 #[test]
 fn no_command_reveals_an_unconfirmed_deletion() {
-    const INVOCATIONS: usize = 12;
+    const INVOCATIONS_PER_COMMAND: usize = 12;
     let (_listener, migration_port) = local_listener();
     let mut released = 0;
     for port in [Port::Cluster, Port::Plain] {
         for spec in registry().all() {
             let mut shard = Shard::new(port);
             for (index, key) in KEYS.iter().enumerate() {
-                shard.send(wrap_command(field_values(&format!("DEL {key}")), index));
+                shard.send(wrap_command(split_args(&format!("DEL {key}")), index));
             }
             if spec.group == Group::Scripting {
-                shard.send(vec![field_values("FUNCTION FLUSH")]);
+                shard.send(vec![split_args("FUNCTION FLUSH")]);
             }
             let is_keyed = !spec.key_specs.is_empty();
-            for (index, command) in invocations(spec, migration_port).take(INVOCATIONS).enumerate() {
+            for (index, command) in
+                generate_invocations(spec, migration_port).take(INVOCATIONS_PER_COMMAND).enumerate()
+            {
                 shard.send(wrap_command(command, if is_keyed { index / 4 } else { 0 }));
             }
-            released +=
-                shard.fail_over(DIAGNOSTICS.iter().any(|prefix| spec.name.starts_with(prefix)), false);
+            released += shard.fail_over(
+                DIAGNOSTIC_COMMAND_PREFIXES.iter().any(|prefix| spec.name.starts_with(prefix)),
+                false,
+            );
         }
     }
     assert!(released > 2 * registry().all().count(), "only {released} replies were compared");
@@ -281,7 +286,7 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
     for (index, spec) in writes().enumerate().filter(|(_, spec)| spec.name != "migrate") {
         for (trial, port) in [Port::Cluster, Port::Plain].repeat(3).into_iter().enumerate() {
             let mut shard = Shard::new(port);
-            let mut attempts = invocations(spec, 0).take(ATTEMPTS_MAX);
+            let mut attempts = generate_invocations(spec, 0).take(ATTEMPTS_MAX);
             let mut attempt = |command| {
                 shard.requests.clear();
                 shard.send(wrap_command(command, trial))
@@ -298,12 +303,12 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
             let derived = KEYS.iter().flat_map(|key| [format!("{{{key}}}2"), format!("{{{key}}}3")]);
             for key in KEYS.iter().map(|key| (*key).to_owned()).chain(derived) {
                 shard.send(vec![
-                    field_values(&format!("DUMP {key}")),
-                    field_values(&format!("PEXPIRETIME {key}")),
+                    split_args(&format!("DUMP {key}")),
+                    split_args(&format!("PEXPIRETIME {key}")),
                 ]);
             }
             for line in ["DBSIZE", "KEYS *", "FUNCTION LIST"] {
-                shard.send(vec![field_values(line)]);
+                shard.send(vec![split_args(line)]);
             }
             let released = shard.fail_over(false, trial == index % 6);
             assert!(
@@ -320,9 +325,9 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
 fn deferred_replies_are_sent_unchanged_once_the_replica_has_the_write() {
     for port in [Port::Cluster, Port::Plain] {
         let mut shard = Shard::new(port);
-        shard.send(wrap_command(field_values("INCR string"), 2));
-        shard.send(vec![field_values("GET string"), field_values("LLEN list")]);
-        shard.send(vec![field_values("LLEN list")]);
+        shard.send(wrap_command(split_args("INCR string"), 2));
+        shard.send(vec![split_args("GET string"), split_args("LLEN list")]);
+        shard.send(vec![split_args("LLEN list")]);
         let clients: Vec<ClientKey> = shard.requests.iter().map(|(client, _)| *client).collect();
         let receive =
             |node: &mut Node| clients.iter().map(|client| node.receive(*client)).collect::<Vec<_>>();
@@ -338,14 +343,14 @@ fn wait_does_not_confirm_a_write_lost_in_a_failover() {
         let mut shard = Shard::new(Port::Plain);
         let (writer, reader) = (shard.primary.connect(), shard.primary.connect());
         for line in ["CLIENT CONSISTENCY EVENTUAL", "SET lost 1"] {
-            shard.primary.run(writer, &field_values(line));
+            shard.primary.run(writer, &split_args(line));
         }
         assert_eq!(shard.primary.receive(writer), b"+OK\r\n+OK\r\n");
         shard.replica.core.become_primary();
         shard.fail_back();
-        shard.primary.run(writer, &field_values(wait));
+        shard.primary.run(writer, &split_args(wait));
         assert!(shard.primary.receive(writer).starts_with(b"-NOACK a full sync has replaced"), "{wait}");
-        shard.primary.run(reader, &field_values("WAIT 1 0"));
+        shard.primary.run(reader, &split_args("WAIT 1 0"));
         assert_eq!(shard.primary.receive(reader), b":1\r\n");
     }
 }

@@ -63,13 +63,13 @@ impl Node {
         assert_eq!(self.receive(client, usize::MAX), "");
     }
 
-    fn clients(&mut self) -> usize {
+    fn client_count(&mut self) -> usize {
         self.engine.core_mut().server.clients.len()
     }
 }
 
 #[test]
-fn client_kill_closes_the_victim_and_a_self_kill_replies_first() {
+fn client_kill_closes_other_clients_and_the_caller_after_its_reply() {
     let mut node = Node::new(&[]);
     let (mut killer, mut victim) = (node.connect(), node.connect());
     node.expect(&mut killer, "CLIENT ID\r\n", ":1\r\n");
@@ -78,7 +78,7 @@ fn client_kill_closes_the_victim_and_a_self_kill_replies_first() {
     node.expect_closed(&mut victim);
     node.expect(&mut killer, "CLIENT KILL ID 1 SKIPME no\r\nPING\r\n", ":1\r\n");
     node.expect_closed(&mut killer);
-    assert_eq!(node.clients(), 0);
+    assert_eq!(node.client_count(), 0);
 }
 
 #[test]
@@ -95,10 +95,10 @@ fn mass_disconnect_is_interleaved_with_other_clients_requests() {
     }
     drop(waiting);
     node.serve();
-    assert!(node.clients() > 100, "only {} clients remain after one iteration", node.clients());
+    assert!(node.client_count() > 100, "only {} clients remain after one iteration", node.client_count());
     // No disconnected client may pop the element.
     node.expect(&mut other, "RPUSH k v\r\nLLEN k\r\n", ":1\r\n:1\r\n");
-    while node.clients() > 1 {
+    while node.client_count() > 1 {
         node.serve();
     }
     assert_eq!(node.engine.core_mut().server.blocking.clients_len(), 0);
@@ -190,7 +190,7 @@ fn monitor_that_never_reads_is_disconnected_without_affecting_other_clients() {
     node.expect(&mut monitor, "MONITOR\r\n", "+OK\r\n");
     let request = format!("ECHO {}\r\n", "x".repeat(60_000));
     let start = Instant::now();
-    while node.clients() == 2 {
+    while node.client_count() == 2 {
         assert!(start.elapsed() < TIMEOUT);
         other.write_all(request.as_bytes()).unwrap();
         node.receive(&mut other, 60_010);
@@ -207,7 +207,7 @@ fn client_over_the_hard_output_buffer_limit_is_closed() {
     let (mut greedy, mut other) = (node.connect(), node.connect());
     node.expect(&mut other, &format!("SET k {}\r\n", "x".repeat(60_000)), "+OK\r\n");
     let start = Instant::now();
-    while node.clients() == 2 {
+    while node.client_count() == 2 {
         assert!(start.elapsed() < TIMEOUT);
         // The client never reads, so its socket eventually fills in both directions.
         let _ = greedy.write(b"GET k\r\n");

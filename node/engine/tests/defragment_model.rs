@@ -25,7 +25,7 @@ const COMMANDS_MAX: usize = 100;
 const MEMBERS: usize = 700;
 
 /// Returns commands that create separately allocated collections under the keys that the templates use.
-fn large_collections() -> Vec<Command> {
+fn large_collection_commands() -> Vec<Command> {
     let member = |index: usize| format!("member:{}", index * 7_919 % 1_000);
     let mut commands = Vec::new();
     for (name, key) in [("rpush", "list"), ("sadd", "set"), ("hset", "hash"), ("zadd", "zset")] {
@@ -42,14 +42,14 @@ fn large_collections() -> Vec<Command> {
 
 /// Generates a command that operates on keys.
 fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Command {
-    if choices.below(3) == 0 {
-        let command = choices.command();
+    if choices.choose_below(3) == 0 {
+        let command = choices.generate_command();
         let entry = registry().find(&command[0].to_ascii_lowercase());
         if entry.is_some_and(|entry| !entry.spec.key_specs.is_empty() && entry.spec.name != "migrate") {
             return command;
         }
     }
-    templates::command(choices, now_ms, START_MS)
+    templates::generate_command(choices, now_ms, START_MS)
 }
 
 /// Relocates every allocation that can be moved.
@@ -59,12 +59,12 @@ fn defragment_all(peer: &mut Peer) {
     while keyspace.defragment_step(|| true) {}
 }
 
-fn check(bytes: &[u8], every: usize) -> u64 {
+fn check_replication(bytes: &[u8], every: usize) -> u64 {
     let (mut defragmented, mut reference) =
         (Peer::new(START_MS, 1).into_primary(), Peer::new(START_MS, 1).into_primary());
     let mut choices = Choices::new(bytes);
     let mut transcript = Vec::new();
-    for command in large_collections() {
+    for command in large_collection_commands() {
         defragmented.run(&command);
         reference.run(&command);
     }
@@ -99,13 +99,13 @@ fn check(bytes: &[u8], every: usize) -> u64 {
 #[test]
 fn defragmentation_relocates_the_parts_of_large_collections() {
     // This covers records, list nodes, index nodes and table arrays.
-    assert!(check(&[0; 40], 1) > 1_000);
+    assert!(check_replication(&[0; 40], 1) > 1_000);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
     #[test]
     fn defragmentation_does_not_change_the_data(bytes in prop::collection::vec(any::<u8>(), 1..3_000), every in 1..8usize) {
-        check(&bytes, every);
+        check_replication(&bytes, every);
     }
 }

@@ -30,14 +30,14 @@ use pycluster_engine::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
 const START_MS: i64 = 1_700_000_000_000;
 const COMMANDS_MAX: usize = 600;
-const STEPS_MS: &[i64] = &[0, 1, 30, 700, 2_500];
+const CLOCK_STEPS_MS: &[i64] = &[0, 1, 30, 700, 2_500];
 /// Hash tags that determine the slots. All keys of a command share one tag.
-const TAGS: &[&[u8]] = &[b"{a}", b"{b}", b"{c}"];
+const HASH_TAGS: &[&[u8]] = &[b"{a}", b"{b}", b"{c}"];
 /// Enough members that a value is sent in several parts.
 const LARGE_MEMBER_COUNT: usize = 2_500;
 
 /// Creates a cluster node, which has a single database.
-fn member(unix_ms: i64, seed: u64) -> Peer {
+fn new_cluster_node(unix_ms: i64, seed: u64) -> Peer {
     let mut peer = Peer::new(unix_ms, seed);
     peer.core.keyspace = Keyspace::new([seed, 2, 3, 4], 1);
     peer.core.server.identity.cluster = true;
@@ -45,7 +45,7 @@ fn member(unix_ms: i64, seed: u64) -> Peer {
 }
 
 /// Assigns all slots to node `owner` of two. While node 0 owns them, node 1 is importing them.
-fn set_owner(peer: &mut Peer, index: usize, owner: u16) {
+fn assign_all_slots(peer: &mut Peer, index: usize, owner: u16) {
     let owners = owner.to_le_bytes().repeat(usize::from(SLOT_COUNT));
     let endpoints = vec![("here".to_owned(), 1), ("there".to_owned(), 2)];
     let topology = Topology::new(&owners, endpoints, Some(index), false, None).unwrap();
@@ -55,7 +55,7 @@ fn set_owner(peer: &mut Peer, index: usize, owner: u16) {
 
 /// Generates a command whose keys are all in one slot.
 fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Command {
-    let mut command = match choices.below(40) {
+    let mut command = match choices.choose_below(40) {
         0 => {
             let name = choices.choose(&["RPUSH list", "SADD set", "HSET hash", "ZADD zset"]);
             let members = (0..LARGE_MEMBER_COUNT).map(|member| member.to_string().into_bytes());
@@ -65,14 +65,14 @@ fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Command {
         2 => ["EVAL", "server.call('APPEND', KEYS[1], 'x') server.call('DEL', KEYS[2])", "2", "str", "list"]
             .map(|arg| arg.as_bytes().to_vec())
             .into(),
-        _ => templates::command(choices, now_ms, START_MS),
+        _ => templates::generate_command(choices, now_ms, START_MS),
     };
     let args: Vec<Arg> = command.iter().map(|arg| Arg::from(arg.clone())).collect();
     let entry = registry().find(&command[0]);
     let subcommand = |entry| registry().find_subcommand(entry, command.get(1)?);
     let spec = entry.map(|entry| subcommand(entry).unwrap_or(entry).spec);
-    let keys = spec.and_then(|spec| keys_and_flags(spec, Args::owned(&args)).ok()).unwrap_or_default();
-    let tag = choices.choose(TAGS);
+    let keys = spec.and_then(|spec| keys_and_flags(spec, Args::from_owned(&args)).ok()).unwrap_or_default();
+    let tag = choices.choose(HASH_TAGS);
     for (index, _) in keys {
         command[index] = [tag, &command[index]].concat();
     }
@@ -88,7 +88,7 @@ fn transfer(source: &mut Peer, target: &mut Peer) -> Vec<String> {
 }
 
 /// Acknowledges pending stream entries that were deleted, because no command can recreate them as pending.
-fn acknowledge_deleted(peer: &mut Peer) {
+fn ack_deleted_stream_entries(peer: &mut Peer) {
     // Inside a transaction, the XACK commands would only be queued.
     peer.run(&[b"DISCARD".to_vec()]);
     let (mut commands, mut cursor): (Vec<Command>, _) = (Vec::new(), 0);
@@ -110,14 +110,14 @@ fn acknowledge_deleted(peer: &mut Peer) {
     commands.iter().for_each(|command| peer.run(command));
 }
 
-fn check(bytes: &[u8], clock_skew_hours: i64) {
-    let mut source = member(START_MS, 1);
-    let mut target = member(START_MS + clock_skew_hours * 3_600_000, 7).into_importer();
-    set_owner(&mut source, 0, 0);
-    set_owner(&mut target, 1, 0);
+fn check_replication(bytes: &[u8], clock_skew_hours: i64) {
+    let mut source = new_cluster_node(START_MS, 1);
+    let mut target = new_cluster_node(START_MS + clock_skew_hours * 3_600_000, 7).into_importer();
+    assign_all_slots(&mut source, 0, 0);
+    assign_all_slots(&mut target, 1, 0);
     let mut choices = Choices::new(bytes);
     let mut transcript = Vec::new();
-    let export_start = choices.below(COMMANDS_MAX / 2);
+    let export_start = choices.choose_below(COMMANDS_MAX / 2);
     for index in 0..COMMANDS_MAX {
         if index == export_start {
             let Core { keyspace, server, .. } = &mut source.core;
@@ -128,26 +128,26 @@ fn check(bytes: &[u8], clock_skew_hours: i64) {
             break;
         }
         let now_ms = source.core.server.now.unix_ms();
-        if choices.below(8) == 0 {
+        if choices.choose_below(8) == 0 {
             let Core { keyspace, server, .. } = &mut source.core;
             server.dispatch_changes(keyspace);
-            server.write_exported(keyspace, 1 + choices.below(3_000));
+            server.write_exported_keys(keyspace, 1 + choices.choose_below(3_000));
             transcript.push("    (export step)".to_owned());
             continue;
         }
         let command = next_command(&mut choices, now_ms);
-        source.advance_ms(STEPS_MS[choices.below(STEPS_MS.len())]);
+        source.advance_ms(CLOCK_STEPS_MS[choices.choose_below(CLOCK_STEPS_MS.len())]);
         source.run(&command);
         let escaped = command.iter().take(12).map(|arg| arg.escape_ascii().to_string());
         transcript.push(escaped.collect::<Vec<_>>().join(" "));
     }
     let Core { keyspace, server, .. } = &mut source.core;
-    while !server.write_exported(keyspace, 1_000) {}
+    while !server.write_exported_keys(keyspace, 1_000) {}
     source.expire_all();
-    acknowledge_deleted(&mut source);
+    ack_deleted_stream_entries(&mut source);
     let sent = transfer(&mut source, &mut target);
     assert_eq!(target.core.keyspace.total_len(), 0, "keys that are being imported must be hidden");
-    set_owner(&mut target, 1, 1);
+    assign_all_slots(&mut target, 1, 1);
     let format_transcript = || {
         let sent = sent.iter().map(|line| format!("    -> {}", &line[..line.len().min(200)]));
         transcript.iter().cloned().chain(sent).collect::<Vec<_>>().join("\n")
@@ -167,10 +167,10 @@ proptest! {
         ..ProptestConfig::default()
     })]
     #[test]
-    fn slots_modified_during_migration_arrive_identical(
+    fn slots_modified_during_migration_are_identical_on_the_target(
         bytes in prop::collection::vec(any::<u8>(), 1..8_000),
         clock_skew_hours in -50i64..50,
     ) {
-        check(&bytes, clock_skew_hours);
+        check_replication(&bytes, clock_skew_hours);
     }
 }

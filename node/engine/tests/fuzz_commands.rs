@@ -30,7 +30,7 @@ proptest! {
             let cached = &mut nodes[usize::from(cluster)];
             // A node that panicked is not reused, so that the shrunk case reproduces on its own.
             let mut node = cached.take().unwrap_or_else(|| Node::start(cluster));
-            node.check(&generate_commands(&mut Choices::new(&bytes)), resp3);
+            node.check_commands(&generate_commands(&mut Choices::new(&bytes)), resp3);
             *cached = Some(node);
         });
     }
@@ -119,7 +119,7 @@ fn binary_request() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn any_binary_frames_get_complete_responses_and_leak_nothing(
+    fn arbitrary_binary_frames_get_complete_responses_and_leak_nothing(
         requests in prop::collection::vec(binary_request(), 1..30),
         corruptions in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..3),
     ) {

@@ -16,8 +16,8 @@ use node::{Node, generate_commands};
 const WARMUP_ROUNDS: usize = 900;
 const ROUNDS: usize = 900;
 /// The lowest of several readings is used, because a large recent request or reply can inflate one.
-const READINGS: usize = 3;
-const ROUNDS_PER_READING: usize = 100;
+const HEAP_SAMPLE_COUNT: usize = 3;
+const ROUNDS_PER_SAMPLE: usize = 100;
 const BYTES_PER_ROUND: usize = 200;
 /// Tolerance for reusable buffers, whose sizes vary, and for backlog blocks. It is less than a leak of one
 /// pointer per command.
@@ -37,14 +37,14 @@ fn heap_does_not_grow_with_the_number_of_commands() {
                 (random >> 24) as u8
             };
             let bytes: Vec<u8> = (0..BYTES_PER_ROUND).map(byte).collect();
-            node.check(&generate_commands(&mut Choices::new(&bytes)), round % 2 == 0);
+            node.check_commands(&generate_commands(&mut Choices::new(&bytes)), round % 2 == 0);
         }
         node.disconnect();
         heap_bytes()
     };
     let mut lowest_after = |count: usize| {
         rounds(count);
-        (0..READINGS).map(|_| rounds(ROUNDS_PER_READING)).min().unwrap_or_default()
+        (0..HEAP_SAMPLE_COUNT).map(|_| rounds(ROUNDS_PER_SAMPLE)).min().unwrap_or_default()
     };
     let baseline = lowest_after(WARMUP_ROUNDS);
     let final_bytes = lowest_after(ROUNDS);

@@ -10,7 +10,7 @@ mod rdb_builder;
 mod rdb_compressed;
 
 use pycluster_engine::rdb::read::RdbErrorKind;
-use rdb_builder::{newer_redis, redis, valkey};
+use rdb_builder::{redis_8_12_snapshot, redis_snapshot, valkey_snapshot};
 use rdb_compressed::{BlockMode, compress};
 
 /// A corruption applied to a snapshot.
@@ -62,11 +62,11 @@ fn chunk_sizes() -> impl Strategy<Value = Vec<usize>> {
 
 #[test]
 fn snapshots_with_all_record_types_load_with_any_chunk_size() {
-    let snapshots = [(redis(), 31, 1), (newer_redis(), 4, 0), (valkey(), 1, 0)];
+    let snapshots = [(redis_snapshot(), 31, 1), (redis_8_12_snapshot(), 4, 0), (valkey_snapshot(), 1, 0)];
     for (snapshot, keys, expired) in snapshots {
         let snapshot = snapshot.finish();
         for chunk_sizes in [&[1][..], &[2, 3], &[100], &[4_096]] {
-            let outcome = rdb::check(&snapshot, chunk_sizes);
+            let outcome = rdb::check_chunked_load(&snapshot, chunk_sizes);
             assert_eq!((outcome.error, outcome.keys, outcome.counts.expired), (None, keys, expired));
         }
     }
@@ -74,9 +74,9 @@ fn snapshots_with_all_record_types_load_with_any_chunk_size() {
 
 #[test]
 fn truncated_snapshot_is_detected() {
-    let snapshot = redis().finish();
+    let snapshot = redis_snapshot().finish();
     for length in (0..snapshot.len()).step_by(61) {
-        let outcome = rdb::check(&snapshot[..length], &[usize::MAX]);
+        let outcome = rdb::check_chunked_load(&snapshot[..length], &[usize::MAX]);
         let error = outcome.error.expect("a truncated snapshot should fail to load");
         assert_eq!((error.reason, error.offset), (RdbErrorKind::Truncated, length as u64));
     }
@@ -86,7 +86,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 10_000, ..ProptestConfig::default() })]
     #[test]
     fn corrupt_snapshot_is_rejected_or_loads_safely(
-        snapshot in prop::sample::select(vec![redis, redis, redis, newer_redis, valkey]),
+        snapshot in prop::sample::select(vec![redis_snapshot, redis_snapshot, redis_snapshot, redis_8_12_snapshot, valkey_snapshot]),
         is_compressed in prop::bool::weighted(0.1),
         changes in prop::collection::vec((any::<prop::sample::Index>(), mutation()), 1..4),
         chunk_sizes in chunk_sizes(),
@@ -96,7 +96,7 @@ proptest! {
             snapshot = compress(&snapshot, BlockMode::Linked);
         }
         changes.iter().for_each(|(position, change)| mutate(&mut snapshot, *position, change));
-        rdb::check(&snapshot, &chunk_sizes);
+        rdb::check_chunked_load(&snapshot, &chunk_sizes);
     }
 
     #[test]
@@ -106,6 +106,6 @@ proptest! {
         chunk_sizes in chunk_sizes(),
     ) {
         let snapshot = rdb_builder::RdbBuilder::new(if number % 2 == 0 { "REDIS0017" } else { "VALKEY081" });
-        rdb::check(&snapshot.op(number).string("key").raw(&bytes).0, &chunk_sizes);
+        rdb::check_chunked_load(&snapshot.opcode(number).string("key").raw(&bytes).0, &chunk_sizes);
     }
 }

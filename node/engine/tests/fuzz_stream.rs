@@ -57,6 +57,6 @@ proptest! {
         chunk_sizes in prop::collection::vec(prop_oneof![4 => 1usize..8, 2 => 1usize..40_000], 1..8),
     ) {
         let stream: Vec<u8> = fragments.into_iter().flat_map(|fragment| fragment.0).collect();
-        stream::check(&stream, &chunk_sizes);
+        stream::check_chunked_parse(&stream, &chunk_sizes);
     }
 }

@@ -56,9 +56,9 @@ fn live_field(model: &Model, name: &[u8], now_ms: i64) -> Option<(Vec<u8>, Optio
     model.get(name).filter(|(_, expiry_ms)| expiry_ms.is_none_or(|expiry_ms| expiry_ms > now_ms)).cloned()
 }
 
-fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
+fn apply_patches(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
     let now_ms = keys.now_ms;
-    let key = keys.key(b"hash");
+    let key = keys.hash_key(b"hash");
     let mut edit = CollectionEdit::begin(keys, key, PackedHash::new).unwrap();
     match operation {
         Operation::Put { fields } => {
@@ -67,7 +67,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
                 let new = match edit.representation() {
                     Representation::Packed(hash) => hash.put(&name, value, &LIMITS),
                     Representation::Object(object) => {
-                        let (hash, slabs) = object.hash();
+                        let (hash, slabs) = object.expect_hash();
                         hash.put(slabs, &name, value, NewExpiry::None, &LIMITS, now_ms)
                     }
                 };
@@ -82,7 +82,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
             let Representation::Object(object) = edit.representation() else {
                 panic!("the hash was promoted")
             };
-            let (hash, slabs) = object.hash();
+            let (hash, slabs) = object.expect_hash();
             let new = hash.put(slabs, &name, value, *expiry, &LIMITS, now_ms);
             let old = live_field(model, &name, now_ms);
             assert_eq!(new, old.is_none());
@@ -99,7 +99,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
                 let removed = match edit.representation() {
                     Representation::Packed(hash) => hash.remove(&name),
                     Representation::Object(object) => {
-                        let (hash, slabs) = object.hash();
+                        let (hash, slabs) = object.expect_hash();
                         hash.remove(slabs, &name, now_ms)
                     }
                 };
@@ -115,7 +115,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
             let Representation::Object(object) = edit.representation() else {
                 panic!("the hash was promoted")
             };
-            let (hash, slabs) = object.hash();
+            let (hash, slabs) = object.expect_hash();
             let found = hash.set_expiry(slabs, &name, *expiry_ms, now_ms);
             assert_eq!(found, live_field(model, &name, now_ms).is_some());
             if found {
@@ -124,12 +124,12 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
         }
         Operation::ExpireStep { budget } => {
             if let Representation::Object(object) = edit.representation() {
-                let (hash, slabs) = object.hash();
+                let (hash, slabs) = object.expect_hash();
                 let (before, mut expired) = (hash.len(), 0);
                 loop {
                     let step = hash.expire_step(slabs, now_ms, *budget);
                     expired += step.expired.len();
-                    if step.finished && !hash.may_have_expired(now_ms) {
+                    if step.finished && !hash.may_have_expired_fields(now_ms) {
                         break;
                     }
                 }
@@ -145,7 +145,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
     match operation {
         Operation::Wait { ms } => keys.now_ms += ms,
         Operation::Copy => {
-            let other = keys.key(b"copy");
+            let other = keys.hash_key(b"copy");
             if keys.copy(&key, 0, &other) {
                 keys.rename(&other, &key);
             }
@@ -160,7 +160,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
 
 fn compare(keys: &mut Keys<'_>, model: &Model) -> Result<(), TestCaseError> {
     let now_ms = keys.now_ms;
-    let key = keys.key(b"hash");
+    let key = keys.hash_key(b"hash");
     let Some(collection) = keys.collection(&key, ValueType::Hash).unwrap() else {
         prop_assert!(model.is_empty());
         return Ok(());
@@ -209,7 +209,7 @@ proptest! {
         let mut now_ms = 0;
         for operation in &operations {
             let mut keys = Keys::new(&mut keyspace, 0, now_ms, true);
-            apply(&mut keys, &mut model, operation);
+            apply_patches(&mut keys, &mut model, operation);
             compare(&mut keys, &model)?;
             now_ms = keys.now_ms;
         }
@@ -260,7 +260,7 @@ fn ten_field_hash_has_less_than_60_bytes_of_overhead() {
     for number in 0..hashes {
         let name = format!("hash:{number:08}");
         let mut keys = Keys::new(&mut keyspace, 0, 0, true);
-        let key = keys.key(name.as_bytes());
+        let key = keys.hash_key(name.as_bytes());
         let mut edit = CollectionEdit::begin(&mut keys, key, PackedHash::new).unwrap();
         payload += name.len();
         for field in 0..10 {

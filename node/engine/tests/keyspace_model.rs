@@ -59,7 +59,7 @@ fn key_bytes(key: u8) -> Vec<u8> {
     }
 }
 
-fn text(value: Value<'_>) -> Vec<u8> {
+fn value_bytes(value: Value<'_>) -> Vec<u8> {
     match value {
         Value::Int(value) => value.to_string().into_bytes(),
         Value::Bytes { bytes, .. } => bytes.to_vec(),
@@ -75,7 +75,7 @@ fn write_at(value: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     value[offset..offset + bytes.len()].copy_from_slice(bytes);
 }
 
-fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
+fn apply_patches(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
     let now_ms = keys.now_ms;
     match operation {
         Operation::Set { key, value, expiry, keep } => {
@@ -86,7 +86,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
                 None => (NewExpiry::None, None),
                 Some(after) => (NewExpiry::At(now_ms + 1 + after), Some(now_ms + 1 + after)),
             };
-            let was_new = keys.set(&keys.key(&bytes), NewValue::Bytes(value), new_expiry);
+            let was_new = keys.set(&keys.hash_key(&bytes), NewValue::Bytes(value), new_expiry);
             let new_in_model = model.insert(bytes, (value.clone(), expires)).is_none();
             // A plain SET may overwrite a key that has expired but has not been removed yet.
             assert!(was_new == new_in_model || (new_in_model && !keep));
@@ -94,17 +94,17 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
         Operation::SetLarge { key, bytes } => {
             let value = Arc::new(vec![*key; *bytes]);
             let key = key_bytes(*key);
-            keys.set(&keys.key(&key), NewValue::Large(Arc::clone(&value)), NewExpiry::None);
+            keys.set(&keys.hash_key(&key), NewValue::Large(Arc::clone(&value)), NewExpiry::None);
             model.insert(key, (value.to_vec(), None));
         }
         Operation::SetInt { key, value } => {
             let key = key_bytes(*key);
-            keys.set(&keys.key(&key), NewValue::Int(*value), NewExpiry::None);
+            keys.set(&keys.hash_key(&key), NewValue::Int(*value), NewExpiry::None);
             model.insert(key, (value.to_string().into_bytes(), None));
         }
         Operation::ChangeInt { key, value } => {
             let key = key_bytes(*key);
-            let hashed = keys.key(&key);
+            let hashed = keys.hash_key(&key);
             let is_int = matches!(keys.peek(&hashed).map(EntryRef::value), Some(Value::Int(_)));
             assert_eq!(keys.set_int_in_place(&hashed, *value), is_int);
             if is_int {
@@ -114,32 +114,32 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
         }
         Operation::Append { key, value } => {
             let key = key_bytes(*key);
-            let length = keys.append(&keys.key(&key), value);
+            let length = keys.append(&keys.hash_key(&key), value);
             let (model_value, _) = model.entry(key).or_default();
             model_value.extend_from_slice(value);
             assert_eq!(length, model_value.len());
         }
         Operation::WriteAt { key, offset, value } => {
             let key = key_bytes(*key);
-            let length = keys.write_at(&keys.key(&key), *offset, value);
+            let length = keys.write_at(&keys.hash_key(&key), *offset, value);
             let (model_value, _) = model.entry(key).or_default();
             write_at(model_value, *offset, value);
             assert_eq!(length, model_value.len());
         }
         Operation::Remove { key } => {
             let key = key_bytes(*key);
-            assert_eq!(keys.remove(&keys.key(&key)), model.remove(&key).is_some());
+            assert_eq!(keys.remove(&keys.hash_key(&key)), model.remove(&key).is_some());
         }
         Operation::SetExpiry { key, expiry } => {
             let key = key_bytes(*key);
             let expiry = expiry.map(|after| now_ms + 1 + after);
-            let found = keys.set_expiry(&keys.key(&key), expiry);
+            let found = keys.set_expiry(&keys.hash_key(&key), expiry);
             assert_eq!(found, model.contains_key(&key));
             model.entry(key).and_modify(|(_, old)| *old = expiry);
         }
         Operation::Rename { from, to } => {
             let (from, to) = (key_bytes(*from), key_bytes(*to));
-            let renamed = keys.rename(&keys.key(&from), &keys.key(&to));
+            let renamed = keys.rename(&keys.hash_key(&from), &keys.hash_key(&to));
             assert_eq!(renamed, model.contains_key(&from));
             if let Some(value) = model.remove(&from) {
                 model.insert(to, value);
@@ -147,7 +147,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) {
         }
         Operation::Copy { from, to } => {
             let (from, to) = (key_bytes(*from), key_bytes(*to));
-            let copied = keys.copy(&keys.key(&from), keys.db, &keys.key(&to));
+            let copied = keys.copy(&keys.hash_key(&from), keys.db, &keys.hash_key(&to));
             assert_eq!(copied, model.contains_key(&from));
             if let Some(value) = model.get(&from).cloned() {
                 model.insert(to, value);
@@ -179,12 +179,12 @@ proptest! {
             }
             model.retain(|_, (_, expiry)| expiry.is_none_or(|expiry| expiry > now_ms));
             let mut keys = Keys::new(&mut keyspace, 1, now_ms, true);
-            apply(&mut keys, &mut model, operation);
+            apply_patches(&mut keys, &mut model, operation);
             for (key, (value, expiry)) in &model {
-                let hashed = keys.key(key);
+                let hashed = keys.hash_key(key);
                 let entry = keys.read(&hashed).expect("every key in the model should exist");
                 prop_assert_eq!(entry.key(), &key[..]);
-                prop_assert_eq!(text(entry.value()), value.clone());
+                prop_assert_eq!(value_bytes(entry.value()), value.clone());
                 prop_assert_eq!(entry.expiry_ms(), *expiry);
             }
         }

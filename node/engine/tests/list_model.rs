@@ -15,11 +15,11 @@ enum Operation {
     Duplicate,
 }
 
-fn end() -> impl Strategy<Value = End> {
+fn end_strategy() -> impl Strategy<Value = End> {
     prop_oneof![Just(End::Left), Just(End::Right)]
 }
 
-fn value() -> impl Strategy<Value = Vec<u8>> {
+fn value_strategy() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         4 => (0..40u32).prop_map(|number| number.to_string().into_bytes()),
         4 => prop::collection::vec(any::<u8>(), 0..20),
@@ -31,14 +31,14 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
 fn operations() -> impl Strategy<Value = Operation> {
     let index = 0..10_000usize;
     prop_oneof![
-        6 => (end(), value(), 1..40usize).prop_map(|(end, value, times)| Operation::Push { end, value, times }),
-        6 => (index.clone(), end(), value())
+        6 => (end_strategy(), value_strategy(), 1..40usize).prop_map(|(end, value, times)| Operation::Push { end, value, times }),
+        6 => (index.clone(), end_strategy(), value_strategy())
             .prop_map(|(index, side, value)| Operation::Insert { index, side, value }),
-        4 => (index.clone(), value()).prop_map(|(index, value)| Operation::Replace { index, value }),
+        4 => (index.clone(), value_strategy()).prop_map(|(index, value)| Operation::Replace { index, value }),
         3 => (index, 0..60usize).prop_map(|(start, count)| Operation::RemoveRange { start, count }),
         1 => (0..1_000usize, 0..3_000usize)
             .prop_map(|(start, count)| Operation::RemoveRange { start, count }),
-        2 => (value(), end(), 0..5usize)
+        2 => (value_strategy(), end_strategy(), 0..5usize)
             .prop_map(|(value, from, limit)| Operation::RemoveEqual { value, from, limit }),
         1 => Just(Operation::Settle),
         1 => Just(Operation::Duplicate),

@@ -11,15 +11,15 @@ use pycluster_engine::evict::Policy;
 use pycluster_engine::ownership::Topology;
 use pycluster_engine::rdb::{Encoder, Format};
 use pycluster_engine::resp::{Arg, Args, Protocol, Reply};
-use pycluster_engine::server::{Identity, Pace};
+use pycluster_engine::server::{Identity, NextTick};
 
 /// Serializes the tests in this file, because their allocations share one counter.
 static TEST_LOCK: Mutex<()> = Mutex::new(());
 
 const VALUE_BYTES: usize = 200;
 /// Slightly more than the memory used by one key with a value of that size.
-const KEY_BYTES: u64 = 256;
-const OUT_OF_MEMORY: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
+const MEMORY_PER_KEY_BYTES: u64 = 256;
+const OOM_ERROR: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
 struct Node {
     engine: Engine,
@@ -55,7 +55,7 @@ impl Node {
 
     fn run(&mut self, command: &str) -> String {
         let args: Vec<Arg> = command.split(' ').map(|arg| Arg::from(arg.as_bytes().to_vec())).collect();
-        let args = Args::owned(&args);
+        let args = Args::from_owned(&args);
         let core = self.engine.core_mut();
         core.set_now(self.now);
         let mut reply = Reply::new(Protocol::Resp2);
@@ -71,7 +71,7 @@ impl Node {
 
     /// Sets `maxmemory` to the current usage plus space for `keys` keys, and returns the limit.
     fn set_limit(&mut self, policy: Policy, keys: u64) -> u64 {
-        let limit = self.used_bytes() + keys * KEY_BYTES;
+        let limit = self.used_bytes() + keys * MEMORY_PER_KEY_BYTES;
         assert_eq!(self.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}")), "+OK\r\n");
         limit
     }
@@ -95,7 +95,7 @@ impl Node {
         self.now.monotonic_us += seconds as u64 * 1_000_000;
     }
 
-    fn evicted(&mut self) -> u64 {
+    fn evicted_keys(&mut self) -> u64 {
         self.engine.core_mut().keyspace.stats.evicted
     }
 }
@@ -110,11 +110,11 @@ fn snapshot_buffers_do_not_cause_evictions() {
     // The snapshot's output is never drained. Evicted keys are written to it first, so evicting them frees
     // nothing at first.
     keyspace.begin_snapshot_walk(Encoder::new(Format::Redis10), Policy::AllKeysLru);
-    let limit = node.used_bytes() - 1_000 * KEY_BYTES;
+    let limit = node.used_bytes() - 1_000 * MEMORY_PER_KEY_BYTES;
     node.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"));
-    while node.engine.core_mut().tick() == Pace::Busy {}
+    while node.engine.core_mut().tick() == NextTick::Busy {}
     // The unused capacity of the output buffer counts towards the limit too.
-    assert!((800..3_000).contains(&node.evicted()), "{} evicted", node.evicted());
+    assert!((800..3_000).contains(&node.evicted_keys()), "{} evicted", node.evicted_keys());
     assert_eq!(node.run("FLUSHDB"), "+OK\r\n");
     for index in 0..2_000 {
         assert_eq!(node.set(&format!("new:{index}"), ""), "+OK\r\n");
@@ -134,17 +134,17 @@ fn every_eviction_policy_enforces_the_limit_without_over_evicting() {
             assert_eq!(node.set(&format!("key:{index}"), " EX 1000"), "+OK\r\n");
             // A key is evicted before the next one is added. The per-key metadata of some policies grows in
             // steps.
-            assert!(node.used_bytes() <= limit + 2 * KEY_BYTES + metadata_bytes, "{policy}");
+            assert!(node.used_bytes() <= limit + 2 * MEMORY_PER_KEY_BYTES + metadata_bytes, "{policy}");
         }
-        assert!(node.used_bytes() > limit - 100 * KEY_BYTES, "{policy}");
+        assert!(node.used_bytes() > limit - 100 * MEMORY_PER_KEY_BYTES, "{policy}");
         let keys = node.engine.dbsize();
         assert!((1_900..2_300).contains(&keys), "{policy}: {keys} keys");
-        assert_eq!(node.evicted(), 6_000 - keys);
+        assert_eq!(node.evicted_keys(), 6_000 - keys);
     }
 }
 
 #[test]
-fn volatile_policies_evict_only_keys_with_a_ttl_and_return_oom_when_none_remain() {
+fn volatile_policies_evict_only_keys_with_a_ttl() {
     for policy in Policy::ALL.into_iter().filter(|policy| policy.is_volatile_only()) {
         let mut node = Node::new();
         node.set_limit(policy, 1_000);
@@ -156,7 +156,7 @@ fn volatile_policies_evict_only_keys_with_a_ttl_and_return_oom_when_none_remain(
         }
         assert_eq!(node.count_existing("lasting:", 500), 500, "{policy}");
         let mut replies = (0..1_000).map(|index| node.set(&format!("more:{index}"), ""));
-        assert!(replies.any(|reply| reply == OUT_OF_MEMORY), "{policy}");
+        assert!(replies.any(|reply| reply == OOM_ERROR), "{policy}");
         assert_eq!(node.count_existing("passing:", 2_000), 0, "{policy}");
         assert_eq!(node.count_existing("lasting:", 500), 500, "{policy}");
     }
@@ -169,7 +169,7 @@ fn noeviction_rejects_growing_writes_and_serves_other_commands() {
     let stored = (0..200).take_while(|index| node.set(&format!("key:{index}"), "") == "+OK\r\n").count();
     assert!((90..130).contains(&stored), "{stored}");
     assert_eq!(node.run("GET key:0").len(), VALUE_BYTES + 8);
-    assert_eq!(node.run("APPEND key:0 more"), OUT_OF_MEMORY);
+    assert_eq!(node.run("APPEND key:0 more"), OOM_ERROR);
     assert!(node.run("INFO errorstats").contains("errorstat_OOM:count=2\r\n"));
     node.advance_s(3);
     let stats = node.run("INFO stats");
@@ -194,7 +194,7 @@ fn lru_evicts_the_least_recently_used_keys_first() {
         node.set(&format!("new:{index}"), "");
     }
     let used = (0..900).step_by(2).filter(|index| node.exists(&format!("key:{index}"))).count();
-    assert!(node.evicted() > 100);
+    assert!(node.evicted_keys() > 100);
     assert!(used >= 445, "{used}");
     assert!(node.count_existing("new:", 400) >= 395);
 }
@@ -303,12 +303,12 @@ fn lazily_flushed_memory_is_reclaimed_before_any_key_is_evicted() {
     for index in 0..900 {
         node.set(&format!("new:{index}"), "");
     }
-    assert_eq!((node.engine.dbsize(), node.evicted()), (900, 0));
-    assert!(node.used_bytes() <= limit + KEY_BYTES);
+    assert_eq!((node.engine.dbsize(), node.evicted_keys()), (900, 0));
+    assert!(node.used_bytes() <= limit + MEMORY_PER_KEY_BYTES);
 }
 
 #[test]
-fn much_lower_limit_is_reached_by_incremental_eviction() {
+fn sharply_lowered_maxmemory_is_reached_by_incremental_eviction() {
     let mut node = Node::new();
     for index in 0..20_000 {
         node.set(&format!("key:{index}"), "");
@@ -316,13 +316,13 @@ fn much_lower_limit_is_reached_by_incremental_eviction() {
     let before = node.used_bytes();
     // With no time budget, eviction stops at the first clock check, which occurs every 16 keys.
     node.run("CONFIG SET maxmemory-eviction-tenacity 0");
-    let limit = before - 15_000 * KEY_BYTES;
+    let limit = before - 15_000 * MEMORY_PER_KEY_BYTES;
     node.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"));
     node.now.monotonic_us += 1;
     assert_eq!(node.run("GET none"), "$-1\r\n");
-    assert_eq!(node.evicted(), 16);
+    assert_eq!(node.evicted_keys(), 16);
     assert!(node.used_bytes() > limit);
-    let ticks = (0..10_000).take_while(|_| node.engine.core_mut().tick() != Pace::Regular).count();
+    let ticks = (0..10_000).take_while(|_| node.engine.core_mut().tick() != NextTick::Regular).count();
     assert!(ticks > 100);
     assert!(node.used_bytes() <= limit);
 }
@@ -338,5 +338,5 @@ fn a_replica_leaves_eviction_to_its_primary() {
     for index in 0..100 {
         node.set(&format!("key:{index}"), "");
     }
-    assert_eq!((node.engine.dbsize(), node.evicted()), (100, 0));
+    assert_eq!((node.engine.dbsize(), node.evicted_keys()), (100, 0));
 }

@@ -94,7 +94,7 @@ impl Server {
         let limit = CACHE_BYTES + server.used_bytes();
         server.set_limit(limit);
         server.set_config("maxmemory-policy", policy);
-        while server.evicted() == 0 {
+        while server.evicted_keys() == 0 {
             server.write_burst(20, 2_700, 2_000);
         }
         server.engine.core_mut().server.stats.memory_peak_bytes = 0;
@@ -135,7 +135,7 @@ impl Server {
         self.engine.core_mut().keyspace.used_bytes()
     }
 
-    fn evicted(&mut self) -> u64 {
+    fn evicted_keys(&mut self) -> u64 {
         self.engine.core_mut().keyspace.stats.evicted
     }
 
@@ -238,7 +238,7 @@ enum TestArg<'a> {
 }
 use TestArg::{Bytes, Text};
 
-const OUT_OF_MEMORY: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
+const OOM_ERROR: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
 /// Builds an MSET with `count` values of 10,000 bytes.
 fn mset(count: usize) -> Vec<TestArg<'static>> {
@@ -265,22 +265,22 @@ fn write_needing_most_of_the_cache_is_rejected_instead_of_evicting() {
         &[Text("SETBIT"), Text("long"), Text(&bit), Text("1")],
         &[Text("BITFIELD"), Text("long"), Text("SET"), Text("u8"), Text(&bit), Text("1")],
     ];
-    let before = server.evicted();
+    let before = server.evicted_keys();
     for request in requests {
-        assert_eq!(client.execute(&mut server, &[request]), OUT_OF_MEMORY);
-        assert_eq!(server.evicted(), before);
+        assert_eq!(client.execute(&mut server, &[request]), OOM_ERROR);
+        assert_eq!(server.evicted_keys(), before);
     }
     // In these requests, some values are received before the length of the excessive value is known.
     let keys = server.engine.core_mut().keyspace.total_len();
     let two =
         [Text("MSET"), Text("a"), Bytes(large_bytes), Text("b"), Bytes(large_bytes), Text("c"), Text("d")];
     for request in [&two[..], &pairs] {
-        assert_eq!(client.execute(&mut server, &[request]), OUT_OF_MEMORY);
+        assert_eq!(client.execute(&mut server, &[request]), OOM_ERROR);
     }
     assert!(
-        server.evicted() - before < keys * 2 / 3,
+        server.evicted_keys() - before < keys * 2 / 3,
         "{} of {keys} keys were evicted",
-        server.evicted() - before
+        server.evicted_keys() - before
     );
     // Large values grow by 1 MB at a time, which is 1% of this limit.
     assert!(server.peak_overshoot() <= 2.0 * OVERSHOOT_MAX, "{}", server.peak_overshoot());
@@ -298,13 +298,13 @@ fn transaction_has_the_same_eviction_cap_as_a_single_command() {
     let set = [Text("SET"), Text("a"), Bytes(limit * 3 / 10)];
     let replies = client.execute(&mut server, &[&[Text("MULTI")], &set, &set, &[Text("EXEC")]]);
     let aborted = "-EXECABORT Transaction discarded because of previous errors.\r\n";
-    assert_eq!(replies, format!("+OK\r\n+QUEUED\r\n{OUT_OF_MEMORY}{aborted}"));
+    assert_eq!(replies, format!("+OK\r\n+QUEUED\r\n{OOM_ERROR}{aborted}"));
     let few = mset(100);
     let begin = std::iter::once(&[Text("MULTI")][..]);
     let many = std::iter::repeat_n(&few[..], limit * 6 / 10_000_000);
     let requests: Vec<&[TestArg]> = begin.chain(many).chain([&[Text("EXEC")][..]]).collect();
     let replies = client.execute(&mut server, &requests);
-    assert!(replies.contains(OUT_OF_MEMORY) && replies.ends_with(aborted), "{replies}");
+    assert!(replies.contains(OOM_ERROR) && replies.ends_with(aborted), "{replies}");
 }
 
 #[test]
@@ -315,7 +315,7 @@ fn allocations_of_small_commands_are_summed_across_a_transaction() {
     let last = (length - 1).to_string();
     let [one, two] = ["a", "b"].map(|key| [Text("SETRANGE"), Text(key), Text(&last), Text("x")]);
     let replies = client.execute(&mut server, &[&[Text("MULTI")], &one, &two, &[Text("EXEC")]]);
-    assert!(replies.ends_with(&format!("*2\r\n:{length}\r\n{OUT_OF_MEMORY}")), "{replies}");
+    assert!(replies.ends_with(&format!("*2\r\n:{length}\r\n{OOM_ERROR}")), "{replies}");
 }
 
 #[test]
@@ -327,14 +327,14 @@ fn write_that_cannot_fit_alongside_protected_keys_evicts_nothing() {
     let limit = server.used_bytes() / 100 * 101;
     server.set_limit(limit);
     server.engine.core_mut().tick();
-    let before = server.evicted();
+    let before = server.evicted_keys();
     let large = [Text("SET"), Text("large"), Bytes(limit as usize * 4 / 10)];
-    assert_eq!(client.execute(&mut server, &[&large]), OUT_OF_MEMORY);
-    assert_eq!(server.evicted(), before);
+    assert_eq!(client.execute(&mut server, &[&large]), OOM_ERROR);
+    assert_eq!(server.evicted_keys(), before);
 }
 
 #[test]
-fn one_value_may_fill_free_memory_but_not_grow_beyond_it() {
+fn single_value_cannot_grow_beyond_free_memory() {
     let mut server = Server::new("allkeys-lru");
     let mut client = Client::new(&server);
     assert_eq!(client.execute(&mut server, &[&[Text("FLUSHALL"), Text("SYNC")]]), "+OK\r\n");
@@ -345,14 +345,14 @@ fn one_value_may_fill_free_memory_but_not_grow_beyond_it() {
     assert_eq!(client.execute(&mut server, &[&[Text("APPEND"), Text("a"), Bytes(tenth)]]), length);
     let end = limit.to_string();
     let beyond = [Text("SETRANGE"), Text("a"), Text(&end), Text("x")];
-    assert_eq!(client.execute(&mut server, &[&beyond]), OUT_OF_MEMORY);
+    assert_eq!(client.execute(&mut server, &[&beyond]), OOM_ERROR);
     assert_eq!(client.execute(&mut server, &[&[Text("STRLEN"), Text("a")]]), length);
 }
 
 #[test]
 fn bgsave_of_a_full_cache_evicts_few_keys() {
     let mut server = Server::new("allkeys-lru");
-    let before = server.evicted();
+    let before = server.evicted_keys();
     let mut client = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
     client.write_all(b"BGSAVE\r\n").unwrap();
     while server.engine.core_mut().server.snapshots.running.is_none() {
@@ -362,6 +362,6 @@ fn bgsave_of_a_full_cache_evicts_few_keys() {
         server.write_burst(1, 1, 100);
     }
     assert!(data_dir().join("dump.rdb").exists());
-    assert!(server.evicted() - before < 1_000, "{}", server.evicted() - before);
+    assert!(server.evicted_keys() - before < 1_000, "{}", server.evicted_keys() - before);
     std::fs::remove_file(data_dir().join("dump.rdb")).unwrap();
 }

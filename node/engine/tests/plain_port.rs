@@ -70,14 +70,14 @@ fn is_closed(client: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn client_connecting_while_no_node_accepts_is_served_by_the_next_primary() {
+fn client_connecting_during_failover_is_served_by_the_new_primary() {
     let mut port = SharedPort::new();
     let mut client = port.connect("PING\r\n");
     port.serve();
     assert!(client.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
     port.nodes[1].open_plain_port().unwrap();
     port.expect(&mut client, "+PONG\r\n");
-    assert_eq!(port.nodes.each_ref().map(Engine::plain_clients_len), [0, 1]);
+    assert_eq!(port.nodes.each_ref().map(Engine::plain_client_count), [0, 1]);
 }
 
 #[test]
@@ -102,32 +102,32 @@ fn draining_primary_answers_every_request_it_has_received() {
     port.nodes[1].open_plain_port().unwrap();
     let mut next = port.connect("DBSIZE\r\n");
     port.expect(&mut next, ":0\r\n");
-    assert_eq!(port.nodes.each_ref().map(Engine::plain_clients_len), [1, 1]);
+    assert_eq!(port.nodes.each_ref().map(Engine::plain_client_count), [1, 1]);
     idle.write_all(b"GET k\r\nBLPOP none 0\r\nGET").unwrap();
     port.nodes[0].close_idle_plain_clients().unwrap();
     port.expect(&mut idle, "$1\r\nv\r\n*-1\r\n");
-    assert_eq!(port.nodes[0].plain_clients_len(), 0);
+    assert_eq!(port.nodes[0].plain_client_count(), 0);
 }
 
 #[test]
 fn draining_primary_finishes_a_long_pipeline_before_closing_the_client() {
-    const GETS: usize = 8_000;
+    const GET_COUNT: usize = 8_000;
     let mut port = SharedPort::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut client = port.connect("PING\r\n");
     port.expect(&mut client, "+PONG\r\n");
     port.nodes[0].drain_plain_port().unwrap();
     // This pipeline exceeds a client's time slice in one event-loop iteration.
-    client.write_all(format!("{}BLPOP none 0\r\n", "GET k\r\n".repeat(GETS)).as_bytes()).unwrap();
+    client.write_all(format!("{}BLPOP none 0\r\n", "GET k\r\n".repeat(GET_COUNT)).as_bytes()).unwrap();
     port.nodes[0].close_idle_plain_clients().unwrap();
-    port.expect(&mut client, &format!("{}*-1\r\n", "$-1\r\n".repeat(GETS)));
+    port.expect(&mut client, &format!("{}*-1\r\n", "$-1\r\n".repeat(GET_COUNT)));
 }
 
 #[test]
 fn relayed_client_becomes_a_plain_port_client() {
     let mut port = SharedPort::new();
     let own_ports = port.nodes.each_mut().map(|node| {
-        node.join_charter();
+        node.mark_cluster_member();
         node.set_secret(b"secret");
         node.listen("127.0.0.1", 0).unwrap()
     });
@@ -153,7 +153,7 @@ fn relayed_client_becomes_a_plain_port_client() {
         port.serve();
     }
     assert!(String::from_utf8_lossy(&info).contains("addr=10.0.0.1:5 "));
-    assert_eq!(port.nodes[1].plain_clients_len(), 1);
+    assert_eq!(port.nodes[1].plain_client_count(), 1);
     port.nodes[1].drain_plain_port().unwrap();
     port.expect(&mut connect_relayed(1, &tokens[1]), "-TRYAGAIN Another node serves the plain port\r\n");
 }

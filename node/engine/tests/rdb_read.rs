@@ -18,7 +18,7 @@ mod rdb_builder;
 #[path = "fuzz/rdb_compressed.rs"]
 mod rdb_compressed;
 
-use rdb_builder::{RdbBuilder, listpack, newer_redis, redis};
+use rdb_builder::{RdbBuilder, listpack, redis_8_12_snapshot, redis_snapshot};
 use rdb_compressed::{BlockMode, compress};
 
 fn engine() -> Engine {
@@ -66,7 +66,7 @@ fn load_error(snapshot: &[u8]) -> String {
 fn values_in_current_and_legacy_encodings_load_correctly() {
     let start = Instant::now();
     let mut engine = engine();
-    load(&mut engine, &redis().finish());
+    load(&mut engine, &redis_snapshot().finish());
     // The engine's clock keeps running during the test, at a resolution of one second.
     let idle = run_commands(&mut engine, &["OBJECT IDLETIME \"later in seconds\""]);
     let idle_s: u64 = idle[0][1..].parse().unwrap();
@@ -109,9 +109,9 @@ fn values_in_current_and_legacy_encodings_load_correctly() {
 }
 
 #[test]
-fn newer_servers_values_load_unless_their_type_is_unsupported() {
+fn supported_types_from_newer_rdb_versions_are_loaded() {
     let mut engine = engine();
-    load(&mut engine, &newer_redis().finish());
+    load(&mut engine, &redis_8_12_snapshot().finish());
     for (command, reply) in [
         ("GET text", "value"),
         ("HGETALL \"hash of a listpack\"", "*4 a 1 name two"),
@@ -130,19 +130,21 @@ fn newer_servers_values_load_unless_their_type_is_unsupported() {
         (34, "REDIS0017", "a set whose members expire, a type of Redis 8.12,"),
         (23, "VALKEY081", "a path hash, a type of Valkey 9.2,"),
     ] {
-        let error = load_error(&RdbBuilder::new(header).op(number).string("key").finish());
+        let error = load_error(&RdbBuilder::new(header).opcode(number).string("key").finish());
         assert_eq!(error, format!("key 'key' is {description} and can't be loaded at offset 14"));
     }
 }
 
 #[test]
 fn restore_accepts_payloads_from_newer_servers() {
-    let names =
-        |snapshot: RdbBuilder| snapshot.length(opcode::FIELDS_PACKED).string(listpack(&["a", "name"]));
-    let plain =
-        |snapshot: RdbBuilder| snapshot.length(opcode::FIELDS_PLAIN).length(2).string("a").string("name");
+    let names = |snapshot: RdbBuilder| {
+        snapshot.length(opcode::TEMPLATE_FIELDS_PACKED).string(listpack(&["a", "name"]))
+    };
+    let plain = |snapshot: RdbBuilder| {
+        snapshot.length(opcode::TEMPLATE_FIELDS_PLAIN).length(2).string("a").string("name")
+    };
     let values = listpack(&["3", "1", "two"]);
-    let start = |number| RdbBuilder::new("").op(number);
+    let start = |number| RdbBuilder::new("").opcode(number);
     let listed = opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK;
     let meta = start(opcode::OP_REDIS_KEY_META).length(1).raw(b"kind\x02\x05\x00");
     for payload in [
@@ -150,7 +152,7 @@ fn restore_accepts_payloads_from_newer_servers() {
         plain(start(listed)).string(&values),
         names(start(opcode::TYPE_REDIS_HASH_TEMPLATE)).string("1").string("two"),
         plain(start(opcode::TYPE_REDIS_HASH_TEMPLATE)).string("1").string("two"),
-        meta.op(opcode::TYPE_HASH).length(2).string("a").string("1").string("name").string("two"),
+        meta.opcode(opcode::TYPE_HASH).length(2).string("a").string("1").string("name").string("two"),
     ] {
         // Redis 8.10 omits the checksum when it replicates a hash.
         let payload = payload.raw(&[15, 0]).raw(&[0; 8]).0;
@@ -166,12 +168,12 @@ fn restore_accepts_payloads_from_newer_servers() {
 
 #[test]
 fn compressed_snapshot_loads_like_the_uncompressed_one() {
-    let snapshot = redis().finish();
+    let snapshot = redis_snapshot().finish();
     for blocks in [BlockMode::Linked, BlockMode::Independent, BlockMode::Uncompressed] {
         let packed = compress(&snapshot, blocks);
-        let intact = rdb::check(&snapshot, &[usize::MAX]);
+        let intact = rdb::check_chunked_load(&snapshot, &[usize::MAX]);
         for chunk_sizes in [&[1][..], &[100, 7], &[usize::MAX]] {
-            assert_eq!(rdb::check(&packed, chunk_sizes), intact);
+            assert_eq!(rdb::check_chunked_load(&packed, chunk_sizes), intact);
         }
         let report =
             |bytes: &[u8]| check(bytes, LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
@@ -199,7 +201,7 @@ fn compressed_snapshot_loads_like_the_uncompressed_one() {
 #[test]
 fn loaded_encoding_depends_on_the_stored_type_and_the_limits() {
     let mut engine = engine();
-    load(&mut engine, &redis().finish());
+    load(&mut engine, &redis_snapshot().finish());
     let many: Vec<String> = (0..1_200).map(|index| format!("word{index}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let snapshot = RdbBuilder::new("REDIS0011")
@@ -262,17 +264,17 @@ fn load_errors_include_the_offset() {
             "RDB version 82 is not known: the latest supported versions are 17 (Redis 8.12) and 81 (Valkey 9.2) at offset 9",
         ),
         (key(key(header())).finish(), "key 'key' already exists at offset 31"),
-        (header().op(99).finish(), "unknown type or opcode 99 at offset 10"),
+        (header().opcode(99).finish(), "unknown type or opcode 99 at offset 10"),
         (
-            header().op(opcode::OP_SELECT_DB).length(2).finish(),
+            header().opcode(opcode::OP_SELECT_DB).length(2).finish(),
             "only 2 databases are configured (see the databases setting), but the data has keys in database 2 at offset 11",
         ),
         (
-            header().op(opcode::TYPE_MODULE).string("key").length(0x45e2_5238_df91_2c03).finish(),
+            header().opcode(opcode::TYPE_MODULE).string("key").length(0x45e2_5238_df91_2c03).finish(),
             "key 'key' is a value of a module (type ReJSON-RL) and can't be loaded at offset 23",
         ),
         (
-            header().op(opcode::TYPE_STRING).length(1 << 40).0,
+            header().opcode(opcode::TYPE_STRING).length(1 << 40).0,
             "a string of 1099511627776 bytes exceeds the limit of 536870912 bytes at offset 19",
         ),
         (
@@ -287,7 +289,7 @@ fn load_errors_include_the_offset() {
 
 #[test]
 fn check_report_counts_the_records_before_the_corruption() {
-    let snapshot = redis().finish();
+    let snapshot = redis_snapshot().finish();
     let report = |bytes: &[u8]| check(bytes, LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
     let intact = report(&snapshot);
     assert_eq!((intact.version, intact.valkey, intact.has_checksum, intact.error), (12, false, true, None));
@@ -313,11 +315,11 @@ fn snapshot_truncated_at_any_offset_is_reported_as_corrupt() {
 }
 
 #[test]
-fn file_is_served_after_loading_and_a_corrupt_file_is_an_error() {
+fn rdb_file_is_loaded_unless_corrupt() {
     let dir = std::env::temp_dir().join(format!("pycluster-rdb-read-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     let path = dir.join("dump.rdb");
-    let snapshot = redis().finish();
+    let snapshot = redis_snapshot().finish();
     std::fs::write(&path, &snapshot).unwrap();
     let mut node = engine();
     node.load_rdb(&path).unwrap();

@@ -50,7 +50,7 @@ fn contents(table: &RecordTable<FieldRecord>) -> Model {
     table.iter().map(|field| (field.name.to_vec(), (field.value.to_vec(), field.expiry_ms))).collect()
 }
 
-fn apply(
+fn apply_patches(
     table: &mut RecordTable<FieldRecord>,
     slabs: &mut SlabAllocator,
     model: &mut Model,
@@ -108,7 +108,7 @@ proptest! {
         let mut model = Model::new();
         let mut rng = Rng::from_seed(1);
         for operation in &operations {
-            apply(&mut table, &mut slabs, &mut model, operation);
+            apply_patches(&mut table, &mut slabs, &mut model, operation);
             prop_assert_eq!(table.len(), model.len());
             prop_assert_eq!(table.is_empty(), model.is_empty());
             let random = table.random(&mut rng).map(|field| field.name.to_vec());
@@ -172,7 +172,7 @@ proptest! {
 
 /// The target from issue 3: at most 20 bytes of overhead per set member.
 #[test]
-fn million_members_have_less_than_20_bytes_of_overhead_each() {
+fn per_member_overhead_is_below_20_bytes_in_a_large_table() {
     let mut slabs = SlabAllocator::new();
     let mut table = RecordTable::<MemberRecord>::new(&KeyHasher::new([1, 2, 3, 4]));
     let mut payload = 0;

@@ -23,21 +23,21 @@ use pycluster_engine::commands::registry;
 const START_MS: i64 = 1_700_000_000_000;
 const COMMANDS_MAX: usize = 400;
 /// Milliseconds between commands, chosen so that TTLs of a few seconds expire during a case.
-const STEPS_MS: &[i64] = &[0, 1, 30, 700, 2_500];
+const CLOCK_STEPS_MS: &[i64] = &[0, 1, 30, 700, 2_500];
 /// Keyless commands that change data or affect how other commands are replicated.
 const KEYLESS_COMMANDS: &[&str] = &["discard", "exec", "flushall", "flushdb", "multi", "select", "swapdb"];
 
 /// Generates the next command that may replicate something.
 fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Option<Command> {
     while choices.has_remaining() {
-        if choices.below(4) > 0 {
-            return Some(templates::command(choices, now_ms, START_MS));
+        if choices.choose_below(4) > 0 {
+            return Some(templates::generate_command(choices, now_ms, START_MS));
         }
-        let command = choices.command();
+        let command = choices.generate_command();
         let name = String::from_utf8_lossy(&command[0]).to_ascii_lowercase();
         let entry = registry().find(name.as_bytes());
         // Flushes should be rare, so keep only one in eight.
-        let skip_flush = name.starts_with("flush") && choices.below(8) > 0;
+        let skip_flush = name.starts_with("flush") && choices.choose_below(8) > 0;
         let has_keys = entry.is_some_and(|entry| {
             let mut entries = registry().subcommands(entry).iter().chain([&entry]);
             entries.any(|entry| !entry.spec.key_specs.is_empty())
@@ -65,10 +65,10 @@ fn with_typed_keys(group: Group, mut command: Command, choices: &mut Choices<'_>
     let group = match group {
         Group::Bitmap | Group::HyperLogLog => Group::String,
         Group::Geo => Group::SortedSet,
-        Group::Generic => groups[choices.below(groups.len())],
+        Group::Generic => groups[choices.choose_below(groups.len())],
         group => group,
     };
-    if choices.below(16) > 0 {
+    if choices.choose_below(16) > 0 {
         for arg in command.iter_mut().skip(1).filter(|arg| matches!(&arg[..], b"a" | b"b" | b"c")) {
             arg.extend_from_slice(group.name().as_bytes());
         }
@@ -76,7 +76,7 @@ fn with_typed_keys(group: Group, mut command: Command, choices: &mut Choices<'_>
     command
 }
 
-fn check(bytes: &[u8], clock_skew_hours: i64, apply_immediately: bool) {
+fn check_replication(bytes: &[u8], clock_skew_hours: i64, apply_immediately: bool) {
     let mut primary = Peer::new(START_MS, 1).into_primary();
     let mut replica = Peer::new(START_MS + clock_skew_hours * 3_600_000, 7).into_replica();
     let mut choices = Choices::new(bytes);
@@ -84,7 +84,7 @@ fn check(bytes: &[u8], clock_skew_hours: i64, apply_immediately: bool) {
     for _ in 0..COMMANDS_MAX {
         let now_ms = primary.core.server.now.unix_ms();
         let Some(command) = next_command(&mut choices, now_ms) else { break };
-        primary.advance_ms(STEPS_MS[choices.below(STEPS_MS.len())]);
+        primary.advance_ms(CLOCK_STEPS_MS[choices.choose_below(CLOCK_STEPS_MS.len())]);
         primary.run(&command);
         let escaped: Vec<String> = command.iter().map(|arg| arg.escape_ascii().to_string()).collect();
         transcript.push(escaped.join(" "));
@@ -166,6 +166,6 @@ proptest! {
         clock_skew_hours in -50i64..50,
         apply_immediately: bool,
     ) {
-        check(&bytes, clock_skew_hours, apply_immediately);
+        check_replication(&bytes, clock_skew_hours, apply_immediately);
     }
 }

@@ -12,21 +12,21 @@ const START_MS: i64 = 1_700_000_000_000;
 /// Runs each command and asserts what it replicates. `@100` stands for the timestamp 100 ms after the start.
 fn expect_replicated(cases: &[(&str, &str)]) {
     let mut node = Peer::new(START_MS, 1).into_primary();
-    node.run(&field_values("SET first 1"));
+    node.run(&split_args("SET first 1"));
     node.take_replicated();
     for (command, replicated) in cases {
         if let Some(milliseconds) = command.strip_prefix("wait ") {
             node.advance_ms(milliseconds.parse().expect("milliseconds"));
             continue;
         }
-        node.run(&field_values(command));
+        node.run(&split_args(command));
         let actual = node.take_replicated_commands().join("; ");
         let expected: Vec<String> = replicated.split(' ').map(expand_timestamp).collect();
         assert_eq!(actual, expected.join(" "), "{command}");
     }
 }
 
-fn field_values(line: &str) -> Vec<Vec<u8>> {
+fn split_args(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|token| if token == "''" { Vec::new() } else { token.as_bytes().to_vec() }).collect()
 }
 

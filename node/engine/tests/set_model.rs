@@ -19,7 +19,7 @@ enum Operation {
     Clear,
 }
 
-fn member() -> impl Strategy<Value = Vec<u8>> {
+fn new_cluster_node() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         30 => (-500..500i64).prop_map(|number| number.to_string().into_bytes()),
         10 => (0..50u64).prop_map(|number| (number << 58).to_string().into_bytes()),
@@ -32,8 +32,8 @@ fn operations() -> impl Strategy<Value = Vec<Operation>> {
     let add = |member: BoxedStrategy<Vec<u8>>| prop::collection::vec(member, 1..60).prop_map(Operation::Add);
     let integers = (-2_000..2_000i64).prop_map(|number| number.to_string().into_bytes()).boxed();
     let either = prop_oneof![
-        10 => add(member().boxed()),
-        5 => prop::collection::vec(member(), 1..40).prop_map(Operation::Remove),
+        10 => add(new_cluster_node().boxed()),
+        5 => prop::collection::vec(new_cluster_node(), 1..40).prop_map(Operation::Remove),
         1 => Just(Operation::Copy),
         1 => Just(Operation::Clear),
     ];
@@ -45,8 +45,8 @@ fn operations() -> impl Strategy<Value = Vec<Operation>> {
     prop_oneof![prop::collection::vec(either, 1..60), prop::collection::vec(only_integers, 1..60),]
 }
 
-fn apply(keys: &mut Keys<'_>, model: &mut BTreeSet<Vec<u8>>, operation: &Operation) {
-    let key = keys.key(b"set");
+fn apply_patches(keys: &mut Keys<'_>, model: &mut BTreeSet<Vec<u8>>, operation: &Operation) {
+    let key = keys.hash_key(b"set");
     let mut edit = CollectionEdit::begin(keys, key, || PackedSet::new(SetEncoding::IntSet)).unwrap();
     match operation {
         Operation::Add(members) => {
@@ -54,7 +54,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut BTreeSet<Vec<u8>>, operation: &Operati
                 let new = match edit.representation() {
                     Representation::Packed(set) => set.add(member, &LIMITS),
                     Representation::Object(object) => {
-                        let (set, slabs) = object.set();
+                        let (set, slabs) = object.expect_set();
                         set.add(slabs, member, &LIMITS)
                     }
                 };
@@ -67,7 +67,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut BTreeSet<Vec<u8>>, operation: &Operati
                 let removed = match edit.representation() {
                     Representation::Packed(set) => set.remove(member),
                     Representation::Object(object) => {
-                        let (set, slabs) = object.set();
+                        let (set, slabs) = object.expect_set();
                         set.remove(slabs, member)
                     }
                 };
@@ -81,7 +81,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut BTreeSet<Vec<u8>>, operation: &Operati
     }
     match operation {
         Operation::Copy => {
-            let other = keys.key(b"copy");
+            let other = keys.hash_key(b"copy");
             if keys.copy(&key, 0, &other) {
                 keys.rename(&other, &key);
             }
@@ -95,7 +95,7 @@ fn apply(keys: &mut Keys<'_>, model: &mut BTreeSet<Vec<u8>>, operation: &Operati
 }
 
 fn compare(keys: &mut Keys<'_>, model: &BTreeSet<Vec<u8>>) -> Result<(), TestCaseError> {
-    let key = keys.key(b"set");
+    let key = keys.hash_key(b"set");
     let Some(collection) = keys.collection(&key, ValueType::Set).unwrap() else {
         prop_assert!(model.is_empty());
         return Ok(());
@@ -123,7 +123,7 @@ fn compare(keys: &mut Keys<'_>, model: &BTreeSet<Vec<u8>>) -> Result<(), TestCas
     prop_assert!(model.iter().all(|member| set.contains(member)));
     prop_assert!(!set.contains(b"none") && !set.contains_member(Member::Int(77_777)));
     if encoding_of(collection) == SetEncoding::IntSet {
-        prop_assert!(set.members().all(|member| member.integer().is_some()));
+        prop_assert!(set.members().all(|member| member.as_integer().is_some()));
     }
     Ok(())
 }
@@ -137,17 +137,17 @@ proptest! {
         let mut keys = Keys::new(&mut keyspace, 0, 0, true);
         let mut model = BTreeSet::new();
         for operation in &operations {
-            apply(&mut keys, &mut model, operation);
+            apply_patches(&mut keys, &mut model, operation);
             compare(&mut keys, &model)?;
         }
-        let key = keys.key(b"set");
+        let key = keys.hash_key(b"set");
         keys.remove(&key);
         while keyspace.free_step(7) {}
         prop_assert_eq!(keyspace.slab_bytes(), 0);
     }
 
     #[test]
-    fn set_of_only_integers_converts_to_an_intset(
+    fn integer_only_set_converts_to_an_intset(
         numbers in prop::collection::btree_set(any::<i64>(), 1..900), other in any::<bool>()
     ) {
         let mut slabs = SlabAllocator::new();
@@ -176,7 +176,7 @@ proptest! {
     }
 
     #[test]
-    fn take_ranks_removes_the_chosen_members_and_keeps_the_rest_in_order(
+    fn removal_by_rank_preserves_the_order_of_remaining_members(
         numbers in prop::collection::btree_set(0..500i64, 1..60), text in any::<bool>(), picked in any::<u64>()
     ) {
         let mut set = PackedSet::new(if text { SetEncoding::ListPack } else { SetEncoding::IntSet });
@@ -186,8 +186,8 @@ proptest! {
         let is_picked = |rank: usize| picked >> (rank % 64) & 1 == 1;
         let ranks: Vec<usize> = (0..numbers.len()).filter(|rank| is_picked(*rank)).collect();
         let mut taken = Vec::new();
-        set.take_ranks(&ranks, |member| taken.push(member.integer().unwrap()));
-        let remaining: Vec<_> = set.view().members().map(|member| member.integer().unwrap()).collect();
+        set.remove_at_ranks(&ranks, |member| taken.push(member.as_integer().unwrap()));
+        let remaining: Vec<_> = set.view().members().map(|member| member.as_integer().unwrap()).collect();
         let (expected_taken, expected_remaining): (Vec<_>, Vec<_>) =
             numbers.iter().enumerate().partition(|(rank, _)| is_picked(*rank));
         prop_assert_eq!(taken, expected_taken.into_iter().map(|(_, number)| *number).collect::<Vec<_>>());

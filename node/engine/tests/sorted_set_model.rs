@@ -42,7 +42,7 @@ fn operations() -> impl Strategy<Value = Operation> {
     ]
 }
 
-fn name(member: u16) -> Vec<u8> {
+fn consumer_name(member: u16) -> Vec<u8> {
     // The names have different lengths, so that their lexicographic order differs from the numeric order.
     format!("member{}", u32::from(member) * 7).into_bytes()
 }
@@ -60,7 +60,7 @@ impl Harness {
     }
 
     fn add(&mut self, member: u16, score: f64) {
-        let member = name(member);
+        let member = consumer_name(member);
         let old = self.model.get(&member).copied();
         self.set.update(&mut self.slabs, &member, |found| {
             assert_eq!(found.map(f64::to_bits), old.map(f64::to_bits));
@@ -78,19 +78,24 @@ impl Harness {
                 }
             }
             Operation::Increase { member, by } => {
-                let member = name(member);
+                let member = consumer_name(member);
                 self.set.update(&mut self.slabs, &member, |found| found.map(|score| score + by));
                 self.model.entry(member).and_modify(|score| *score += by);
             }
             Operation::Remove { member } => {
-                let removed = self.set.remove(&mut self.slabs, &name(member));
-                assert_eq!(removed.map(f64::to_bits), self.model.remove(&name(member)).map(f64::to_bits));
+                let removed = self.set.remove(&mut self.slabs, &consumer_name(member));
+                assert_eq!(
+                    removed.map(f64::to_bits),
+                    self.model.remove(&consumer_name(member)).map(f64::to_bits)
+                );
             }
             Operation::RemoveRange { rank, count, direction } => {
                 let rank = rank.min(self.model.len());
                 let count = count.min(self.model.len() - rank);
-                let mut expected: Vec<Vec<u8>> =
-                    self.ordered()[rank..rank + count].iter().map(|(_, member)| member.clone()).collect();
+                let mut expected: Vec<Vec<u8>> = self.sorted_members()[rank..rank + count]
+                    .iter()
+                    .map(|(_, member)| member.clone())
+                    .collect();
                 if direction == Direction::Descending {
                     expected.reverse();
                 }
@@ -109,14 +114,14 @@ impl Harness {
     }
 
     /// Returns the model's members in sorted set order.
-    fn ordered(&self) -> Vec<(f64, Vec<u8>)> {
+    fn sorted_members(&self) -> Vec<(f64, Vec<u8>)> {
         let mut ordered: Vec<_> = self.model.iter().map(|(member, score)| (*score, member.clone())).collect();
         ordered.sort_by(|one, other| one.0.partial_cmp(&other.0).unwrap().then_with(|| one.1.cmp(&other.1)));
         ordered
     }
 
     fn check(&self) {
-        let ordered = self.ordered();
+        let ordered = self.sorted_members();
         let own = |scored: ScoredMember<'_>| (scored.score, scored.member.to_vec());
         let upwards: Vec<_> = self.set.iter(0, Direction::Ascending).map(own).collect();
         assert_eq!(upwards, ordered);
@@ -170,7 +175,7 @@ proptest! {
 fn members_with_equal_scores_are_ranked_lexicographically() {
     let mut harness = Harness::new();
     (0..2_000).for_each(|member| harness.add(member, 1.0));
-    let ordered = harness.ordered();
+    let ordered = harness.sorted_members();
     for probe in [&b""[..], b"member1", b"member1000", b"member77", b"member7777", b"z"] {
         let before = ordered.iter().filter(|(_, member)| member.as_slice() < probe).count();
         let up_to = ordered.iter().filter(|(_, member)| member.as_slice() <= probe).count();
@@ -181,7 +186,7 @@ fn members_with_equal_scores_are_ranked_lexicographically() {
 }
 
 #[test]
-fn large_sorted_set_is_compact_in_any_insertion_order_and_frees_its_memory() {
+fn large_sorted_set_is_compact_in_any_insertion_order() {
     let hasher = KeyHasher::new([1, 2, 3, 4]);
     let count = 200_000u64;
     for multiplier in [1, 0x9e37_79b9_7f4a_7c15] {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use pycluster_engine::collections::stream::{
-    AppendError, BlockLimits, Claim, ConsumerKey, Group, Stream, StreamId, Trim, TrimThreshold,
+    AppendError, BlockLimits, Claim, ConsumerKey, Group, Stream, StreamId, TrimRequest, TrimThreshold,
 };
 
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ enum Operation {
     Duplicate,
 }
 
-fn field_values() -> impl Strategy<Value = Vec<Vec<u8>>> {
+fn split_args() -> impl Strategy<Value = Vec<Vec<u8>>> {
     let value = prop_oneof![
         4 => prop::collection::vec(any::<u8>(), 0..20),
         4 => any::<i64>().prop_map(|value| value.to_string().into_bytes()),
@@ -54,7 +54,7 @@ fn operations() -> impl Strategy<Value = Operation> {
     let nth = 0..200usize;
     let consumer = 0..4u8;
     prop_oneof![
-        20 => (ms, seq, field_values()).prop_map(|(ms, seq, field_values)| Operation::Append { ms, seq, field_values }),
+        20 => (ms, seq, split_args()).prop_map(|(ms, seq, field_values)| Operation::Append { ms, seq, field_values }),
         4 => nth.clone().prop_map(|nth| Operation::Delete { nth }),
         1 => (0..60u64, any::<bool>(), prop::option::of(0..30u64))
             .prop_map(|(length, approximate, limit)| Operation::TrimLength { length, approximate, limit }),
@@ -137,7 +137,7 @@ impl Model {
     }
 }
 
-fn name(consumer: u8) -> Vec<u8> {
+fn consumer_name(consumer: u8) -> Vec<u8> {
     vec![b'c', b'0' + consumer]
 }
 
@@ -146,13 +146,19 @@ fn consumer_key(group: &mut Group, model: &mut Model, consumer: u8, now_ms: i64)
     if !model.consumers.contains(&consumer) {
         model.consumers.push(consumer);
     }
-    match group.find_consumer(&name(consumer)) {
+    match group.find_consumer(&consumer_name(consumer)) {
         Some(key) => key,
-        None => group.add_consumer(&name(consumer), now_ms),
+        None => group.add_consumer(&consumer_name(consumer), now_ms),
     }
 }
 
-fn run(stream: &mut Stream, model: &mut Model, operation: &Operation, limits: BlockLimits, now_ms: i64) {
+fn apply_operation(
+    stream: &mut Stream,
+    model: &mut Model,
+    operation: &Operation,
+    limits: BlockLimits,
+    now_ms: i64,
+) {
     let Stream { log, groups, .. } = stream;
     let group = groups.get_mut(b"g").unwrap();
     match operation {
@@ -192,15 +198,18 @@ fn run(stream: &mut Stream, model: &mut Model, operation: &Operation, limits: Bl
         Operation::TrimLength { length, approximate, limit } => {
             let limit = limit.filter(|_| *approximate);
             let bound = TrimThreshold::MaxLen(*length);
-            let trimmed = log.trim(&Trim { bound, approximate: *approximate, limit });
+            let trimmed = log.trim(&TrimRequest { bound, approximate: *approximate, limit });
             assert_eq!(trimmed.removed, model.trim(bound, *approximate, limit));
             free(trimmed.detached_blocks.map(Stream::from_log));
         }
         Operation::TrimId { nth, off, approximate } => {
             let mut id = model.nth_id(*nth);
             id.seq = id.seq.saturating_add(*off);
-            let trimmed =
-                log.trim(&Trim { bound: TrimThreshold::MinId(id), approximate: *approximate, limit: None });
+            let trimmed = log.trim(&TrimRequest {
+                bound: TrimThreshold::MinId(id),
+                approximate: *approximate,
+                limit: None,
+            });
             assert_eq!(trimmed.removed, model.trim(TrimThreshold::MinId(id), *approximate, None));
             free(trimmed.detached_blocks.map(Stream::from_log));
         }
@@ -257,7 +266,7 @@ fn run(stream: &mut Stream, model: &mut Model, operation: &Operation, limits: Bl
             group.last_id = model.group_last_id;
         }
         Operation::RemoveConsumer { consumer } => {
-            if let Some(key) = group.find_consumer(&name(*consumer)) {
+            if let Some(key) = group.find_consumer(&consumer_name(*consumer)) {
                 let before = model.pending.len();
                 model.pending.retain(|_, pending| pending.0 != *consumer);
                 model.consumers.retain(|other| other != consumer);
@@ -321,7 +330,7 @@ fn compare(stream: &Stream, model: &Model, with_blocks: bool) {
 
 fn compare_group(group: &Group, model: &Model) {
     assert_eq!(group.last_id, model.group_last_id);
-    let mut names: Vec<Vec<u8>> = model.consumers.iter().copied().map(name).collect();
+    let mut names: Vec<Vec<u8>> = model.consumers.iter().copied().map(consumer_name).collect();
     names.sort();
     assert_eq!(group.consumers().map(|consumer| consumer.name().to_vec()).collect::<Vec<_>>(), names);
     let pending: BTreeMap<StreamId, (u8, i64, u64)> = group
@@ -357,7 +366,7 @@ proptest! {
         // With a limit of one byte, each entry gets its own block.
         let limits = BlockLimits { bytes: usize::from(one_entry_per_block), entries };
         for (step, operation) in operations.iter().enumerate() {
-            run(&mut stream, &mut model, operation, limits, step as i64);
+            apply_operation(&mut stream, &mut model, operation, limits, step as i64);
             compare(&stream, &model, true);
         }
         free(Some(stream));
@@ -376,7 +385,7 @@ proptest! {
         let mut model = Model::default();
         stream.groups.add(b"g", Group::new(StreamId::MIN, Some(0)));
         for (step, operation) in operations.iter().filter(|operation| exact(operation)).enumerate() {
-            run(&mut stream, &mut model, operation, BlockLimits { bytes, entries: 0 }, step as i64);
+            apply_operation(&mut stream, &mut model, operation, BlockLimits { bytes, entries: 0 }, step as i64);
             compare(&stream, &model, false);
         }
     }
@@ -391,7 +400,7 @@ fn trimming_a_long_stream_frees_its_blocks_incrementally() {
     }
     let memory_bytes = stream.memory_bytes();
     assert!((20_000 * 9..20_000 * 17).contains(&memory_bytes), "{memory_bytes}");
-    let trim = Trim { bound: TrimThreshold::MaxLen(150), approximate: false, limit: None };
+    let trim = TrimRequest { bound: TrimThreshold::MaxLen(150), approximate: false, limit: None };
     let trimmed = stream.log.trim(&trim);
     assert_eq!((trimmed.removed, stream.log.len(), stream.log.block_count()), (19_850, 150, 2));
     let mut remains = Stream::from_log(trimmed.detached_blocks.unwrap());

@@ -7,7 +7,7 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 
 /// Maximum number of reads in one direction before other connections are served.
-const READS_MAX: usize = 8;
+const READS_PER_PUMP_MAX: usize = 8;
 
 /// A socket and its readiness. Polling is edge-triggered, so the readiness has to be remembered.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl Flow {
         target: &Endpoint,
         buffer: &mut [u8],
     ) -> Result<bool, FlowError> {
-        for _ in 0..READS_MAX {
+        for _ in 0..READS_PER_PUMP_MAX {
             if !self.pending.is_empty() {
                 let count = try_send(target, &self.pending).map_err(|_| FlowError::Target)?;
                 self.pending.drain(..count);

@@ -5,9 +5,9 @@
 
 use std::net::SocketAddr;
 
-const ACCEPTED: &[u8] = b"+OK\r\n";
+const ACCEPTED_REPLY: &[u8] = b"+OK\r\n";
 /// The node does not currently serve the plain port.
-const NOT_PRIMARY: &[u8] = b"-TRYAGAIN";
+const NOT_PRIMARY_PREFIX: &[u8] = b"-TRYAGAIN";
 
 /// The primary's response to the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum HandshakeResponse {
 /// Encodes the handshake command that identifies the client. A loopback address is meaningless on another
 /// host, so it is sent as `-`, and the primary reports the relay's host instead. For a memcached client,
 /// `memcached_port` is the port to which it connected.
-pub fn command(client: Option<SocketAddr>, token: &str, memcached_port: Option<u16>) -> Vec<u8> {
+pub fn encode_handshake(client: Option<SocketAddr>, token: &str, memcached_port: Option<u16>) -> Vec<u8> {
     let remote = client.filter(|address| !address.ip().to_canonical().is_loopback());
     let address = remote.map_or_else(|| "-".to_owned(), |address| address.to_string());
     let port = memcached_port.map(|port| port.to_string());
@@ -39,19 +39,19 @@ pub fn command(client: Option<SocketAddr>, token: &str, memcached_port: Option<u
 
 /// Length of a header in memcached's binary protocol.
 pub const BINARY_HEADER_BYTES: usize = 24;
-const BINARY_REQUEST: u8 = 0x80;
-const BINARY_RESPONSE: u8 = 0x81;
-const TEMPORARY_FAILURE: u8 = 0x86;
+const BINARY_REQUEST_MAGIC: u8 = 0x80;
+const BINARY_RESPONSE_MAGIC: u8 = 0x81;
+const TEMPORARY_FAILURE_STATUS: u8 = 0x86;
 
 /// Translates a RESP error for a memcached client. `received` is the start of the client's input, which
 /// reveals its protocol.
-pub fn memcached_error(error: &[u8], received: &[u8]) -> Vec<u8> {
+pub fn to_memcached_error(error: &[u8], received: &[u8]) -> Vec<u8> {
     let line = error.strip_prefix(b"-").unwrap_or(error);
-    if received.len() < BINARY_HEADER_BYTES || received[0] != BINARY_REQUEST {
+    if received.len() < BINARY_HEADER_BYTES || received[0] != BINARY_REQUEST_MAGIC {
         return [b"SERVER_ERROR ", line].concat();
     }
     let (opcode, opaque, message) = (received[1], &received[12..16], line.trim_ascii_end());
-    let start = [BINARY_RESPONSE, opcode, 0, 0, 0, 0, 0, TEMPORARY_FAILURE];
+    let start = [BINARY_RESPONSE_MAGIC, opcode, 0, 0, 0, 0, 0, TEMPORARY_FAILURE_STATUS];
     [&start[..], &(message.len() as u32).to_be_bytes(), opaque, &[0; 8], message].concat()
 }
 
@@ -59,15 +59,21 @@ pub fn memcached_error(error: &[u8], received: &[u8]) -> Vec<u8> {
 pub fn parse_response(received: &[u8]) -> HandshakeResponse {
     let matches_prefix = |with: &[u8]| received.iter().zip(with).all(|(a, b)| a == b);
     match received.len() {
-        length if length >= ACCEPTED.len() && matches_prefix(ACCEPTED) => HandshakeResponse::Accepted,
-        length if length >= NOT_PRIMARY.len() && matches_prefix(NOT_PRIMARY) => HandshakeResponse::NotPrimary,
-        _ if matches_prefix(ACCEPTED) || matches_prefix(NOT_PRIMARY) => HandshakeResponse::Incomplete,
+        length if length >= ACCEPTED_REPLY.len() && matches_prefix(ACCEPTED_REPLY) => {
+            HandshakeResponse::Accepted
+        }
+        length if length >= NOT_PRIMARY_PREFIX.len() && matches_prefix(NOT_PRIMARY_PREFIX) => {
+            HandshakeResponse::NotPrimary
+        }
+        _ if matches_prefix(ACCEPTED_REPLY) || matches_prefix(NOT_PRIMARY_PREFIX) => {
+            HandshakeResponse::Incomplete
+        }
         _ => HandshakeResponse::Refused,
     }
 }
 
 /// Length of the [`HandshakeResponse::Accepted`] response. Any bytes after it belong to the client.
-pub const ACCEPTED_BYTES: usize = ACCEPTED.len();
+pub const ACCEPTED_REPLY_BYTES: usize = ACCEPTED_REPLY.len();
 
 #[cfg(test)]
 mod tests {
@@ -75,10 +81,11 @@ mod tests {
 
     #[test]
     fn handshake_includes_the_client_address_unless_it_is_local() {
-        let from = |address: &str| String::from_utf8(command(address.parse().ok(), "ab", None)).unwrap();
+        let from =
+            |address: &str| String::from_utf8(encode_handshake(address.parse().ok(), "ab", None)).unwrap();
         let expected = "*5\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$5\r\nRELAY\r\n$10\r\n10.0.0.1:5\r\n$2\r\nab\r\n";
         assert_eq!(from("10.0.0.1:5"), expected);
-        let memcached = String::from_utf8(command(None, "ab", Some(11211))).unwrap();
+        let memcached = String::from_utf8(encode_handshake(None, "ab", Some(11211))).unwrap();
         assert!(
             memcached.starts_with("*6\r\n") && memcached.ends_with("$2\r\nab\r\n$5\r\n11211\r\n"),
             "{memcached}"
@@ -90,10 +97,10 @@ mod tests {
 
     #[test]
     fn memcached_clients_get_errors_in_their_own_protocol() {
-        assert_eq!(memcached_error(b"-ERR max\r\n", b"get k\r\n"), b"SERVER_ERROR ERR max\r\n");
+        assert_eq!(to_memcached_error(b"-ERR max\r\n", b"get k\r\n"), b"SERVER_ERROR ERR max\r\n");
         let noop = b"\x80\x0a\0\0\0\0\0\0\0\0\0\0opaq\0\0\0\0\0\0\0\0";
         let response = b"\x81\x0a\0\0\0\0\0\x86\0\0\0\x07opaq\0\0\0\0\0\0\0\0ERR max";
-        assert_eq!(memcached_error(b"-ERR max\r\n", noop), response);
+        assert_eq!(to_memcached_error(b"-ERR max\r\n", noop), response);
     }
 
     #[test]

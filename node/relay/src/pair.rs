@@ -29,9 +29,9 @@ const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// sooner.
 const IDLE_THRESHOLD: Duration = Duration::from_millis(20);
 /// Matches the default of `tcp-keepalive`.
-const KEEPALIVE: Duration = Duration::from_secs(300);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(300);
 const HANDSHAKE_BYTES_MAX: usize = 512;
-const TLS_HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 const NO_PRIMARY_ERROR: &[u8] = b"-LOADING Valkey is loading the dataset in memory\r\n";
 
 /// State of the connection to the primary.
@@ -59,7 +59,7 @@ pub enum NextAction {
 }
 
 #[derive(Debug)]
-pub struct Pair {
+pub struct ConnectionPair {
     /// The plain port to which the client connected.
     pub port: u16,
     /// True if the client uses the memcached protocol.
@@ -84,9 +84,9 @@ pub struct Pair {
     is_answered: bool,
 }
 
-impl Pair {
+impl ConnectionPair {
     pub fn new(socket: OwnedFd, address: Option<SocketAddr>, port: u16, now: Instant) -> Self {
-        set_options(&socket);
+        set_tcp_options(&socket);
         Self {
             port,
             is_memcached: false,
@@ -153,7 +153,7 @@ impl Pair {
                 return NextAction::WakeAt(if has_failed { deadline.min(now + retry) } else { deadline });
             }
         }
-        self.copy(buffer, now)
+        self.forward_data(buffer, now)
     }
 
     /// Returns true if no primary has accepted the client yet.
@@ -177,8 +177,11 @@ impl Pair {
             match sockopt::socket_error(&upstream.socket) {
                 Ok(Ok(())) if rustix::net::getpeername(&upstream.socket).is_ok_and(|peer| peer.is_some()) => {
                     let token = self.primary.as_ref().map_or("", |primary| &primary.token);
-                    let command =
-                        handshake::command(self.address, token, self.is_memcached.then_some(self.port));
+                    let command = handshake::encode_handshake(
+                        self.address,
+                        token,
+                        self.is_memcached.then_some(self.port),
+                    );
                     // A new socket always has buffer space for this short command.
                     is_lost = send(&upstream.socket, &command, SendFlags::NOSIGNAL) != Ok(command.len());
                     self.state = UpstreamState::Handshaking(Vec::new());
@@ -202,7 +205,7 @@ impl Pair {
                 HandshakeResponse::NotPrimary => is_lost = true,
                 HandshakeResponse::Refused => return Some(std::mem::take(received)),
                 HandshakeResponse::Accepted => {
-                    self.to_client.enqueue(&received[handshake::ACCEPTED_BYTES..]);
+                    self.to_client.enqueue(&received[handshake::ACCEPTED_REPLY_BYTES..]);
                     self.state = UpstreamState::Open;
                 }
             }
@@ -213,7 +216,7 @@ impl Pair {
         None
     }
 
-    fn copy(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
+    fn forward_data(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
         let Some(upstream) = &mut self.upstream else { return NextAction::Close };
         let before = (self.to_primary.read_bytes, self.to_client.read_bytes);
         let to_primary = self.to_primary.pump(&mut self.client, upstream, buffer);
@@ -256,8 +259,9 @@ impl Pair {
         let mut first = [0; handshake::BINARY_HEADER_BYTES];
         let length = recv(&self.client.socket, &mut first, RecvFlags::PEEK).map_or(0, |(length, _)| length);
         let received = &first[..length];
-        if received.first() != Some(&TLS_HANDSHAKE) {
-            let error = if self.is_memcached { &handshake::memcached_error(error, received) } else { error };
+        if received.first() != Some(&TLS_HANDSHAKE_BYTE) {
+            let error =
+                if self.is_memcached { &handshake::to_memcached_error(error, received) } else { error };
             // Ignore the failure if the client has already disconnected.
             let _ = send(&self.client.socket, error, SendFlags::NOSIGNAL);
             // Drain the input, because closing with unread data would reset the connection before the client
@@ -272,7 +276,7 @@ fn start_connect(address: SocketAddr) -> io::Result<OwnedFd> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = socket_with(family, SocketType::STREAM, flags, None)?;
-    set_options(&socket);
+    set_tcp_options(&socket);
     match connect(&socket, &address) {
         Ok(()) | Err(Errno::INPROGRESS) => Ok(socket),
         Err(error) => Err(error.into()),
@@ -281,10 +285,10 @@ fn start_connect(address: SocketAddr) -> io::Result<OwnedFd> {
 
 /// Sets `TCP_NODELAY` and keepalive. Failures are ignored, because they only add latency or delay the
 /// detection of a dead peer.
-fn set_options(socket: &OwnedFd) {
+fn set_tcp_options(socket: &OwnedFd) {
     let _ = sockopt::set_tcp_nodelay(socket, true);
     let _ = sockopt::set_socket_keepalive(socket, true);
-    let _ = sockopt::set_tcp_keepidle(socket, KEEPALIVE);
-    let _ = sockopt::set_tcp_keepintvl(socket, KEEPALIVE / 3);
+    let _ = sockopt::set_tcp_keepidle(socket, KEEPALIVE_INTERVAL);
+    let _ = sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL / 3);
     let _ = sockopt::set_tcp_keepcnt(socket, 3);
 }

@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use crate::pair::Pair;
+use crate::pair::ConnectionPair;
 
 #[derive(Debug, Default)]
-pub struct Pairs {
-    slots: Vec<Option<Pair>>,
+pub struct ConnectionPairs {
+    slots: Vec<Option<ConnectionPair>>,
     free: Vec<usize>,
-    /// Indexes removed since the last [`Pairs::recycle_indexes`]. They cannot be reused yet, because already polled
+    /// Indexes removed since the last [`ConnectionPairs::recycle_indexes`]. They cannot be reused yet, because already polled
     /// events may refer to them.
     removed: Vec<usize>,
     timers: BTreeSet<(Instant, usize)>,
     deadlines: Vec<Option<Instant>>,
 }
 
-impl Pairs {
+impl ConnectionPairs {
     pub fn len(&self) -> usize {
         self.slots.len() - self.free.len() - self.removed.len()
     }
 
-    pub fn add(&mut self, pair: Pair) -> usize {
+    pub fn add(&mut self, pair: ConnectionPair) -> usize {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.deadlines.push(None);
@@ -31,14 +31,14 @@ impl Pairs {
         index
     }
 
-    pub fn get(&mut self, index: usize) -> Option<&mut Pair> {
+    pub fn get(&mut self, index: usize) -> Option<&mut ConnectionPair> {
         self.slots.get_mut(index)?.as_mut()
     }
 
     /// Removes a pair and closes both of its connections.
     pub fn remove(&mut self, index: usize) {
         if self.slots[index].take().is_some() {
-            self.wake_at(index, None);
+            self.set_timer(index, None);
             self.removed.push(index);
         }
     }
@@ -53,7 +53,7 @@ impl Pairs {
     }
 
     /// Sets or clears the pair's timer, replacing any previous one.
-    pub fn wake_at(&mut self, index: usize, time: Option<Instant>) {
+    pub fn set_timer(&mut self, index: usize, time: Option<Instant>) {
         if self.deadlines[index] == time {
             return;
         }
@@ -71,7 +71,7 @@ impl Pairs {
     }
 
     /// Returns the indexes of the pairs whose timers have expired.
-    pub fn due(&self, now: Instant) -> Vec<usize> {
+    pub fn due_indexes(&self, now: Instant) -> Vec<usize> {
         self.timers.iter().take_while(|(time, _)| *time <= now).map(|(_, index)| *index).collect()
     }
 }

@@ -12,8 +12,8 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, SocketAddrUnix, SocketFlags, acceptfrom_with, getsockname, recv};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::pair::{NextAction, Pair};
-use crate::pairs::Pairs;
+use crate::pair::{ConnectionPair, NextAction};
+use crate::pairs::ConnectionPairs;
 use crate::poll::{Event, Poll, Source};
 use crate::routes::{Route, parse};
 
@@ -21,7 +21,7 @@ use crate::routes::{Route, parse};
 const READ_BYTES: usize = 16 << 10;
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of clients accepted before existing connections are served again.
-const ACCEPTS_MAX: usize = 64;
+const ACCEPTS_PER_EVENT_MAX: usize = 64;
 /// File descriptors reserved for everything except client connections.
 const RESERVED_FDS: usize = 32;
 /// How long accepting is paused after file descriptors run out.
@@ -46,7 +46,7 @@ pub struct Relay<'a> {
     control: &'a OwnedFd,
     listeners: Vec<Listener<'a>>,
     routes: Vec<Route>,
-    pairs: Pairs,
+    pairs: ConnectionPairs,
     pairs_max: usize,
     buffer: Vec<u8>,
     /// Pairs that have more work ready.
@@ -74,8 +74,8 @@ impl<'a> Relay<'a> {
             control,
             listeners: listeners.collect::<io::Result<_>>()?,
             routes: Vec::new(),
-            pairs: Pairs::default(),
-            pairs_max: pair_capacity(),
+            pairs: ConnectionPairs::default(),
+            pairs_max: raise_connection_limit(),
             buffer: vec![0; READ_BYTES],
             busy: Vec::new(),
             accept_paused_until: None,
@@ -123,7 +123,7 @@ impl<'a> Relay<'a> {
             }
             self.serve(index, now);
         }
-        for index in self.pairs.due(now) {
+        for index in self.pairs.due_indexes(now) {
             self.update_route(index, now);
             self.serve(index, now);
         }
@@ -180,7 +180,7 @@ impl<'a> Relay<'a> {
     }
 
     fn accept(&mut self, index: usize, now: Instant) {
-        for _ in 0..ACCEPTS_MAX {
+        for _ in 0..ACCEPTS_PER_EVENT_MAX {
             let listener = &self.listeners[index];
             if !listener.is_accepting || self.pairs.len() >= self.pairs_max {
                 return;
@@ -189,7 +189,7 @@ impl<'a> Relay<'a> {
             match acceptfrom_with(listener.socket, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC) {
                 Ok((socket, address)) => {
                     let address = address.and_then(|address| SocketAddr::try_from(address).ok());
-                    let pair = self.pairs.add(Pair::new(socket, address, port, now));
+                    let pair = self.pairs.add(ConnectionPair::new(socket, address, port, now));
                     let client = &self.pairs.get(pair).expect("the pair was just added").client;
                     if self.poll.register(&client.socket, Source::Client(pair)).is_err() {
                         self.pairs.remove(pair);
@@ -224,8 +224,8 @@ impl<'a> Relay<'a> {
     fn serve(&mut self, index: usize, now: Instant) {
         let Some(pair) = self.pairs.get(index) else { return };
         match pair.serve(&mut self.buffer, now) {
-            NextAction::Wait => self.pairs.wake_at(index, None),
-            NextAction::WakeAt(time) => self.pairs.wake_at(index, Some(time)),
+            NextAction::Wait => self.pairs.set_timer(index, None),
+            NextAction::WakeAt(time) => self.pairs.set_timer(index, Some(time)),
             NextAction::Continue if pair.is_busy => {}
             NextAction::Continue => {
                 pair.is_busy = true;
@@ -273,7 +273,7 @@ fn port_of(socket: &OwnedFd) -> io::Result<u16> {
 }
 
 /// Raises the file descriptor limit as far as the system allows, and returns how many pairs fit.
-fn pair_capacity() -> usize {
+fn raise_connection_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
     // If this fails, the current limit stays in effect.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });

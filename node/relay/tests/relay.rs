@@ -109,7 +109,7 @@ fn data_and_eof_are_forwarded_in_both_directions() {
 }
 
 #[test]
-fn a_unix_socket_serves_the_port_in_its_name() {
+fn unix_socket_is_routed_by_the_port_in_its_file_name() {
     let dir = std::env::temp_dir().join(format!("relay-{}", std::process::id()));
     fs::create_dir_all(&dir).unwrap();
     let path = dir.join("6379.sock");
@@ -193,7 +193,7 @@ fn connection_reset_is_forwarded() {
 }
 
 #[test]
-fn client_connecting_without_a_primary_is_forwarded_to_the_next_one() {
+fn client_connecting_during_failover_is_forwarded_to_the_new_primary() {
     let (relay, primary) = (TestRelay::new(), FakePrimary::new());
     relay.send_route("none");
     let mut client = relay.connect();

@@ -22,6 +22,8 @@ thread_local! {
 
 fuzz_target!(|data: &[u8]| {
     let mut choices = Choices::new(data);
-    let (cluster, resp3) = (choices.below(8) == 0, choices.below(2) == 1);
-    NODES.with_borrow_mut(|nodes| nodes[usize::from(cluster)].check(&generate_commands(&mut choices), resp3));
+    let (cluster, resp3) = (choices.choose_below(8) == 0, choices.choose_below(2) == 1);
+    NODES.with_borrow_mut(|nodes| {
+        nodes[usize::from(cluster)].check_commands(&generate_commands(&mut choices), resp3)
+    });
 });

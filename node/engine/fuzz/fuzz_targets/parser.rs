@@ -12,5 +12,5 @@ const SIZES: usize = 4;
 fuzz_target!(|data: &[u8]| {
     let (sizes, bytes) = data.split_at(data.len().min(SIZES));
     let pieces: Vec<usize> = sizes.iter().map(|size| usize::from(*size) + 1).collect();
-    stream::check(bytes, &pieces);
+    stream::check_chunked_parse(bytes, &pieces);
 });

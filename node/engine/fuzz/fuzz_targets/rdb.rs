@@ -13,6 +13,6 @@ const SIZES: usize = 4;
 fuzz_target!(|data: &[u8]| {
     let (sizes, bytes) = data.split_at(data.len().min(SIZES));
     let pieces: Vec<usize> = sizes.iter().map(|size| usize::from(*size) + 1).collect();
-    rdb::check(&[b"REDIS0012", bytes].concat(), &pieces);
-    rdb::check(&[b"VALKEY080", bytes].concat(), &pieces);
+    rdb::check_chunked_load(&[b"REDIS0012", bytes].concat(), &pieces);
+    rdb::check_chunked_load(&[b"VALKEY080", bytes].concat(), &pieces);
 });

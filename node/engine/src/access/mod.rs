@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::acl::{AclLog, DenialRecord, User, Users, superuser};
 use crate::clients::Clients;
-use crate::clients::{ClientInfo, Session, SessionFlags, Topic, Waiting, relay_token};
+use crate::clients::{ClientInfo, Session, SessionFlags, SubscriptionKind, WaitReason, relay_token};
 use crate::clock::Now;
 use crate::config::Config;
 
@@ -101,9 +101,9 @@ impl AccessControl {
     /// Authenticates the client as one of the cluster's own processes if `proof` answers its pending
     /// challenge. Returns this node's proof for mutual authentication. Each challenge allows only one
     /// attempt.
-    pub fn authenticate_member(&self, session: &mut Session, proof: &[u8]) -> Option<String> {
+    pub fn authenticate_cluster_member(&self, session: &mut Session, proof: &[u8]) -> Option<String> {
         let challenge = session.challenge.take()?;
-        let answer = self.secrets().find_map(|secret| challenge.answer(secret, proof))?;
+        let answer = self.secrets().find_map(|secret| challenge.verify_and_respond(secret, proof))?;
         mark_authenticated(session, superuser(), true);
         Some(answer)
     }
@@ -180,7 +180,7 @@ impl AccessControl {
             // This client may be waiting for the reply to the command that caused the change, so deliver that
             // reply first.
             match client.session.waiting {
-                Waiting::Control(_) => client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY),
+                WaitReason::Control(_) => client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY),
                 _ => to_disconnect.push(client.key),
             }
         }
@@ -205,9 +205,9 @@ fn constant_time_eq(secret: &[u8], given: &[u8]) -> bool {
 /// Returns whether `user` is allowed all of the client's subscriptions.
 fn are_subscriptions_allowed(session: &Session, user: &User) -> bool {
     let Some(subscriptions) = &session.subscriptions else { return true };
-    [Topic::Channel, Topic::Pattern, Topic::Shard].into_iter().all(|topic| {
-        let mut names = subscriptions.of(topic).iter();
-        names.all(|name| user.may_subscribe(&name.bytes, topic == Topic::Pattern))
+    [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard].into_iter().all(|topic| {
+        let mut names = subscriptions.table_for(topic).iter();
+        names.all(|name| user.may_subscribe(&name.bytes, topic == SubscriptionKind::Pattern))
     })
 }
 

@@ -50,12 +50,12 @@ impl AllowedCommands {
     }
 
     /// Applies `+name`, `-name`, `+@category` or `-@category`.
-    pub(super) fn apply(&mut self, known: &Registry, allow: bool, name: &[u8]) -> Result<(), RuleError> {
+    pub(super) fn apply_rule(&mut self, known: &Registry, allow: bool, name: &[u8]) -> Result<(), RuleError> {
         if let Some(category) = name.strip_prefix(b"@") {
             let category = find_category(category).ok_or(RuleError::UnknownCommand)?;
             self.set_category(known, category, allow);
-        } else if let Some(entry) = find(known, name) {
-            self.set(entry, allow);
+        } else if let Some(entry) = find_command(known, name) {
+            self.set_command(entry, allow);
         } else if allow && name.contains(&b'|') {
             self.allow_first_arg(known, name)?;
         } else {
@@ -78,7 +78,7 @@ impl AllowedCommands {
     fn set_category(&mut self, known: &Registry, category: Category, allow: bool) {
         for &entry in known.top_level() {
             if entry.spec.categories().contains(category) {
-                self.set(entry, allow);
+                self.set_command(entry, allow);
             }
             for subcommand in known.subcommands(entry) {
                 if subcommand.spec.categories().contains(category) {
@@ -89,7 +89,7 @@ impl AllowedCommands {
     }
 
     /// Allows or denies a command together with all its subcommands.
-    fn set(&mut self, entry: Entry, allow: bool) {
+    fn set_command(&mut self, entry: Entry, allow: bool) {
         self.first_args.retain(|(command, _)| *command != entry.id);
         for id in entry.id..=entry.id + entry.spec.subcommands_count {
             self.set_bit(id, allow);
@@ -109,7 +109,7 @@ impl AllowedCommands {
     fn allow_first_arg(&mut self, known: &Registry, name: &[u8]) -> Result<(), RuleError> {
         let end = name.iter().rposition(|byte| *byte == b'|').unwrap_or(name.len());
         let (command, arg) = (&name[..end], &name[(end + 1).min(name.len())..]);
-        let entry = find(known, command).ok_or(RuleError::UnknownCommand)?;
+        let entry = find_command(known, command).ok_or(RuleError::UnknownCommand)?;
         if entry.spec.name.contains('|') {
             return Err(RuleError::FirstArgOfSubcommand);
         }
@@ -138,7 +138,7 @@ impl AllowedCommands {
 }
 
 /// Looks up the command table entry of a command, or of a subcommand given as `container|name`.
-fn find(known: &Registry, name: &[u8]) -> Option<Entry> {
+fn find_command(known: &Registry, name: &[u8]) -> Option<Entry> {
     let mut parts = name.splitn(2, |byte| *byte == b'|');
     let entry = known.find(parts.next()?)?;
     match parts.next() {

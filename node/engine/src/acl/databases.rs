@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_and_out_of_range_numbers_give_different_errors() {
+    fn malformed_and_out_of_range_database_numbers_get_distinct_errors() {
         for wrong in ["", "x", "1,", ",1", "1,,2", "0 ", "--1", "+"] {
             assert_eq!(Databases::parse(wrong.as_bytes()), Err(RuleError::Syntax), "{wrong}");
         }

@@ -17,7 +17,7 @@ pub enum Denial {
 
 impl Denial {
     /// Returns the index of the offending argument.
-    fn index(self) -> usize {
+    fn arg_index(self) -> usize {
         match self {
             Self::Command => 0,
             Self::Database(index) | Self::Key(index) | Self::Channel(index) => index,
@@ -35,10 +35,10 @@ impl Denial {
     }
 
     /// Returns the name of the denied key, channel, database or command.
-    pub fn object<'a>(self, spec: &CommandSpec, args: Args<'a>) -> &'a [u8] {
+    pub fn object_name<'a>(self, spec: &CommandSpec, args: Args<'a>) -> &'a [u8] {
         match self {
             Self::Command | Self::Database(0) => spec.name.as_bytes(),
-            Self::Database(_) | Self::Key(_) | Self::Channel(_) => args.get(self.index()),
+            Self::Database(_) | Self::Key(_) | Self::Channel(_) => args.get(self.arg_index()),
         }
     }
 
@@ -46,7 +46,7 @@ impl Denial {
     pub fn message(self, user: &User, spec: &CommandSpec) -> Vec<u8> {
         match self {
             Self::Database(_) => b"No permissions to access database".to_vec(),
-            Self::Command => cannot_run(user, spec),
+            Self::Command => command_denied_message(user, spec),
             Self::Key(_) => b"No permissions to access a key".to_vec(),
             Self::Channel(_) => b"No permissions to access a channel".to_vec(),
         }
@@ -55,7 +55,7 @@ impl Denial {
     /// Returns the detailed error message, which names the denied object, for a client that checks another
     /// user's permissions.
     pub fn verbose_message(self, user: &User, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
-        let object = args.get(self.index());
+        let object = args.get(self.arg_index());
         let cannot = |what: &str, end: &str| {
             [
                 b"User ",
@@ -69,7 +69,7 @@ impl Denial {
         };
         match self {
             Self::Database(_) => cannot("database ", ""),
-            Self::Command => cannot_run(user, spec),
+            Self::Command => command_denied_message(user, spec),
             Self::Key(_) => cannot("the '", "' key"),
             Self::Channel(_) => cannot("the '", "' channel"),
         }
@@ -86,6 +86,6 @@ impl Denial {
     }
 }
 
-fn cannot_run(user: &User, spec: &CommandSpec) -> Vec<u8> {
+fn command_denied_message(user: &User, spec: &CommandSpec) -> Vec<u8> {
     [b"User ", user.name(), b" has no permissions to run the '", spec.name.as_bytes(), b"' command"].concat()
 }

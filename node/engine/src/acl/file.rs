@@ -12,7 +12,7 @@ use crate::resp::split_args;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 /// Stop collecting errors at this length, because a file in the wrong format has an error on every line.
-const ERRORS_BYTES_MAX: usize = 4_096;
+const ERROR_TEXT_BYTES_MAX: usize = 4_096;
 
 impl Users {
     /// Parses the text of an ACL file. A byte-order mark and Windows line endings are accepted, and lines
@@ -28,7 +28,7 @@ impl Users {
         let mut ignored_rules = IgnoredRules::default();
         for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
             let line = line.trim_ascii();
-            if !line.is_empty() && !line.starts_with(b"#") && errors.len() < ERRORS_BYTES_MAX {
+            if !line.is_empty() && !line.starts_with(b"#") && errors.len() < ERROR_TEXT_BYTES_MAX {
                 let location = format!("{path}:{}", index + 1);
                 parse_line(line, &mut users, &location, context, &mut ignored_rules, &mut errors);
             }
@@ -162,7 +162,7 @@ mod tests {
         RuleContext { commands: registry(), all_channels: false }
     }
 
-    fn read(text: &str) -> Result<Vec<String>, String> {
+    fn parse_and_format(text: &str) -> Result<Vec<String>, String> {
         let lines = |users: Users| {
             users.iter().map(|user| String::from_utf8(format_user(user)).unwrap()).collect::<Vec<_>>()
         };
@@ -183,12 +183,12 @@ mod tests {
             clean.replace('\n', "  \n\n\t\r\n"),
             clean.trim_end().to_owned(),
         ] {
-            assert_eq!(read(&changed), read(clean), "{changed:?}");
+            assert_eq!(parse_and_format(&changed), parse_and_format(clean), "{changed:?}");
         }
     }
 
     #[test]
-    fn config_lines_accept_quotes_and_stop_at_the_first_error() {
+    fn config_user_lines_are_parsed_until_the_first_error() {
         let read =
             |lines: &str| Users::from_settings(lines.as_bytes(), context()).map(|users| users.iter().len());
         assert_eq!(read("ada on \">a b\"\nbob on (+get ~a)\n"), Ok(3));
@@ -207,14 +207,14 @@ mod tests {
 
     #[test]
     fn default_user_is_unrestricted_if_the_file_omits_it() {
-        assert_eq!(read(""), Ok(vec!["user default on nopass ~* &* +@all".to_owned()]));
+        assert_eq!(parse_and_format(""), Ok(vec!["user default on nopass ~* &* +@all".to_owned()]));
     }
 
     #[test]
     fn rules_for_unsupported_commands_are_ignored() {
         let text = "user ada on nopass ~* +@all -vadd -ARGET -script|debug -@search (+get -vadd ~b) (+ft.search) -debug";
         let kept = "user ada on nopass ~* +@all (+get  ~b) () -debug";
-        assert_eq!(read(text).unwrap(), read(kept).unwrap());
+        assert_eq!(parse_and_format(text).unwrap(), parse_and_format(kept).unwrap());
         let rules = ["+ft.search", "-@search", "-arget", "-script|debug", "-vadd"];
         let in_file = Users::parse(text.as_bytes(), "f", context()).unwrap();
         assert!(in_file.ignored_rules().iter().eq(rules));
@@ -244,8 +244,8 @@ mod tests {
             ("user a \"on\"", "f:1: Syntax error (rules must not be quoted). "),
             ("user a \u{201C}on\u{201D}", "f:1: Syntax error (rules must not be quoted). "),
         ] {
-            assert_eq!(read(text), Err(format!("{expected}{end}")), "{text}");
+            assert_eq!(parse_and_format(text), Err(format!("{expected}{end}")), "{text}");
         }
-        assert!(read(&"x\n".repeat(100_000)).unwrap_err().len() < 2 * ERRORS_BYTES_MAX);
+        assert!(parse_and_format(&"x\n".repeat(100_000)).unwrap_err().len() < 2 * ERROR_TEXT_BYTES_MAX);
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 /// Number of recent entries that are searched for an identical denial.
-const COMPARED_MAX: usize = 10;
+const GROUPING_SEARCH_ENTRIES_MAX: usize = 10;
 /// A denial that repeats within this interval is counted in the existing entry.
-const GROUPING_MS: i64 = 60_000;
+const GROUPING_WINDOW_MS: i64 = 60_000;
 /// Object and user names are truncated to this length.
 const NAME_BYTES_MAX: usize = 1_024;
 
@@ -46,8 +46,8 @@ impl AclLog {
         denial.object.truncate(NAME_BYTES_MAX);
         denial.username.truncate(NAME_BYTES_MAX);
         let is_repeat =
-            |entry: &LogEntry| entry.denial == denial && unix_ms - entry.updated_ms <= GROUPING_MS;
-        let entry = match self.entries.iter().take(COMPARED_MAX).position(is_repeat) {
+            |entry: &LogEntry| entry.denial == denial && unix_ms - entry.updated_ms <= GROUPING_WINDOW_MS;
+        let entry = match self.entries.iter().take(GROUPING_SEARCH_ENTRIES_MAX).position(is_repeat) {
             Some(index) => self.entries.remove(index),
             None => None,
         };

@@ -33,9 +33,9 @@ impl<'a> Request<'a> {
     /// Checks that every database that the command accesses is allowed.
     pub(super) fn check_databases(&self, allows: impl Fn(usize) -> bool) -> Result<(), Denial> {
         let spec = self.spec;
-        for index in self.database_args().unwrap_or_default() {
+        for index in self.db_arg_indexes().unwrap_or_default() {
             // The command itself rejects an invalid database number.
-            let Some(db) = self.database(index) else { break };
+            let Some(db) = self.parse_db_arg(index) else { break };
             if !allows(db) {
                 return Err(Denial::Database(index));
             }
@@ -55,18 +55,18 @@ impl<'a> Request<'a> {
 
     /// Returns the indexes of the arguments that are database numbers, or `None` if there are none or they
     /// are malformed.
-    fn database_args(&self) -> Option<Vec<usize>> {
+    fn db_arg_indexes(&self) -> Option<Vec<usize>> {
         let found = match self.spec.name {
             "select" => vec![1],
             "swapdb" => vec![1, 2],
             "move" => vec![2],
-            "copy" => self.copy_database_args()?,
+            "copy" => self.copy_command_db_arg_indexes()?,
             _ => return None,
         };
-        found.iter().all(|index| self.database(*index).is_some()).then_some(found)
+        found.iter().all(|index| self.parse_db_arg(*index).is_some()).then_some(found)
     }
 
-    fn copy_database_args(&self) -> Option<Vec<usize>> {
+    fn copy_command_db_arg_indexes(&self) -> Option<Vec<usize>> {
         let (mut found, mut index) = (Vec::new(), 3);
         while index < self.args.len() {
             let option = self.args.get(index);
@@ -82,7 +82,7 @@ impl<'a> Request<'a> {
         Some(found)
     }
 
-    fn database(&self, index: usize) -> Option<usize> {
+    fn parse_db_arg(&self, index: usize) -> Option<usize> {
         parse_i64(self.args.get(index))
             .and_then(|db| usize::try_from(db).ok())
             .filter(|db| *db < self.db_count)

@@ -50,7 +50,7 @@ pub(super) fn merge_selectors<'a>(args: &[&'a [u8]]) -> Result<Vec<Cow<'a, [u8]>
 mod tests {
     use super::*;
 
-    fn merged(args: &str) -> Result<Vec<String>, String> {
+    fn merge_selectors_in(args: &str) -> Result<Vec<String>, String> {
         let args: Vec<&[u8]> = args.split(' ').map(str::as_bytes).collect();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         merge_selectors(&args).map(|rules| rules.iter().map(|rule| text(rule)).collect()).map_err(text)
@@ -59,10 +59,10 @@ mod tests {
     #[test]
     fn selector_split_across_arguments_is_rejoined() {
         assert_eq!(
-            merged("on (+get ~a ) (~b) off"),
+            merge_selectors_in("on (+get ~a ) (~b) off"),
             Ok(["on", "(+get ~a )", "(~b)", "off"].map(String::from).into())
         );
-        assert_eq!(merged("on (+get (~a)"), Ok(["on", "(+get (~a)"].map(String::from).into()));
-        assert_eq!(merged("(~a) (+get ~b"), Err("(+get".to_owned()));
+        assert_eq!(merge_selectors_in("on (+get (~a)"), Ok(["on", "(+get (~a)"].map(String::from).into()));
+        assert_eq!(merge_selectors_in("(~a) (+get ~b"), Err("(+get".to_owned()));
     }
 }

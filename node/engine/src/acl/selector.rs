@@ -61,8 +61,8 @@ impl Selector {
             b"allcommands" | b"+@all" => self.commands = AllowedCommands::new(true),
             b"nocommands" | b"-@all" => self.commands = AllowedCommands::new(false),
             [b'd', b'b', b'=', numbers @ ..] => self.databases = Databases::parse(numbers)?,
-            [b'+', name @ ..] => self.commands.apply(registry, true, name)?,
-            [b'-', name @ ..] => self.commands.apply(registry, false, name)?,
+            [b'+', name @ ..] => self.commands.apply_rule(registry, true, name)?,
+            [b'-', name @ ..] => self.commands.apply_rule(registry, false, name)?,
             [b'~' | b'%', ..] => self.add_keys(rule)?,
             [b'&', ..] => self.add_channels(&rule[1..])?,
             _ => return Err(RuleError::Syntax),
@@ -123,7 +123,7 @@ impl Selector {
     }
 
     /// Returns whether the value of `key` in database `db` may be read.
-    pub(super) fn covers_read(&self, db: usize, key: &[u8]) -> bool {
+    pub(super) fn allows_key_read(&self, db: usize, key: &[u8]) -> bool {
         (self.databases.allows_all() || self.databases.contains(db))
             && (self.keys.allows_all() || matches_key(self.keys.patterns(), key, Access::READ))
     }

@@ -64,12 +64,12 @@ impl User {
     }
 
     /// Returns the password hashes in hexadecimal.
-    pub fn passwords(&self) -> impl ExactSizeIterator<Item = String> {
+    pub fn password_hashes(&self) -> impl ExactSizeIterator<Item = String> {
         self.passwords.iter().map(|hash| hash.to_hex())
     }
 
     /// Returns the root selector, which holds the rules outside parentheses.
-    pub fn root(&self) -> &Selector {
+    pub fn root_selector(&self) -> &Selector {
         &self.root
     }
 
@@ -126,7 +126,7 @@ impl User {
 
     /// Returns whether the user may read `key`, regardless of command permissions.
     pub fn may_read(&self, db: usize, key: &[u8]) -> bool {
-        self.is_unrestricted || self.all_selectors().any(|selector| selector.covers_read(db, key))
+        self.is_unrestricted || self.all_selectors().any(|selector| selector.allows_key_read(db, key))
     }
 
     /// Returns whether the user may subscribe to a channel or channel pattern.
@@ -196,7 +196,7 @@ impl User {
         if self.needs_no_password {
             text.push_str("nopass ");
         }
-        for hash in self.passwords() {
+        for hash in self.password_hashes() {
             text.push_str(&format!("#{hash} "));
         }
         let mut text = text.into_bytes();
@@ -236,7 +236,7 @@ mod tests {
 
     fn user(rules: &str) -> User {
         let mut user = User::new(b"ada", false);
-        change(&mut user, rules).unwrap();
+        apply_rules(&mut user, rules).unwrap();
         user
     }
 
@@ -245,14 +245,14 @@ mod tests {
     }
 
     /// Applies rules separated by `;`.
-    fn change(user: &mut User, rules: &str) -> Result<(), String> {
+    fn apply_rules(user: &mut User, rules: &str) -> Result<(), String> {
         let apply = |rule: &str| user.apply(rule.trim().as_bytes(), context());
         rules.split(';').try_for_each(apply).map_err(|error| error.to_string())
     }
 
     fn check(user: &User, command: &str) -> Result<(), Denial> {
         let args: Vec<Arg> = command.split(' ').map(|word| Arg::from(word.as_bytes().to_vec())).collect();
-        let args = Args::owned(&args);
+        let args = Args::from_owned(&args);
         let entry = registry().find(args.get(0)).unwrap();
         let entry = registry().find_subcommand(entry, args.get(1)).unwrap_or(entry);
         user.check(&Request::new(entry, args, 0, 16))
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn first_argument_cannot_add_a_rule_or_a_user_to_a_saved_file() {
+    fn first_argument_rule_cannot_inject_text_into_the_acl_file() {
         let mut node = crate::testing::Node::standalone();
         for rule in
             [&b"+select|0\nuser evil on nopass +@all"[..], b"+select|0 +@all", b"(\"+select|0 +@all\")"]
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn channels_match_by_glob_and_patterns_match_literally() {
+    fn channel_rules_match_channels_by_glob_and_patterns_literally() {
         let user = user("+@all; &a*");
         assert_eq!(check(&user, "PUBLISH ab x"), Ok(()));
         assert_eq!(check(&user, "SUBSCRIBE ab b"), Err(Denial::Channel(2)));
@@ -368,7 +368,7 @@ mod tests {
             ("alldbs", true),
             ("resetchannels", false),
         ] {
-            change(&mut user, rule).unwrap();
+            apply_rules(&mut user, rule).unwrap();
             assert_eq!(user.is_unrestricted(), is_unrestricted, "{rule}");
         }
     }
@@ -376,27 +376,29 @@ mod tests {
     #[test]
     fn passwords_can_be_added_removed_and_reset() {
         let mut user = user("on; >one; >two; >one");
-        assert_eq!(user.passwords().len(), 2);
+        assert_eq!(user.password_hashes().len(), 2);
         assert!(
             user.accepts_password(b"one")
                 && user.accepts_password(b"two")
                 && !user.accepts_password(b"three")
         );
-        change(&mut user, "<one").unwrap();
+        apply_rules(&mut user, "<one").unwrap();
         assert!(!user.accepts_password(b"one"));
-        assert!(change(&mut user, "<one").unwrap_err().starts_with("The password you are trying to remove"));
-        change(&mut user, "nopass").unwrap();
-        assert!(user.accepts_password(b"anything") && user.passwords().len() == 0);
-        change(&mut user, "off").unwrap();
+        assert!(
+            apply_rules(&mut user, "<one").unwrap_err().starts_with("The password you are trying to remove")
+        );
+        apply_rules(&mut user, "nopass").unwrap();
+        assert!(user.accepts_password(b"anything") && user.password_hashes().len() == 0);
+        apply_rules(&mut user, "off").unwrap();
         assert!(!user.accepts_password(b"anything"));
-        change(&mut user, "on; resetpass").unwrap();
+        apply_rules(&mut user, "on; resetpass").unwrap();
         assert!(!user.accepts_password(b"anything"));
     }
 
     #[test]
     fn reset_restores_the_defaults_of_a_new_user() {
         let mut user = user("on; nopass; ~a; &b; +@all; db=3; (+get)");
-        change(&mut user, "reset").unwrap();
+        apply_rules(&mut user, "reset").unwrap();
         assert_eq!(user, User::new(b"ada", false));
     }
 

@@ -100,20 +100,20 @@ impl EndMarker {
 mod tests {
     use super::*;
 
-    fn position(db: Option<usize>, version: u64) -> ReplicationInfo {
+    fn sample_position(db: Option<usize>, version: u64) -> ReplicationInfo {
         ReplicationInfo { db, version, ..ReplicationInfo::from_id_and_offset("a1".repeat(20), 1_000) }
     }
 
     #[test]
     fn position_markers_round_trip_and_malformed_lines_are_rejected() {
         for db in [None, Some(3)] {
-            let line = EndMarker { position: position(db, 0), tail_bytes: 20 };
+            let line = EndMarker { position: sample_position(db, 0), tail_bytes: 20 };
             let bytes = line.encode();
             assert_eq!(EndMarker::parse(&bytes), Some(line));
             assert_eq!(EndMarker::parse(&bytes[..bytes.len() - 1]), None);
         }
         let mark = PositionMarker {
-            position: ReplicationInfo { shard: "b".repeat(40), ..position(None, 7) },
+            position: ReplicationInfo { shard: "b".repeat(40), ..sample_position(None, 7) },
             skipped_bytes: 23,
         };
         let bytes = mark.encode();

@@ -81,12 +81,12 @@ pub fn check_manifest(path: &Path, fix: bool) -> io::Result<ManifestReport> {
         Err(error) => return Ok(ManifestReport { files: Vec::new(), error: Some(error) }),
     };
     let folder = path.parent().unwrap_or(Path::new(""));
-    let paths: Vec<PathBuf> = manifest.replay_files().map(|file| folder.join(&file.name)).collect();
+    let paths: Vec<PathBuf> = manifest.files_to_replay().map(|file| folder.join(&file.name)).collect();
     let last = paths.len().saturating_sub(1);
     let files = paths
         .iter()
         .enumerate()
-        .map(|(index, path)| check(path, fix && index == last, manifest.is_exclusive()))
+        .map(|(index, path)| build_file_report(path, fix && index == last, manifest.has_no_foreign_writes()))
         .collect();
     Ok(ManifestReport { files, error: None })
 }
@@ -95,10 +95,10 @@ pub fn check_manifest(path: &Path, fix: bool) -> io::Result<ManifestReport> {
 /// command.
 pub fn check_file(path: &Path, fix: bool) -> FileReport {
     // Without the manifest, we must assume that another server may have appended to the file.
-    check(path, fix, false)
+    build_file_report(path, fix, false)
 }
 
-fn check(path: &Path, fix: bool, is_exclusive: bool) -> FileReport {
+fn build_file_report(path: &Path, fix: bool, is_exclusive: bool) -> FileReport {
     let mut report = FileReport {
         path: path.to_owned(),
         length: 0,
@@ -137,7 +137,7 @@ fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<
     let result = scan.read(&mut file).map_err(Corruption::Io)?;
     (report.valid_bytes, report.commands) = (scan.valid_bytes(), scan.commands);
     report.time_range = scan.reader().time_range();
-    report.position = scan.reader().position().position_at(report.valid_bytes, is_exclusive);
+    report.position = scan.reader().position_tracker().position_at(report.valid_bytes, is_exclusive);
     match result {
         Err(_) if scan.reader().is_torn_write(path).map_err(Corruption::Io)? => Err(Corruption::Truncated),
         Err(error) => Err(Corruption::Commands(error)),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn check_finds_valid_prefix_and_truncates_only_with_fix() {
+    fn check_truncates_to_the_valid_prefix_only_with_fix() {
         let good = format!("#TS:1\r\n{SET}{MULTI}{SET}{EXEC}#TS:3\r\n");
         let (report, _) = check_text(&good, true);
         assert_eq!((report.valid_bytes, report.commands), (good.len() as u64, 4));

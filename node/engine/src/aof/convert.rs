@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::annotations::PositionMarker;
-use super::directory::create;
+use super::directory::create_file;
 use super::value_commands::KeyWriter;
 use crate::clock::random_seeds;
 use crate::keyspace::Keyspace;
@@ -15,10 +15,10 @@ use crate::rdb::read::{LoadOptions, LoadTarget, LoadedKey, Loader};
 use crate::replication::{loaded_position, write_command};
 
 /// The size of each read, and the amount of output to buffer before each write.
-const READ_BYTES: usize = 256 << 10;
+const READ_CHUNK_BYTES: usize = 256 << 10;
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
 /// The number of members of a large value to free per step.
-const FREE_STEP_MEMBERS: usize = 10_000;
+const MEMBERS_FREED_PER_STEP: usize = 10_000;
 
 /// A load target that serializes each key and then removes it, so at most one value is in memory at a time.
 struct Converter {
@@ -49,7 +49,7 @@ pub(super) fn convert_to_commands(
         db: None,
         writer: KeyWriter::default(),
         commands: timestamp_line.unwrap_or_default().into_bytes(),
-        file: create(&temporary)?,
+        file: create_file(&temporary)?,
         error: None,
     };
     let result = converter.run(path, options, is_cancelled);
@@ -65,13 +65,13 @@ impl Converter {
     fn run(&mut self, path: &Path, options: LoadOptions, is_cancelled: &AtomicBool) -> io::Result<()> {
         let snapshot = File::open(path)?;
         let mut loader = Loader::new(options);
-        let mut buffer = Vec::with_capacity(READ_BYTES);
+        let mut buffer = Vec::with_capacity(READ_CHUNK_BYTES);
         while !loader.is_finished() {
             if is_cancelled.load(Ordering::Relaxed) {
                 return Err(io::Error::other("the conversion to commands was cancelled"));
             }
             buffer.clear();
-            (&snapshot).take(READ_BYTES as u64).read_to_end(&mut buffer)?;
+            (&snapshot).take(READ_CHUNK_BYTES as u64).read_to_end(&mut buffer)?;
             if buffer.is_empty() {
                 break;
             }
@@ -117,7 +117,7 @@ impl LoadTarget for Converter {
             self.writer.write(&mut self.commands, entry);
         }
         self.keyspace.database_mut(key.db).remove(&hashed);
-        while self.keyspace.free_step(FREE_STEP_MEMBERS) {}
+        while self.keyspace.free_step(MEMBERS_FREED_PER_STEP) {}
         if self.commands.len() >= WRITE_BUFFER_BYTES
             && self.error.is_none()
             && let Err(error) = self.flush()

@@ -23,12 +23,12 @@ pub struct AofPaths {
 }
 
 impl AofPaths {
-    fn folder(&self) -> PathBuf {
+    fn directory_path(&self) -> PathBuf {
         self.dir.join(&self.folder)
     }
 
     fn manifest_path(&self) -> PathBuf {
-        self.folder().join(format!("{}.manifest", self.prefix))
+        self.directory_path().join(format!("{}.manifest", self.prefix))
     }
 }
 
@@ -75,7 +75,7 @@ pub struct Directory {
 
 /// Where [`Directory::open`] found the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum DataOrigin {
     /// An existing manifest.
     Manifest,
     /// A single-file AOF from before Redis 7, which was adopted as the base.
@@ -92,7 +92,7 @@ impl Directory {
     ///
     /// # Errors
     /// Fails if the manifest cannot be read or lists a missing file.
-    pub fn open(paths: AofPaths) -> Result<(Self, Origin), DirectoryError> {
+    pub fn open(paths: AofPaths) -> Result<(Self, DataOrigin), DirectoryError> {
         let path = paths.manifest_path();
         match fs::read(&path) {
             Ok(text) => {
@@ -100,9 +100,9 @@ impl Directory {
                     Manifest::parse(&text).map_err(|error| DirectoryError::Manifest { path, error })?;
                 let directory = Self { paths, manifest };
                 directory.check_files()?;
-                Ok((directory, Origin::Manifest))
+                Ok((directory, DataOrigin::Manifest))
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::adopt(paths),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::adopt_existing_files(paths),
             Err(error) => Err(DirectoryError::Io { path, error }),
         }
     }
@@ -115,7 +115,7 @@ impl Directory {
     }
 
     /// Adopts a legacy AOF or the RDB file as the base when there is no manifest.
-    fn adopt(paths: AofPaths) -> Result<(Self, Origin), DirectoryError> {
+    fn adopt_existing_files(paths: AofPaths) -> Result<(Self, DataOrigin), DirectoryError> {
         let legacy_aof = paths.dir.join(&paths.prefix);
         let dump = paths.dir.join(&paths.dump);
         let mut directory = Self { paths, manifest: Manifest::default() };
@@ -123,12 +123,12 @@ impl Directory {
             directory
                 .adopt_legacy_aof(&legacy_aof)
                 .map_err(|error| DirectoryError::Io { path: legacy_aof, error })?;
-            Origin::LegacyAof
+            DataOrigin::LegacyAof
         } else if dump.is_file() {
-            directory.adopt_dump(&dump).map_err(|error| DirectoryError::Io { path: dump, error })?;
-            Origin::Dump
+            directory.adopt_rdb_file(&dump).map_err(|error| DirectoryError::Io { path: dump, error })?;
+            DataOrigin::Dump
         } else {
-            Origin::New
+            DataOrigin::New
         };
         Ok((directory, origin))
     }
@@ -136,7 +136,7 @@ impl Directory {
     /// Moves a legacy AOF into the directory. As in Redis, the manifest is written before the old file is
     /// removed, so a crash between the two steps loses nothing.
     fn adopt_legacy_aof(&mut self, legacy_aof: &Path) -> io::Result<()> {
-        self.create_folder()?;
+        self.create_directory()?;
         let prefix = self.paths.prefix.clone();
         let target = self.path_of(&prefix);
         // Link first, so that the file always exists under at least one path. A manifest that lists a missing
@@ -147,7 +147,7 @@ impl Directory {
             }
             _ => {}
         }
-        self.persist(Manifest::with_base(&prefix))?;
+        self.persist_manifest(Manifest::with_base(&prefix))?;
         match fs::remove_file(legacy_aof) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => sync_directory(&self.paths.dir),
@@ -159,8 +159,8 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error, leaving the manifest unchanged.
-    pub fn adopt_dump(&mut self, dump: &Path) -> io::Result<()> {
-        self.create_folder()?;
+    pub fn adopt_rdb_file(&mut self, dump: &Path) -> io::Result<()> {
+        self.create_directory()?;
         let name = self.manifest.next_base_name(&self.paths.prefix, BaseFormat::Rdb);
         let target = self.path_of(&name);
         match fs::remove_file(&target) {
@@ -173,12 +173,12 @@ impl Directory {
         }
         let mut manifest = self.manifest.clone();
         manifest.replace_base(&name, 0);
-        self.persist(manifest)
+        self.persist_manifest(manifest)
     }
 
     fn check_files(&self) -> Result<(), DirectoryError> {
         let missing =
-            self.manifest.replay_files().map(|file| self.path_of(&file.name)).find(|path| !path.is_file());
+            self.manifest.files_to_replay().map(|file| self.path_of(&file.name)).find(|path| !path.is_file());
         missing.map_or(Ok(()), |path| Err(DirectoryError::Missing { path }))
     }
 
@@ -189,7 +189,7 @@ impl Directory {
 
     /// Returns the paths of the files to replay, in order. New commands are appended to the last one.
     pub fn replay_paths(&self) -> Vec<PathBuf> {
-        self.manifest.replay_files().map(|file| self.path_of(&file.name)).collect()
+        self.manifest.files_to_replay().map(|file| self.path_of(&file.name)).collect()
     }
 
     pub fn manifest(&self) -> &Manifest {
@@ -198,16 +198,16 @@ impl Directory {
 
     /// Returns the path of the file `name` in the AOF directory.
     pub fn path_of(&self, name: &str) -> PathBuf {
-        self.paths.folder().join(name)
+        self.paths.directory_path().join(name)
     }
 
     /// Returns the temporary path that a new base is written to until it is complete.
-    pub fn temporary_base(&self) -> PathBuf {
+    pub fn temporary_base_path(&self) -> PathBuf {
         self.path_of(&format!("temp-{}.base", self.paths.prefix))
     }
 
     /// Returns the temporary path that commands are appended to until the first base is complete.
-    pub fn temporary_incremental(&self) -> PathBuf {
+    pub fn temporary_incremental_path(&self) -> PathBuf {
         self.path_of(&format!("temp-{}.incr", self.paths.prefix))
     }
 
@@ -215,8 +215,8 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn create_folder(&self) -> io::Result<()> {
-        match fs::create_dir(self.paths.folder()) {
+    pub fn create_directory(&self) -> io::Result<()> {
+        match fs::create_dir(self.paths.directory_path()) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
             _ => sync_directory(&self.paths.dir),
         }
@@ -228,12 +228,12 @@ impl Directory {
     /// Returns any I/O error, leaving the manifest unchanged.
     pub fn create_incremental(&mut self) -> io::Result<File> {
         let mut manifest = self.manifest.clone();
-        if manifest.replay_files().next().is_none() {
-            manifest.mark_exclusive();
+        if manifest.files_to_replay().next().is_none() {
+            manifest.mark_no_foreign_writes();
         }
         let name = manifest.add_incremental(&self.paths.prefix);
-        let file = create(&self.path_of(&name))?;
-        self.persist(manifest)?;
+        let file = create_file(&self.path_of(&name))?;
+        self.persist_manifest(manifest)?;
         Ok(file)
     }
 
@@ -246,9 +246,9 @@ impl Directory {
         OpenOptions::new().read(true).write(true).open(self.path_of(&last.name)).map(Some)
     }
 
-    /// Installs [`Directory::temporary_base`] as the base and returns its size in bytes. It replaces the old
+    /// Installs [`Directory::temporary_base_path`] as the base and returns its size in bytes. It replaces the old
     /// base and all but the last `keep_count` incremental files. If `is_first_rewrite` is set,
-    /// [`Directory::temporary_incremental`] becomes the only incremental file.
+    /// [`Directory::temporary_incremental_path`] becomes the only incremental file.
     ///
     /// # Errors
     /// Returns any I/O error, leaving the manifest unchanged.
@@ -261,19 +261,19 @@ impl Directory {
         let mut manifest = self.manifest.clone();
         let name = manifest.next_base_name(&self.paths.prefix, format);
         let path = self.path_of(&name);
-        fs::rename(self.temporary_base(), &path)?;
+        fs::rename(self.temporary_base_path(), &path)?;
         let base_bytes = fs::metadata(&path)?.len();
         manifest.replace_base(&name, if is_first_rewrite { 0 } else { keep_count });
         // Anything that other servers appended is now part of the base.
-        manifest.mark_exclusive();
+        manifest.mark_no_foreign_writes();
         if !is_first_rewrite {
-            self.persist(manifest)?;
+            self.persist_manifest(manifest)?;
             return Ok(base_bytes);
         }
         let incremental = manifest.add_incremental(&self.paths.prefix);
-        let (from, to) = (self.temporary_incremental(), self.path_of(&incremental));
+        let (from, to) = (self.temporary_incremental_path(), self.path_of(&incremental));
         fs::rename(&from, &to)?;
-        if let Err(error) = self.persist(manifest) {
+        if let Err(error) = self.persist_manifest(manifest) {
             if self.manifest.incremental.last().is_none_or(|file| file.name != incremental) {
                 // Restore the temporary name for the next attempt.
                 fs::rename(&to, &from)?;
@@ -288,45 +288,45 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn mark_exclusive(&mut self) -> io::Result<()> {
-        if self.manifest.is_exclusive() {
+    pub fn mark_no_foreign_writes(&mut self) -> io::Result<()> {
+        if self.manifest.has_no_foreign_writes() {
             return Ok(());
         }
         let mut manifest = self.manifest.clone();
-        manifest.mark_exclusive();
-        self.persist(manifest)
+        manifest.mark_no_foreign_writes();
+        self.persist_manifest(manifest)
     }
 
     /// Deletes obsolete (history) files. A failed deletion is retried at the next startup.
-    pub fn delete_history(&mut self) {
+    pub fn delete_history_files(&mut self) {
         if self.manifest.history.is_empty() {
             return;
         }
         let mut manifest = self.manifest.clone();
-        let in_use: Vec<String> = manifest.replay_files().map(|file| file.name.clone()).collect();
+        let in_use: Vec<String> = manifest.files_to_replay().map(|file| file.name.clone()).collect();
         manifest.history.retain(|file| {
             !in_use.contains(&file.name)
                 && matches!(fs::remove_file(self.path_of(&file.name)), Err(error) if error.kind() != io::ErrorKind::NotFound)
         });
         // A failure is harmless: the manifest merely keeps listing history files that no longer exist.
-        let _ = self.persist(manifest);
+        let _ = self.persist_manifest(manifest);
     }
 
     /// Atomically replaces the manifest on disk.
-    fn persist(&mut self, manifest: Manifest) -> io::Result<()> {
+    fn persist_manifest(&mut self, manifest: Manifest) -> io::Result<()> {
         let path = self.paths.manifest_path();
         let temporary = self.path_of(&format!("temp-{}.manifest", self.paths.prefix));
-        let mut file = create(&temporary)?;
+        let mut file = create_file(&temporary)?;
         file.write_all(manifest.to_text(&self.paths.prefix).as_bytes())?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
         // The rename has taken effect, even if the directory fsync below fails.
         self.manifest = manifest;
-        sync_directory(&self.paths.folder())
+        sync_directory(&self.paths.directory_path())
     }
 }
 
 /// Creates or truncates a file and opens it for reading and writing.
-pub(super) fn create(path: &Path) -> io::Result<File> {
+pub(super) fn create_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(true).read(true).write(true).open(path)
 }

@@ -22,7 +22,7 @@ pub struct AofFile {
 
 /// Suffix of a history entry whose file never exists. Any other server that starts from the directory removes
 /// the entry from the manifest, which reveals that it may have appended to the files.
-const TRIPWIRE_SUFFIX: &str = ".tripwire";
+const CANARY_ENTRY_SUFFIX: &str = ".tripwire";
 
 /// The files that make up the AOF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,13 +74,13 @@ impl Manifest {
             return Err(ManifestError { line: 0, reason: "Found an empty AOF manifest" });
         }
         for (index, line) in text.split_inclusive(|byte| *byte == b'\n').enumerate() {
-            manifest.read_line(line).map_err(|reason| ManifestError { line: index + 1, reason })?;
+            manifest.parse_line(line).map_err(|reason| ManifestError { line: index + 1, reason })?;
         }
         Ok(manifest)
     }
 
-    fn read_line(&mut self, line: &[u8]) -> Result<(), &'static str> {
-        const FORMAT: &str = "Invalid AOF manifest file format";
+    fn parse_line(&mut self, line: &[u8]) -> Result<(), &'static str> {
+        const INVALID_FORMAT_ERROR: &str = "Invalid AOF manifest file format";
         if line.first() == Some(&b'#') {
             return Ok(());
         }
@@ -88,13 +88,13 @@ impl Manifest {
         if line.len() > LINE_BYTES_MAX || line.last() != Some(&b'\n') {
             return Err("The AOF manifest file contains too long line");
         }
-        let tokens = split_args(line.trim_ascii()).ok_or(FORMAT)?;
+        let tokens = split_args(line.trim_ascii()).ok_or(INVALID_FORMAT_ERROR)?;
         if tokens.len() < 6 || tokens.len() % 2 != 0 {
-            return Err(FORMAT);
+            return Err(INVALID_FORMAT_ERROR);
         }
         let (mut name, mut seq, mut kind) = (None, None, None);
         for pair in tokens.chunks_exact(2) {
-            let value = String::from_utf8(pair[1].clone()).map_err(|_| FORMAT)?;
+            let value = String::from_utf8(pair[1].clone()).map_err(|_| INVALID_FORMAT_ERROR)?;
             match pair[0].to_ascii_lowercase().as_slice() {
                 b"file" if value.contains('/') => return Err("File can't be a path, just a filename"),
                 b"file" => name = Some(value),
@@ -104,7 +104,7 @@ impl Manifest {
                 _ => {}
             }
         }
-        let (Some(name), Some(seq), Some(kind)) = (name, seq, kind) else { return Err(FORMAT) };
+        let (Some(name), Some(seq), Some(kind)) = (name, seq, kind) else { return Err(INVALID_FORMAT_ERROR) };
         let file = AofFile { name, seq };
         match kind {
             b'b' if self.base.is_some() => return Err("Found duplicate base file information"),
@@ -112,7 +112,7 @@ impl Manifest {
                 self.base_seq = file.seq;
                 self.base = Some(file);
             }
-            b'h' if file.name.ends_with(TRIPWIRE_SUFFIX) => self.is_exclusive = true,
+            b'h' if file.name.ends_with(CANARY_ENTRY_SUFFIX) => self.is_exclusive = true,
             b'h' => self.history.push(file),
             b'i' if file.seq <= self.incremental_seq => return Err("Found a non-monotonic sequence number"),
             b'i' => {
@@ -132,30 +132,30 @@ impl Manifest {
 
     /// Returns true if only servers that write position markers have appended to the files. Other servers and
     /// earlier releases of this one do not write them.
-    pub fn is_exclusive(&self) -> bool {
+    pub fn has_no_foreign_writes(&self) -> bool {
         self.is_exclusive
     }
 
     /// Sets the flag that [`Self::is_exclusive`] returns.
-    pub fn mark_exclusive(&mut self) {
+    pub fn mark_no_foreign_writes(&mut self) {
         self.is_exclusive = true;
     }
 
     /// Serializes the manifest. `prefix` is the common prefix of the file names.
     pub fn to_text(&self, prefix: &str) -> String {
-        let tripwire = AofFile { name: format!("{prefix}{TRIPWIRE_SUFFIX}"), seq: 1 };
+        let tripwire = AofFile { name: format!("{prefix}{CANARY_ENTRY_SUFFIX}"), seq: 1 };
         let base = self.base.iter().map(|file| (file, 'b'));
         let history =
             self.history.iter().chain(self.is_exclusive.then_some(&tripwire)).map(|file| (file, 'h'));
         let incremental = self.incremental.iter().map(|file| (file, 'i'));
         let line = |(file, kind): (&AofFile, char)| {
-            format!("file {} seq {} type {kind}\n", quoted(&file.name), file.seq)
+            format!("file {} seq {} type {kind}\n", quote_if_needed(&file.name), file.seq)
         };
         base.chain(history).chain(incremental).map(line).collect()
     }
 
     /// Returns the files to replay, in order.
-    pub fn replay_files(&self) -> impl Iterator<Item = &AofFile> {
+    pub fn files_to_replay(&self) -> impl Iterator<Item = &AofFile> {
         self.base.iter().chain(&self.incremental)
     }
 
@@ -185,7 +185,7 @@ impl Manifest {
 }
 
 /// Quotes a file name, if necessary, so that [`split_args`] parses it as a single token.
-fn quoted(name: &str) -> String {
+fn quote_if_needed(name: &str) -> String {
     if !name.is_empty()
         && name.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'\\'))
     {
@@ -218,7 +218,7 @@ mod tests {
                     file appendonly.aof.4.incr.aof seq 4 type i\nfile appendonly.aof.5.incr.aof seq 5 type i\n";
         let manifest = Manifest::parse(text.as_bytes()).unwrap();
         assert_eq!(manifest.to_text("a"), text);
-        let names: Vec<_> = manifest.replay_files().map(|file| file.name.as_str()).collect();
+        let names: Vec<_> = manifest.files_to_replay().map(|file| file.name.as_str()).collect();
         assert_eq!(
             names,
             ["appendonly.aof.2.base.rdb", "appendonly.aof.4.incr.aof", "appendonly.aof.5.incr.aof"]
@@ -264,13 +264,17 @@ mod tests {
     }
 
     #[test]
-    fn exclusive_flag_is_stored_as_a_tripwire_history_entry() {
+    fn exclusive_flag_round_trips_as_a_manifest_history_entry() {
         let mut manifest = Manifest::with_base("a.1.base.rdb");
-        manifest.mark_exclusive();
+        manifest.mark_no_foreign_writes();
         let text = manifest.to_text("a");
         assert_eq!(text, "file a.1.base.rdb seq 1 type b\nfile a.tripwire seq 1 type h\n");
         let read = Manifest::parse(text.as_bytes()).unwrap();
-        assert!(read.is_exclusive() && read.history.is_empty() && !Manifest::with_base("a").is_exclusive());
+        assert!(
+            read.has_no_foreign_writes()
+                && read.history.is_empty()
+                && !Manifest::with_base("a").has_no_foreign_writes()
+        );
     }
 
     proptest! {

@@ -6,7 +6,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 
 use super::directory::Directory;
 use super::manifest::BaseFormat;
-use crate::config::Fsync;
+use crate::config::FsyncPolicy;
 
 /// A request to the writer thread. Requests are processed in order.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub(super) enum WriterRequest {
     /// Append a chunk of the stream that ends at offset `end`.
     Append { bytes: Vec<u8>, end: u64 },
     /// Apply this `appendfsync` policy from now on.
-    SetFsync(Fsync),
+    SetFsync(FsyncPolicy),
     /// Suspend or resume fsync. It is suspended to reduce disk load while a snapshot is being written.
     SuspendFsync(bool),
     /// Record in the manifest that no other server has appended since the latest position marker.
@@ -67,7 +67,7 @@ impl Progress {
 
     pub fn set_failure(&self, error: Option<&io::Error>) {
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        *failure = error.map(describe);
+        *failure = error.map(describe_io_error);
         self.failed.store(error.is_some(), Ordering::Release);
         self.changed.notify_all();
     }
@@ -106,7 +106,7 @@ impl Progress {
 }
 
 /// Returns the error's message without the "(os error N)" suffix.
-pub(super) fn describe(error: &io::Error) -> String {
+pub(super) fn describe_io_error(error: &io::Error) -> String {
     let text = error.to_string();
     match error.raw_os_error() {
         Some(number) => text.strip_suffix(&format!(" (os error {number})")).unwrap_or(&text).to_owned(),
@@ -120,7 +120,7 @@ pub(super) struct WriterOptions {
     pub directory: Directory,
     /// If true, the existing files are obsolete and the first rewrite replaces them.
     pub replace_files: bool,
-    pub fsync: Fsync,
+    pub fsync: FsyncPolicy,
     /// The stream offset of the first byte that will be appended.
     pub offset: u64,
 }

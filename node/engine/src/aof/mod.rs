@@ -30,7 +30,7 @@ mod writer;
 mod zero_tail;
 
 pub use check::{Corruption, FileReport, ManifestReport, check_file, check_manifest};
-pub use directory::{AofPaths, Directory, DirectoryError, Origin};
+pub use directory::{AofPaths, DataOrigin, Directory, DirectoryError};
 pub use errors::{LoadError, StartError};
 pub use manifest::{AofFile, BaseFormat, Manifest, ManifestError};
 pub use messages::Event;

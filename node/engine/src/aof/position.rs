@@ -8,7 +8,7 @@ use crate::rdb::write::ReplicationInfo;
 
 /// Maximum number of stream ranges to remember. It is enough to refill a backlog even if timestamp
 /// annotations split the stream frequently.
-const RANGES_MAX: usize = 4_096;
+const STREAM_RANGES_MAX: usize = 4_096;
 
 /// Derives the replication position from a file's position markers and the command bytes that follow them.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl PositionTracker {
                 position.offset += (end - self.from) as i64;
                 self.ranges.push_back(self.from..end);
             }
-            if self.ranges.len() > RANGES_MAX {
+            if self.ranges.len() > STREAM_RANGES_MAX {
                 self.ranges.pop_front();
             }
         }
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn position_is_marker_offset_plus_following_command_bytes() {
+    fn replication_offset_is_marker_offset_plus_later_command_bytes() {
         let mut position = PositionTracker::default();
         assert_eq!(position.position_at(10, true), None);
         let mark = PositionMarker { position: replication_info(7, "a", 1_000), skipped_bytes: 23 }.encode();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn position_is_unknown_if_another_server_may_have_appended() {
+    fn replication_position_is_unknown_if_another_server_may_have_appended() {
         let mut position = PositionTracker::default();
         let end = feed_annotation(
             &mut position,

@@ -91,8 +91,11 @@ fn position_at_end(
         // A match inside a value is not followed by valid commands. A torn tail is acceptable, even within
         // the last marker.
         let is_marker = result.is_ok() || scan.reader().is_torn_write(path)?;
-        if let Some(position) =
-            scan.reader().position().position_at(scan.valid_bytes(), is_exclusive).filter(|_| is_marker)
+        if let Some(position) = scan
+            .reader()
+            .position_tracker()
+            .position_at(scan.valid_bytes(), is_exclusive)
+            .filter(|_| is_marker)
         {
             return Ok(Some(position));
         }
@@ -140,7 +143,7 @@ impl ExistingAof {
             return Ok(legacy_aof.is_file().then(|| Self { files: vec![legacy_aof], position: None }));
         }
         let (manifest, files) = (directory.manifest(), directory.replay_paths());
-        let position = aof_position(&files, manifest.is_exclusive())?;
+        let position = aof_position(&files, manifest.has_no_foreign_writes())?;
         let is_empty = manifest.base.is_none()
             && match &position {
                 Some(position) => position.offset == 0,
@@ -163,11 +166,11 @@ pub fn aof_paths(config: &Config) -> AofPaths {
 }
 
 /// The magic strings that an RDB snapshot can start with.
-const MAGIC: [&[u8]; 3] = [b"REDIS", b"VALKEY", opcode::COMPRESSED_MAGIC];
+const RDB_MAGICS: [&[u8]; 3] = [b"REDIS", b"VALKEY", opcode::COMPRESSED_MAGIC];
 
 /// Returns true if `bytes` starts with an RDB magic string.
 pub fn has_rdb_magic(bytes: &[u8]) -> bool {
-    MAGIC.iter().any(|magic| bytes.starts_with(magic))
+    RDB_MAGICS.iter().any(|magic| bytes.starts_with(magic))
 }
 
 /// Truncates a file to `length` and fsyncs it. Returns the previous length.
@@ -189,7 +192,7 @@ mod tests {
 
     const SET: &str = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
 
-    fn mark(version: u64, offset: i64) -> String {
+    fn position_marker(version: u64, offset: i64) -> String {
         let position = ReplicationInfo::from_id_and_offset("a".repeat(40), offset);
         let position = ReplicationInfo { version, ..position };
         String::from_utf8(PositionMarker { position, skipped_bytes: 0 }.encode()).unwrap()
@@ -206,15 +209,15 @@ mod tests {
     }
 
     #[test]
-    fn position_is_last_marker_plus_following_commands() {
+    fn replication_position_is_computed_from_the_last_marker() {
         let length = SET.len() as i64;
-        let text = format!("{}{SET}{}{SET}{SET}", mark(1, 0), mark(7, 1_000));
+        let text = format!("{}{SET}{}{SET}{SET}", position_marker(1, 0), position_marker(7, 1_000));
         assert_eq!(find_position(&text, true), Some((7, 1_000 + 2 * length)));
         assert_eq!(find_position(&text, false), None);
         assert_eq!(find_position(&text[..text.len() - 5], true), Some((7, 1_000 + length)));
         assert_eq!(find_position(&format!("{text}\0\0\0"), true), Some((7, 1_000 + 2 * length)));
-        assert_eq!(find_position(&format!("{text}{}", mark(8, 2_000)), false), Some((8, 2_000)));
-        let torn = mark(8, 2_000);
+        assert_eq!(find_position(&format!("{text}{}", position_marker(8, 2_000)), false), Some((8, 2_000)));
+        let torn = position_marker(8, 2_000);
         assert_eq!(find_position(&format!("{text}{}", &torn[..20]), true), Some((7, 1_000 + 2 * length)));
         assert_eq!(find_position(SET, true), None);
     }
@@ -226,7 +229,7 @@ mod tests {
             String::from_utf8(EndMarker { position, tail_bytes: 0 }.encode()).unwrap()
         };
         let end = 1_000 + SET.len() as i64;
-        let text = format!("{}{SET}{}", mark(7, 1_000), last(end));
+        let text = format!("{}{SET}{}", position_marker(7, 1_000), last(end));
         assert_eq!(find_position(&text, true), Some((7, end)));
         assert_eq!(find_position(&text, false), Some((7, end)));
         assert_eq!(find_position(&format!("{SET}{}", last(end)), true), Some((0, end)));
@@ -234,9 +237,9 @@ mod tests {
 
     #[test]
     fn marker_text_inside_a_value_is_ignored() {
-        let value = format!("{}{SET}", mark(9, 9_000));
+        let value = format!("{}{SET}", position_marker(9, 9_000));
         let command = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len());
-        let text = format!("{}{command}{SET}", mark(7, 1_000));
+        let text = format!("{}{command}{SET}", position_marker(7, 1_000));
         let expected = 1_000 + (command.len() + SET.len()) as i64;
         assert_eq!(find_position(&text, true), Some((7, expected)));
     }
@@ -246,7 +249,7 @@ mod tests {
         let long = "x".repeat(SEARCH_BLOCK_BYTES as usize);
         let command = format!("*2\r\n$3\r\nGET\r\n${}\r\n{long}\r\n", long.len());
         for shift in 0..12 {
-            let text = format!("{}{}", mark(7, 10), &command[..command.len() - 28 - shift]);
+            let text = format!("{}{}", position_marker(7, 10), &command[..command.len() - 28 - shift]);
             assert_eq!(find_position(&text, true), Some((7, 10)), "{shift}");
         }
     }

@@ -67,7 +67,7 @@ impl CommandReader {
     }
 
     /// Returns the tracker of the replication position.
-    pub fn position(&self) -> &PositionTracker {
+    pub fn position_tracker(&self) -> &PositionTracker {
         &self.position
     }
 
@@ -98,11 +98,11 @@ impl CommandReader {
     pub fn feed(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<(), ReplayError> {
         let mut pending = std::mem::take(&mut self.pending);
         if pending.is_empty() {
-            let unconsumed = self.read(bytes, handle)?;
+            let unconsumed = self.process_complete_commands(bytes, handle)?;
             pending.extend_from_slice(&bytes[unconsumed]);
         } else {
             pending.extend_from_slice(bytes);
-            let unconsumed = self.read(&pending, handle)?;
+            let unconsumed = self.process_complete_commands(&pending, handle)?;
             pending.truncate(unconsumed.end);
             pending.drain(..unconsumed.start);
             if pending.is_empty() && pending.capacity() > PENDING_CAPACITY_MAX {
@@ -115,7 +115,11 @@ impl CommandReader {
 
     /// Handles all complete commands in `bytes`. Returns the range that must be passed again in front of the
     /// next chunk.
-    fn read(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<Range<usize>, ReplayError> {
+    fn process_complete_commands(
+        &mut self,
+        bytes: &[u8],
+        handle: &mut Handler<'_>,
+    ) -> Result<Range<usize>, ReplayError> {
         let mut at = 0;
         loop {
             let remaining = &bytes[at..];

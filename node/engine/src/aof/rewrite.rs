@@ -8,7 +8,7 @@ const BACKOFF_AFTER_FAILURES: u64 = 3;
 const BACKOFF_INITIAL_S: i64 = 60;
 const BACKOFF_MAX_S: i64 = 3_600;
 /// The delay between attempts before the exponential backoff starts.
-const RETRY_S: i64 = 1;
+const RETRY_DELAY_S: i64 = 1;
 
 /// The state and statistics of AOF rewrites.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl RewriteState {
     }
 
     /// Returns the seconds since the running rewrite started.
-    pub fn running_s(&self, now: Now) -> Option<i64> {
+    pub fn elapsed_s(&self, now: Now) -> Option<i64> {
         self.started_at.map(|started_at| now.seconds_since(started_at))
     }
 
@@ -81,7 +81,7 @@ impl RewriteState {
     pub fn backoff_elapsed(&self, now: Now) -> bool {
         let delay_s = match self.failures {
             0 => return true,
-            failures if failures < BACKOFF_AFTER_FAILURES => RETRY_S,
+            failures if failures < BACKOFF_AFTER_FAILURES => RETRY_DELAY_S,
             failures => {
                 let doublings = (failures - BACKOFF_AFTER_FAILURES).min(16);
                 (BACKOFF_INITIAL_S << doublings).min(BACKOFF_MAX_S)
@@ -92,7 +92,7 @@ impl RewriteState {
 
     /// Records the outcome of the running rewrite.
     pub fn end(&mut self, succeeded: bool, now: Now) {
-        self.last_duration_s = self.running_s(now);
+        self.last_duration_s = self.elapsed_s(now);
         self.started_at = None;
         self.last_succeeded = succeeded;
         self.failures = if succeeded { 0 } else { self.failures + 1 };

@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use super::reader::{CommandReader, ReplayError};
 
 /// The size of each read.
-const READ_BYTES: u64 = 256 << 10;
+const READ_CHUNK_BYTES: u64 = 256 << 10;
 
 /// The state of a scan over one file.
 pub(super) struct Scan {
@@ -28,10 +28,10 @@ impl Scan {
     /// Fails if the file cannot be read.
     pub fn read(&mut self, file: &mut File) -> io::Result<Result<(), ReplayError>> {
         file.seek(SeekFrom::Start(self.reader.offset()))?;
-        let mut buffer = Vec::with_capacity(READ_BYTES as usize);
+        let mut buffer = Vec::with_capacity(READ_CHUNK_BYTES as usize);
         loop {
             buffer.clear();
-            file.by_ref().take(READ_BYTES).read_to_end(&mut buffer)?;
+            file.by_ref().take(READ_CHUNK_BYTES).read_to_end(&mut buffer)?;
             if buffer.is_empty() {
                 return Ok(Ok(()));
             }

@@ -16,14 +16,14 @@ use super::task::Task;
 use super::thread::AofThread;
 use super::timestamps::Timestamps;
 use crate::clock::Now;
-use crate::config::Fsync;
+use crate::config::FsyncPolicy;
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::{Log, write_command};
 
 /// The stream is batched for at most this long, or up to this size, before the writer thread is woken. There
 /// is no batching if replies wait for the fsync.
-const BATCH_US: u64 = 1_000;
-const BATCH_BYTES: u64 = 256 << 10;
+const BATCH_DELAY_US_MAX: u64 = 1_000;
+const BATCH_BYTES_MAX: u64 = 256 << 10;
 /// A position marker is repeated after this many stream bytes, so that one can always be found near the end
 /// of the file.
 pub(super) const MARKER_INTERVAL_BYTES: u64 = 16 << 20;
@@ -37,7 +37,7 @@ pub struct Aof {
     /// An eventfd that becomes readable when a background thread has an event or progress to report.
     /// Successive threads share it.
     wake: Option<Arc<OwnedFd>>,
-    fsync: Fsync,
+    fsync: FsyncPolicy,
     /// The stream offset up to which data has been passed to the writer thread.
     submitted_offset: u64,
     /// The start of the current batch, in microseconds on the monotonic clock.
@@ -92,7 +92,7 @@ impl Aof {
         &mut self,
         directory: Directory,
         replace_files: bool,
-        fsync: Fsync,
+        fsync: FsyncPolicy,
         offset: u64,
     ) -> io::Result<()> {
         self.thread = None;
@@ -124,7 +124,7 @@ impl Aof {
 
     /// Flushes and fsyncs the stream, then stops the writer thread. `position` is recorded as the replication
     /// position for the next startup.
-    pub fn end(&mut self, log: &Log, position: ReplicationInfo) {
+    pub fn flush_and_stop(&mut self, log: &Log, position: ReplicationInfo) {
         self.flush_to_writer(log);
         let is_followed = position.is_resumable;
         let mut bytes = PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode();
@@ -141,10 +141,10 @@ impl Aof {
     #[inline]
     pub fn is_flush_due(&mut self, log: &Log, now_us: u64) -> bool {
         let new_bytes = log.end() - self.submitted_offset;
-        if self.fsync == Fsync::Always || new_bytes >= BATCH_BYTES {
+        if self.fsync == FsyncPolicy::Always || new_bytes >= BATCH_BYTES_MAX {
             return true;
         }
-        let due = now_us >= self.batch_started_us + BATCH_US;
+        let due = now_us >= self.batch_started_us + BATCH_DELAY_US_MAX;
         if due || new_bytes == 0 {
             self.batch_started_us = now_us;
         }
@@ -155,7 +155,8 @@ impl Aof {
     /// empty.
     #[inline]
     pub fn flush_deadline_us(&self, log: &Log) -> Option<u64> {
-        (self.is_enabled() && log.end() > self.submitted_offset).then_some(self.batch_started_us + BATCH_US)
+        (self.is_enabled() && log.end() > self.submitted_offset)
+            .then_some(self.batch_started_us + BATCH_DELAY_US_MAX)
     }
 
     /// Passes all new stream data to the writer thread.
@@ -169,7 +170,7 @@ impl Aof {
                 // The log was trimmed too early, which is a bug. A rewrite restores the missing data.
                 self.rewrites.request_repair();
             }
-            let mut bytes = self.timestamps.take_line().map(String::into_bytes).unwrap_or_default();
+            let mut bytes = self.timestamps.take_annotation().map(String::into_bytes).unwrap_or_default();
             bytes.reserve_exact((end - self.submitted_offset) as usize);
             log.chunks_from(self.submitted_offset).for_each(|piece| bytes.extend_from_slice(piece));
             if let Some(position) = self
@@ -214,12 +215,12 @@ impl Aof {
 
     /// Returns the offset before which the AOF no longer needs the log.
     #[inline]
-    pub fn position(&self) -> Option<u64> {
+    pub fn log_retention_offset(&self) -> Option<u64> {
         self.thread.as_ref().map(|_| self.submitted_offset)
     }
 
     /// Applies a new `appendfsync` policy.
-    pub fn set_fsync(&mut self, fsync: Fsync) {
+    pub fn set_fsync(&mut self, fsync: FsyncPolicy) {
         if self.fsync != fsync {
             self.fsync = fsync;
             self.send(WriterRequest::SetFsync(fsync));
@@ -238,7 +239,7 @@ impl Aof {
     /// Returns true under `appendfsync always`: replies to writes wait for the fsync.
     #[inline]
     pub fn defers_replies(&self) -> bool {
-        self.thread.is_some() && self.fsync == Fsync::Always
+        self.thread.is_some() && self.fsync == FsyncPolicy::Always
     }
 
     /// Returns the offset up to which replies may be sent without waiting for an fsync.
@@ -258,7 +259,7 @@ impl Aof {
     }
 
     /// Returns the eventfd that becomes readable when a background thread has something to report.
-    pub fn fd(&self) -> Option<BorrowedFd<'_>> {
+    pub fn event_fd(&self) -> Option<BorrowedFd<'_>> {
         self.wake.as_ref().map(|wake| wake.as_fd())
     }
 
@@ -311,7 +312,7 @@ impl Aof {
         events
     }
 
-    pub fn temporary_base(&self) -> Option<PathBuf> {
+    pub fn temporary_base_path(&self) -> Option<PathBuf> {
         self.thread.as_ref().map(|thread| thread.temporary_base.clone())
     }
 
@@ -328,7 +329,7 @@ impl Aof {
     pub fn write_file_header(&mut self, position: ReplicationInfo, db: Option<usize>) {
         let (mut bytes, mut select_command) = (Vec::new(), Vec::new());
         if let Some(db) = db {
-            bytes.extend(self.timestamps.take_line().unwrap_or_default().into_bytes());
+            bytes.extend(self.timestamps.take_annotation().unwrap_or_default().into_bytes());
             write_command(&mut select_command, [b"SELECT", db.to_string().as_bytes()].into_iter());
         }
         bytes.extend(

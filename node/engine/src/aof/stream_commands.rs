@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::value_commands::{STEP_MEMBERS, command};
+use super::value_commands::{MEMBERS_PER_STEP, append_command};
 use crate::collections::stream::{Entry, Group, Producers, Retention, Stream, StreamId};
 use crate::replication::{write_array_header, write_bulk};
 
@@ -44,7 +44,7 @@ impl Default for Phase {
     }
 }
 
-const FIRST_GROUP: Phase = Phase::Group { group: 0, consumer: 0, from: StreamId::MIN };
+const FIRST_GROUP_PHASE: Phase = Phase::Group { group: 0, consumer: 0, from: StreamId::MIN };
 
 impl StreamWriter {
     /// Creates a writer for slot migration, which also transfers the consumers' seen and active times.
@@ -63,12 +63,12 @@ impl StreamWriter {
             Phase::Entries(from) => match self.write_entries(out, key, stream, from) {
                 Some(next) => Phase::Entries(next),
                 // Deleting placeholders changes the metadata, so it is written afterwards.
-                None if self.has_deleted => FIRST_GROUP,
+                None if self.has_deleted => FIRST_GROUP_PHASE,
                 None => Phase::Metadata,
             },
             Phase::Metadata => {
                 write_metadata(out, key, stream, self.has_deleted);
-                if self.has_deleted { Phase::Producers(None) } else { FIRST_GROUP }
+                if self.has_deleted { Phase::Producers(None) } else { FIRST_GROUP_PHASE }
             }
             Phase::Group { group, consumer, from } => match stream.groups.iter().nth(group) {
                 Some((name, found)) => self.write_group(out, &[key, name], found, (group, consumer, from)),
@@ -80,7 +80,9 @@ impl StreamWriter {
                 None => Phase::Metadata,
             },
             Phase::Producers(after) => match stream.producers.as_deref() {
-                Some(producers) => write_producers(out, key, (stream, producers), after, self.for_import),
+                Some(producers) => {
+                    write_idempotent_producers(out, key, (stream, producers), after, self.for_import)
+                }
                 None => Phase::End,
             },
             Phase::End => Phase::End,
@@ -100,7 +102,7 @@ impl StreamWriter {
             let id = id.to_string();
             let Some(entry) = entry else {
                 self.has_deleted = true;
-                return command(out, &[b"XADD", key, id.as_bytes(), b"x", b"y"]);
+                return append_command(out, &[b"XADD", key, id.as_bytes(), b"x", b"y"]);
             };
             let args: Vec<Vec<u8>> =
                 entry.fields.flat_map(|(name, value)| [name.to_vec(), value.to_vec()]).collect();
@@ -123,24 +125,27 @@ impl StreamWriter {
             let last = group.last_id.to_string();
             let read = group.entries_read.map_or("-1".to_owned(), |count| count.to_string());
             let position: [&[u8]; 3] = [last.as_bytes(), b"ENTRIESREAD", read.as_bytes()];
-            command(out, &build_args(names, &[b"XGROUP", b"CREATE"], &position));
+            append_command(out, &build_args(names, &[b"XGROUP", b"CREATE"], &position));
         }
         let Some(found) = group.consumers().nth(consumer) else {
-            write_released(out, names, group);
+            write_nacked_entries(out, names, group);
             return Phase::Group { group: index + 1, consumer: 0, from: StreamId::MIN };
         };
         if from == StreamId::MIN {
-            command(out, &build_args(names, &[b"XGROUP", b"CREATECONSUMER"], &[found.name()]));
+            append_command(out, &build_args(names, &[b"XGROUP", b"CREATECONSUMER"], &[found.name()]));
         }
         let mut ids = found.pending(from..);
-        for id in ids.by_ref().take(STEP_MEMBERS) {
+        for id in ids.by_ref().take(MEMBERS_PER_STEP) {
             let Some(pending) = group.pending(id) else { continue };
             let (id, time) = (id.to_string(), pending.delivered_ms().to_string());
             let count = pending.deliveries.to_string();
             let claim_args: [&[u8]; 3] = [found.name(), b"0", id.as_bytes()];
             let claim_options: [&[u8]; 6] =
                 [b"TIME", time.as_bytes(), b"RETRYCOUNT", count.as_bytes(), b"JUSTID", b"FORCE"];
-            command(out, &build_args(names, &[b"XCLAIM"], &[claim_args.as_slice(), &claim_options].concat()));
+            append_command(
+                out,
+                &build_args(names, &[b"XCLAIM"], &[claim_args.as_slice(), &claim_options].concat()),
+            );
         }
         match ids.next() {
             Some(next) => Phase::Group { group: index, consumer, from: next },
@@ -150,7 +155,7 @@ impl StreamWriter {
                     let (seen, active) =
                         (found.seen_ms.to_string(), found.active_ms.unwrap_or(-1).to_string());
                     let times: [&[u8]; 3] = [found.name(), seen.as_bytes(), active.as_bytes()];
-                    command(out, &build_args(names, &[b"CLUSTER", b"IMPORTLINK", b"SEEN"], &times));
+                    append_command(out, &build_args(names, &[b"CLUSTER", b"IMPORTLINK", b"SEEN"], &times));
                 }
                 Phase::Group { group: index, consumer: consumer + 1, from: StreamId::MIN }
             }
@@ -159,16 +164,16 @@ impl StreamWriter {
 }
 
 /// Writes the entries that consumers have released (`XNACK`), in the order of their release.
-fn write_released(out: &mut Vec<u8>, names: &[&[u8]], group: &Group) {
+fn write_nacked_entries(out: &mut Vec<u8>, names: &[&[u8]], group: &Group) {
     let released = group.released();
     let same_count = released.chunk_by(|(_, one), (_, other)| one == other);
-    for released in same_count.flat_map(|same_count| same_count.chunks(STEP_MEMBERS)) {
+    for released in same_count.flat_map(|same_count| same_count.chunks(MEMBERS_PER_STEP)) {
         let ids: Vec<String> = released.iter().map(|(id, _)| id.to_string()).collect();
         let (count, deliveries) = (ids.len().to_string(), released[0].1.to_string());
         let mut args: Vec<&[u8]> = vec![b"FAIL", b"IDS", count.as_bytes()];
         args.extend(ids.iter().map(String::as_bytes));
         args.extend([b"RETRYCOUNT" as &[u8], deliveries.as_bytes(), b"FORCE"]);
-        command(out, &build_args(names, &[b"XNACK"], &args));
+        append_command(out, &build_args(names, &[b"XNACK"], &args));
     }
 }
 
@@ -181,11 +186,11 @@ fn visit_entries(
 ) -> Option<StreamId> {
     let pending = stream.groups.iter().flat_map(|(_, group)| {
         // Take one extra ID, which becomes the resume cursor.
-        group.pending_range(from..).take(STEP_MEMBERS + 1).map(|(id, _)| id)
+        group.pending_range(from..).take(MEMBERS_PER_STEP + 1).map(|(id, _)| id)
     });
     let mut pending: BTreeSet<StreamId> = pending.collect();
     let mut entries = stream.log.range(from, StreamId::MAX).peekable();
-    for _ in 0..STEP_MEMBERS {
+    for _ in 0..MEMBERS_PER_STEP {
         let id = entries.peek().map(|entry| entry.id).into_iter().chain(pending.first().copied()).min()?;
         pending.remove(&id);
         visit(id, entries.next_if(|entry| entry.id == id));
@@ -199,16 +204,16 @@ fn write_deletions(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamI
         // Placeholders before the first entry may have been trimmed. Use `XTRIM`, because `XDEL` would raise
         // the max deleted ID.
         if stream.log.is_empty() {
-            command(out, &[b"XTRIM", key, b"MAXLEN", b"0"]);
+            append_command(out, &[b"XTRIM", key, b"MAXLEN", b"0"]);
             return None;
         }
         let first = stream.log.first_id();
-        command(out, &[b"XTRIM", key, b"MINID", first.to_string().as_bytes()]);
+        append_command(out, &[b"XTRIM", key, b"MINID", first.to_string().as_bytes()]);
         return Some(first);
     }
     visit_entries(stream, from, |id, entry| {
         if entry.is_none() {
-            command(out, &[b"XDEL", key, id.to_string().as_bytes()]);
+            append_command(out, &[b"XDEL", key, id.to_string().as_bytes()]);
         }
     })
 }
@@ -217,12 +222,12 @@ fn write_metadata(out: &mut Vec<u8>, key: &[u8], stream: &Stream, key_exists: bo
     let log = &stream.log;
     if log.is_empty() && !key_exists {
         // Create an empty stream by adding an entry that is trimmed immediately.
-        command(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
+        append_command(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
     }
     let (last, deleted) = (log.last_id.to_string(), log.max_deleted_id.to_string());
     let added = log.entries_added.to_string();
     let metadata = [b"ENTRIESADDED".as_slice(), added.as_bytes(), b"MAXDELETEDID", deleted.as_bytes()];
-    command(out, &[&[b"XSETID", key, last.as_bytes()], metadata.as_slice()].concat());
+    append_command(out, &[&[b"XSETID", key, last.as_bytes()], metadata.as_slice()].concat());
 }
 
 /// Builds a command's arguments: `first`, then `names` (key and group), then `last`.
@@ -231,7 +236,7 @@ fn build_args<'a>(names: &[&'a [u8]], first: &[&'a [u8]], last: &[&'a [u8]]) -> 
 }
 
 /// Writes a batch of idempotent-producer records, starting after `after`.
-fn write_producers(
+fn write_idempotent_producers(
     out: &mut Vec<u8>,
     key: &[u8],
     (stream, producers): (&Stream, &Producers),
@@ -242,13 +247,13 @@ fn write_producers(
         let Retention { duration_s, ids_max } = producers.retention;
         let (duration, count) = (duration_s.to_string(), ids_max.to_string());
         let settings: [&[u8]; 4] = [b"IDMP-DURATION", duration.as_bytes(), b"IDMP-MAXSIZE", count.as_bytes()];
-        command(out, &[&[b"XCFGSET", key], settings.as_slice()].concat());
+        append_command(out, &[&[b"XCFGSET", key], settings.as_slice()].concat());
     }
     let mut last = None;
-    for (id, producer, idempotent_id) in producers.tracked_after(after.as_ref()).take(STEP_MEMBERS) {
+    for (id, producer, idempotent_id) in producers.tracked_after(after.as_ref()).take(MEMBERS_PER_STEP) {
         // Redis rejects records for entries that no longer exist.
         if include_deleted || stream.log.contains(id) {
-            command(out, &[b"XIDMPRECORD", key, producer, idempotent_id, id.to_string().as_bytes()]);
+            append_command(out, &[b"XIDMPRECORD", key, producer, idempotent_id, id.to_string().as_bytes()]);
         }
         last = Some((id, Arc::clone(producer)));
     }

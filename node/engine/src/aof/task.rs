@@ -72,7 +72,11 @@ impl Aof {
     ///
     /// # Errors
     /// Fails if the thread or the eventfd cannot be created.
-    pub fn install(&mut self, format: BaseFormat, directory: impl FnOnce() -> Directory) -> io::Result<()> {
+    pub fn install_base(
+        &mut self,
+        format: BaseFormat,
+        directory: impl FnOnce() -> Directory,
+    ) -> io::Result<()> {
         if self.is_enabled() {
             self.send(WriterRequest::Install(format));
             return Ok(());
@@ -81,7 +85,7 @@ impl Aof {
         self.task = Some(Task::spawn(wake, move |_| {
             let result = directory.install_base(format, 0, false);
             if result.is_ok() {
-                directory.delete_history();
+                directory.delete_history_files();
             }
             Event::Installed(result)
         })?);
@@ -98,7 +102,7 @@ impl Aof {
         options: LoadOptions,
         databases: usize,
     ) -> io::Result<()> {
-        let (wake, timestamp_line) = (self.waker()?, self.timestamps.line());
+        let (wake, timestamp_line) = (self.waker()?, self.timestamps.format_annotation());
         self.task = Some(Task::spawn(wake, move |is_cancelled| {
             Event::Converted(convert_to_commands(&path, timestamp_line, options, databases, is_cancelled))
         })?);

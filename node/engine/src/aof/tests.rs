@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::testing::{Node, TempDir, TestServer};
 
 /// Starts a node with the AOF enabled in `scratch`.
-fn node(scratch: &TempDir) -> Node {
+fn start_node(scratch: &TempDir) -> Node {
     try_start(scratch, &[]).expect("the AOF should load")
 }
 
@@ -35,12 +35,12 @@ fn append(node: &mut Node, lines: &[&str]) -> Vec<u64> {
             node.core.server.flush_aof();
             let server = &mut node.core.server;
             server.aof.drain(&server.stream.log);
-            fs::metadata(incremental(node, 1)).unwrap().len()
+            fs::metadata(incremental_path(node, 1)).unwrap().len()
         })
         .collect()
 }
 
-fn incremental(node: &Node, seq: usize) -> PathBuf {
+fn incremental_path(node: &Node, seq: usize) -> PathBuf {
     let paths = aof_paths(&node.core.server.config);
     paths.dir.join(paths.folder).join(format!("appendonly.aof.{seq}.incr.aof"))
 }
@@ -102,16 +102,16 @@ const COMMANDS: &[&str] = &[
 #[test]
 fn restart_restores_all_data_from_the_aof() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     append(&mut first, COMMANDS);
     let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
-    let mut second = node(&scratch);
+    let mut second = start_node(&scratch);
     assert_eq!(dump_keyspace(&mut second), expected);
     append(&mut second, &["SELECT 1", "SET more 1"]);
     let expected = dump_keyspace(&mut second);
     drop(second);
-    let mut third = node(&scratch);
+    let mut third = start_node(&scratch);
     assert_eq!(third.core.server.stats.commands_processed, 0);
     assert_eq!(dump_keyspace(&mut third), expected);
 }
@@ -119,7 +119,7 @@ fn restart_restores_all_data_from_the_aof() {
 #[test]
 fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     let mut states = vec![(0, dump_keyspace(&mut first), 0)];
     for line in COMMANDS {
         let length = append(&mut first, &[line])[0];
@@ -130,7 +130,7 @@ fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
         states.push((length, dump_keyspace(&mut first), first.core.server.stream.log.end()));
         first.session.db = db;
     }
-    let path = incremental(&first, 1);
+    let path = incremental_path(&first, 1);
     first.core.stop_aof();
     let complete = fs::read(&path).unwrap();
     for length in (0..=complete.len()).rev() {
@@ -149,23 +149,23 @@ fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
                 offset.map_or(index == 0, is_expected),
                 "offset {offset:?} after truncating to {length} bytes"
             );
-            let mut restarted = node(&scratch);
+            let mut restarted = start_node(&scratch);
             assert_eq!(dump_keyspace(&mut restarted), states[index].1, "truncated to {length} bytes");
             // The torn tail was truncated, so new commands follow a complete one.
             append(&mut restarted, &["SET after 1"]);
             let expected = dump_keyspace(&mut restarted);
             drop(restarted);
-            assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+            assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
         }
     }
 }
 
 #[test]
-fn startup_fails_on_disallowed_truncation_corruption_or_missing_file() {
+fn startup_fails_on_a_damaged_or_missing_aof() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     append(&mut first, &["SET a 1", "SET b 2"]);
-    let path = incremental(&first, 1);
+    let path = incremental_path(&first, 1);
     first.core.stop_aof();
     let mut bytes = fs::read(&path).unwrap();
     // Work on the commands between the position markers.
@@ -198,20 +198,20 @@ fn legacy_aof_is_adopted_as_the_base() {
     let scratch = TempDir::new();
     let old = scratch.path().join("appendonly.aof");
     fs::write(&old, "*3\r\n$3\r\nSET\r\n$3\r\nold\r\n$1\r\n1\r\n").unwrap();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     append(&mut first, &["SET new 2"]);
     first.core.stop_aof();
     assert!(!old.exists());
-    let mut second = node(&scratch);
+    let mut second = start_node(&scratch);
     second.expect(&[("GET old", "$1\r\n1\r\n"), ("GET new", "$1\r\n2\r\n")]);
 }
 
 #[test]
 fn load_errors_from_corrupt_bytes_include_the_offset() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     append(&mut first, &["SET key value", "RPUSH list a b c"]);
-    let path = incremental(&first, 1);
+    let path = incremental_path(&first, 1);
     first.core.stop_aof();
     let bytes = fs::read(&path).unwrap();
     for at in 0..bytes.len() {
@@ -235,7 +235,7 @@ proptest! {
         restarts in prop::collection::vec(0usize..60, 0..3),
     ) {
         let scratch = TempDir::new();
-        let mut current = node(&scratch);
+        let mut current = start_node(&scratch);
         for (index, (op, key, number)) in ops.into_iter().enumerate() {
             let line = match op {
                 0 => format!("SET s{key} {number}"),
@@ -253,7 +253,7 @@ proptest! {
             if restarts.contains(&index) {
                 let expected = dump_keyspace(&mut current);
                 current.core.stop_aof();
-                current = node(&scratch);
+                current = start_node(&scratch);
                 prop_assert_eq!(dump_keyspace(&mut current), expected);
             }
         }
@@ -261,9 +261,9 @@ proptest! {
 }
 
 /// Runs the persistence work of one event-loop iteration.
-fn turn(node: &mut Node) {
+fn run_persistence_step(node: &mut Node) {
     let core = &mut node.core;
-    core.snapshot_turn(false);
+    core.advance_snapshot(false);
     core.handle_disk_reports();
     core.handle_aof_events();
     core.rewrite_if_scheduled();
@@ -271,15 +271,15 @@ fn turn(node: &mut Node) {
 }
 
 fn rewrite(node: &mut Node) {
-    turn(node);
+    run_persistence_step(node);
     while node.core.server.aof.rewrites.is_running() {
-        turn(node);
+        run_persistence_step(node);
     }
 }
 
 /// Copies the files as a crash would leave them. Retries if the manifest changes meanwhile, because files
 /// exist only while it lists them.
-fn crash_copy(scratch: &TempDir) -> TempDir {
+fn copy_files_as_if_crashed(scratch: &TempDir) -> TempDir {
     let folder = scratch.path().join("appendonlydir");
     let manifest = || fs::read(folder.join("appendonly.aof.manifest")).unwrap();
     loop {
@@ -307,14 +307,14 @@ fn file_names(scratch: &TempDir) -> Vec<String> {
 #[test]
 fn rewrite_replaces_old_files_and_preserves_data() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     append(&mut first, COMMANDS);
     for _ in 0..500 {
         first.run("INCR counter");
     }
     first.run("SELECT 1");
     first.expect(&[("BGREWRITEAOF", "+Background append only file rewriting started\r\n")]);
-    turn(&mut first);
+    run_persistence_step(&mut first);
     first.expect(&[
         ("BGREWRITEAOF", "-ERR Background append only file rewriting already in progress\r\n"),
         // This write relies on the stream's earlier `SELECT`, which the new file must repeat.
@@ -329,27 +329,27 @@ fn rewrite_replaces_old_files_and_preserves_data() {
     let expected = dump_keyspace(&mut first);
     assert!(expected.contains("1 after"));
     first.core.stop_aof();
-    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 
 #[test]
 fn crash_at_any_point_of_a_rewrite_loses_no_data() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     append(&mut first, COMMANDS);
     first.run("BGREWRITEAOF");
     for step in 0..40 {
         first.run(&format!("SET step {step}"));
         first.run(&format!("SELECT {}", step % 2));
-        turn(&mut first);
+        run_persistence_step(&mut first);
         let server = &mut first.core.server;
         server.aof.drain(&server.stream.log);
-        let copy = crash_copy(&scratch);
+        let copy = copy_files_as_if_crashed(&scratch);
         assert_eq!(stored_offset(&copy), Some(first.core.server.stream.log.end()), "step {step}");
         let db = first.session.db;
         let expected = dump_keyspace(&mut first);
         first.session.db = db;
-        assert_eq!(dump_keyspace(&mut node(&copy)), expected, "step {step}");
+        assert_eq!(dump_keyspace(&mut start_node(&copy)), expected, "step {step}");
         if step == 20 {
             first.run("BGREWRITEAOF");
         }
@@ -378,7 +378,7 @@ fn enabling_the_aof_at_runtime_includes_existing_data() {
         file_names(&scratch),
         ["appendonly.aof.1.base.rdb", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
     );
-    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
     let mut none = Node::standalone();
     let dir = [("dir", "/nosuch/folder")];
     none.core.server.config.set_at_start(dir).unwrap();
@@ -395,13 +395,13 @@ fn enabling_the_aof_at_runtime_includes_existing_data() {
 #[test]
 fn position_marker_is_repeated_in_long_files() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     let value = vec![b'x'; 5 << 20];
     for number in 0..8 {
         first.run_binary(&[b"SET", format!("{number}").as_bytes(), &value]);
         append(&mut first, &["INCR counter"]);
     }
-    let bytes = fs::read(incremental(&first, 1)).unwrap();
+    let bytes = fs::read(incremental_path(&first, 1)).unwrap();
     assert_eq!(memchr::memmem::find_iter(&bytes, b"#PLACE:").count(), 3);
     assert_eq!(stored_offset(&scratch), Some(first.core.server.stream.log.end()));
 }
@@ -409,7 +409,7 @@ fn position_marker_is_repeated_in_long_files() {
 #[test]
 fn rewrite_inside_a_transaction_starts_after_exec() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     for line in ["MULTI", "INCR a", "BGREWRITEAOF", "INCR a"] {
         first.run(line);
     }
@@ -417,7 +417,7 @@ fn rewrite_inside_a_transaction_starts_after_exec() {
     rewrite(&mut first);
     let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
-    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 
 #[test]

@@ -32,7 +32,7 @@ impl AofThread {
     /// Fails if the files cannot be opened or the thread cannot be spawned.
     pub fn start(options: WriterOptions, wake: Arc<OwnedFd>) -> io::Result<Self> {
         let progress = Arc::new(Progress::default());
-        let temporary_base = options.directory.temporary_base();
+        let temporary_base = options.directory.temporary_base_path();
         let writer = Writer::open(options, progress.clone())?;
         let (requests, receiver) = mpsc::channel();
         let (sender, events) = mpsc::channel();
@@ -67,9 +67,9 @@ impl Drop for AofThread {
 }
 
 fn run(mut writer: Writer, requests: &Receiver<WriterRequest>, events: &Sender<Event>, wake: &OwnedFd) {
-    let mut last_state = writer.state();
+    let mut last_state = writer.durable_offset_and_failed();
     loop {
-        let first = match writer.idle_us(monotonic_us()) {
+        let first = match writer.us_until_next_timer(monotonic_us()) {
             Some(idle_us) => requests.recv_timeout(Duration::from_micros(idle_us)),
             None => requests.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
@@ -81,7 +81,7 @@ fn run(mut writer: Writer, requests: &Receiver<WriterRequest>, events: &Sender<E
         // Group commit: all queued requests share one fsync.
         requests.try_iter().for_each(|request| writer.enqueue(request));
         let reports = writer.process(monotonic_us());
-        let state = writer.state();
+        let state = writer.durable_offset_and_failed();
         if reports.is_empty() && state == last_state {
             // No wakeup is needed: a caller that waits only for writes blocks on the condvar, not in epoll.
             continue;

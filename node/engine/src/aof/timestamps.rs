@@ -32,12 +32,12 @@ impl Timestamps {
     }
 
     /// Returns the annotation to write before the next chunk, unless it has already been written.
-    pub fn take_line(&mut self) -> Option<String> {
-        if std::mem::replace(&mut self.is_written, true) { None } else { self.line() }
+    pub fn take_annotation(&mut self) -> Option<String> {
+        if std::mem::replace(&mut self.is_written, true) { None } else { self.format_annotation() }
     }
 
     /// Returns the annotation for the current timestamp.
-    pub fn line(&self) -> Option<String> {
+    pub fn format_annotation(&self) -> Option<String> {
         self.unix_s.map(|unix_s| format!("#TS:{unix_s}\r\n"))
     }
 }
@@ -49,15 +49,15 @@ mod tests {
     #[test]
     fn timestamp_is_written_lazily_and_once_per_file() {
         let mut timestamps = Timestamps::default();
-        assert!(timestamps.is_outdated(0) && timestamps.take_line().is_none());
+        assert!(timestamps.is_outdated(0) && timestamps.take_annotation().is_none());
         timestamps.set(7);
         assert!(!timestamps.is_outdated(7) && !timestamps.is_outdated(6) && timestamps.is_outdated(8));
         timestamps.set(8);
-        assert_eq!(timestamps.take_line().as_deref(), Some("#TS:8\r\n"));
-        assert_eq!(timestamps.take_line(), None);
+        assert_eq!(timestamps.take_annotation().as_deref(), Some("#TS:8\r\n"));
+        assert_eq!(timestamps.take_annotation(), None);
         timestamps.begin_file();
-        assert_eq!(timestamps.take_line().as_deref(), Some("#TS:8\r\n"));
+        assert_eq!(timestamps.take_annotation().as_deref(), Some("#TS:8\r\n"));
         timestamps.stop();
-        assert_eq!(timestamps.take_line(), None);
+        assert_eq!(timestamps.take_annotation(), None);
     }
 }

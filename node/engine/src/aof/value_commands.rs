@@ -11,9 +11,9 @@ use crate::replication::{write_array_header, write_bulk, write_command};
 use crate::resp::push_double;
 
 /// Maximum number of members per command.
-const MEMBERS_MAX: usize = 64;
+const MEMBERS_PER_COMMAND_MAX: usize = 64;
 /// The number of members to write between checks of the output size.
-pub(super) const STEP_MEMBERS: usize = 512;
+pub(super) const MEMBERS_PER_STEP: usize = 512;
 
 /// Writes the commands that recreate a key. They assume that the key does not exist yet.
 #[derive(Debug, Default)]
@@ -80,7 +80,7 @@ impl KeyWriter {
                 }
                 (Phase::Expiry, _) => {
                     if let Some(expiry_ms) = entry.expiry_ms() {
-                        command(out, &[b"PEXPIREAT", entry.key(), expiry_ms.to_string().as_bytes()]);
+                        append_command(out, &[b"PEXPIREAT", entry.key(), expiry_ms.to_string().as_bytes()]);
                     }
                     Phase::End
                 }
@@ -96,7 +96,7 @@ impl KeyWriter {
     }
 }
 
-pub(super) fn command(out: &mut Vec<u8>, args: &[&[u8]]) {
+pub(super) fn append_command(out: &mut Vec<u8>, args: &[&[u8]]) {
     write_command(out, args.iter().copied());
 }
 
@@ -108,10 +108,10 @@ fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
         Value::Large(string) => string,
     };
     match entry.expiry_ms() {
-        None => command(out, &[b"SET", entry.key(), bytes]),
+        None => append_command(out, &[b"SET", entry.key(), bytes]),
         Some(expiry_ms) => {
             let mut digits = itoa::Buffer::new();
-            command(out, &[b"SET", entry.key(), bytes, b"PXAT", digits.format(expiry_ms).as_bytes()]);
+            append_command(out, &[b"SET", entry.key(), bytes, b"PXAT", digits.format(expiry_ms).as_bytes()]);
         }
     }
     write_memcached_metadata(out, entry);
@@ -119,9 +119,9 @@ fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
 
 /// Writes a key's memcached metadata, if it has any. It must follow the command that creates the value.
 pub fn write_memcached_metadata(out: &mut Vec<u8>, entry: EntryRef<'_>) {
-    let item = entry.item();
+    let item = entry.memcached_item();
     if !item.is_default() {
-        command(out, &[b"ECHO", &item.encode_record(entry.key())]);
+        append_command(out, &[b"ECHO", &item.encode_record(entry.key())]);
     }
 }
 
@@ -139,7 +139,7 @@ impl MemberBatch {
     fn add<const ARGS: usize>(&mut self, out: &mut Vec<u8>, head: [&[u8]; 2], args: [&[u8]; ARGS]) {
         args.iter().for_each(|arg| write_bulk(&mut self.args, arg));
         self.members += 1;
-        if self.members == MEMBERS_MAX {
+        if self.members == MEMBERS_PER_COMMAND_MAX {
             self.flush::<ARGS>(out, head);
         }
     }
@@ -167,7 +167,7 @@ impl MemberBatch {
             ValueType::List => self.write_list(out, key, collection, from as usize) as u64,
             ValueType::Set => {
                 let (head, mut digits) = ([b"SADD", key], itoa::Buffer::new());
-                let next = SetView::new(collection).scan(from, STEP_MEMBERS, |member| {
+                let next = SetView::new(collection).scan(from, MEMBERS_PER_STEP, |member| {
                     self.add(out, head, [member.text(&mut digits)]);
                 });
                 self.flush::<1>(out, head);
@@ -186,12 +186,12 @@ impl MemberBatch {
             Collection::Object(Object::List(list)) => (list.iter(from, End::Right), list.len()),
             Collection::Object(_) => return 0,
         };
-        let part = if length == 0 { usize::MAX } else { STEP_MEMBERS };
+        let part = if length == 0 { usize::MAX } else { MEMBERS_PER_STEP };
         for element in elements.take(part) {
             element.with_bytes(|bytes| self.add(out, head, [bytes]));
         }
         self.flush::<1>(out, head);
-        if from + STEP_MEMBERS < length { from + STEP_MEMBERS } else { 0 }
+        if from + MEMBERS_PER_STEP < length { from + MEMBERS_PER_STEP } else { 0 }
     }
 
     fn write_sorted_set(&mut self, out: &mut Vec<u8>, key: &[u8], set: Collection<'_>, from: u64) -> u64 {
@@ -206,7 +206,7 @@ impl MemberBatch {
                 packed::members(bytes).for_each(|member| add(member.scored));
                 0
             }
-            Collection::Object(Object::SortedSet(set)) => set.scan(from, STEP_MEMBERS, add),
+            Collection::Object(Object::SortedSet(set)) => set.scan(from, MEMBERS_PER_STEP, add),
             Collection::Object(_) => 0,
         };
         self.flush::<2>(out, head);
@@ -217,14 +217,14 @@ impl MemberBatch {
         let head: [&[u8]; 2] = [b"HSET", key];
         let mut deadlines = Vec::new();
         // With the time set to `i64::MIN`, no field counts as expired.
-        let next = HashView::new(hash, i64::MIN).scan(from, STEP_MEMBERS, |field| {
+        let next = HashView::new(hash, i64::MIN).scan(from, MEMBERS_PER_STEP, |field| {
             self.add(out, head, [field.name, field.value]);
             deadlines.extend(field.expiry_ms.map(|expiry_ms| (field.name, expiry_ms)));
         });
         self.flush::<2>(out, head);
         for (name, expiry_ms) in deadlines {
             let time = expiry_ms.to_string();
-            command(out, &[b"HPEXPIREAT", key, time.as_bytes(), b"FIELDS", b"1", name]);
+            append_command(out, &[b"HPEXPIREAT", key, time.as_bytes(), b"FIELDS", b"1", name]);
         }
         next
     }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::appender::Appender;
-use super::directory::create;
+use super::directory::create_file;
 use super::messages::{Event, Progress, WriterOptions, WriterRequest};
 use crate::aof::directory::Directory;
-use crate::config::Fsync;
+use crate::config::FsyncPolicy;
 use crate::log_lines;
 
 /// The interval between fsyncs under `everysec`, and between retries after a failure.
-const SECOND_US: u64 = 1_000_000;
+const FSYNC_INTERVAL_US: u64 = 1_000_000;
 /// Up to this total size, coalescing chunks is cheaper than one system call per chunk.
 const COALESCE_BYTES_MAX: usize = 64 << 10;
 
@@ -28,7 +28,7 @@ pub(super) struct Writer {
     appender: Appender,
     /// Total size of the files that precede the current incremental file.
     earlier_files_bytes: u64,
-    fsync: Fsync,
+    fsync: FsyncPolicy,
     fsync_suspended: bool,
     queue: VecDeque<WriterRequest>,
     /// Under `appendfsync always`, the chunks that are written but not yet fsynced. They are retried if the
@@ -49,11 +49,11 @@ impl Writer {
     /// Returns any I/O error.
     pub fn open(options: WriterOptions, progress: Arc<Progress>) -> io::Result<Self> {
         let WriterOptions { mut directory, replace_files, fsync, offset } = options;
-        directory.create_folder()?;
+        directory.create_directory()?;
         let (file, length) = if replace_files {
-            (create(&directory.temporary_incremental())?, 0)
+            (create_file(&directory.temporary_incremental_path())?, 0)
         } else {
-            directory.delete_history();
+            directory.delete_history_files();
             match directory.open_incremental()? {
                 Some(file) => {
                     let length = file.metadata()?.len();
@@ -93,7 +93,7 @@ impl Writer {
 
     /// Processes the queued requests and returns the resulting events.
     pub fn process(&mut self, now_us: u64) -> Vec<Event> {
-        if self.failed_at_us.is_none_or(|failed_us| now_us.saturating_sub(failed_us) >= SECOND_US) {
+        if self.failed_at_us.is_none_or(|failed_us| now_us.saturating_sub(failed_us) >= FSYNC_INTERVAL_US) {
             let result = self.try_process(now_us);
             if let Err(error) = &result {
                 if self.failed_at_us.is_none() {
@@ -113,16 +113,16 @@ impl Writer {
 
     /// Returns the durable offset and whether the writer has failed. The data thread must be woken when
     /// either changes.
-    pub fn state(&self) -> (u64, bool) {
+    pub fn durable_offset_and_failed(&self) -> (u64, bool) {
         (self.progress.synced.load(Ordering::Relaxed), self.failed_at_us.is_some())
     }
 
     /// Returns the microseconds until the next periodic fsync or retry, if one is pending.
-    pub fn idle_us(&self, now_us: u64) -> Option<u64> {
+    pub fn us_until_next_timer(&self, now_us: u64) -> Option<u64> {
         let due_us = match self.failed_at_us {
-            Some(failed_us) => failed_us + SECOND_US,
-            None if self.fsync == Fsync::EverySecond && self.appender.is_dirty() => {
-                self.synced_at_us + SECOND_US
+            Some(failed_us) => failed_us + FSYNC_INTERVAL_US,
+            None if self.fsync == FsyncPolicy::EverySecond && self.appender.is_dirty() => {
+                self.synced_at_us + FSYNC_INTERVAL_US
             }
             None => return None,
         };
@@ -146,7 +146,7 @@ impl Writer {
                     self.sync(now_us)?;
                 }
                 WriterRequest::SuspendFsync(fsync_suspended) => self.fsync_suspended = fsync_suspended,
-                WriterRequest::MarkExclusive => self.mark_exclusive(now_us)?,
+                WriterRequest::MarkExclusive => self.mark_no_foreign_writes(now_us)?,
                 WriterRequest::Rotate => {
                     let result = self.rotate(now_us);
                     self.events.push(Event::Rotated(result));
@@ -157,21 +157,21 @@ impl Writer {
                         self.replace_files = false;
                         self.earlier_files_bytes = base_bytes;
                         self.publish_size();
-                        self.directory.delete_history();
+                        self.directory.delete_history_files();
                     }
                     self.events.push(Event::Installed(result));
                 }
                 WriterRequest::AbortRewrite => {
                     // A failure is harmless, because the next rewrite overwrites the file.
-                    let _ = fs::remove_file(self.directory.temporary_base());
+                    let _ = fs::remove_file(self.directory.temporary_base_path());
                 }
             }
         }
         self.sync_if_due(now_us)
     }
 
-    fn mark_exclusive(&mut self, now_us: u64) -> io::Result<()> {
-        if self.replace_files || self.directory.manifest().is_exclusive() {
+    fn mark_no_foreign_writes(&mut self, now_us: u64) -> io::Result<()> {
+        if self.replace_files || self.directory.manifest().has_no_foreign_writes() {
             return Ok(());
         }
         // Requeue the request so that, on failure, it is retried after any chunks that must be appended
@@ -180,7 +180,7 @@ impl Writer {
         // Fsync the marker first. If only the manifest flag survived a crash, commands that another server
         // appended would be mistaken for the stream.
         self.sync(now_us)?;
-        self.directory.mark_exclusive()?;
+        self.directory.mark_no_foreign_writes()?;
         self.queue.pop_front();
         Ok(())
     }
@@ -220,7 +220,7 @@ impl Writer {
         self.written = end;
         self.publish_size();
         self.progress.set_written(end);
-        if self.fsync == Fsync::Always {
+        if self.fsync == FsyncPolicy::Always {
             self.unsynced.push_back(WriterRequest::Append { bytes, end });
         }
     }
@@ -228,22 +228,24 @@ impl Writer {
     fn sync_if_due(&mut self, now_us: u64) -> io::Result<()> {
         match self.fsync {
             _ if self.fsync_suspended => {
-                let due = now_us.saturating_sub(self.synced_at_us) >= SECOND_US;
-                if self.fsync == Fsync::EverySecond && due && self.appender.is_dirty() {
+                let due = now_us.saturating_sub(self.synced_at_us) >= FSYNC_INTERVAL_US;
+                if self.fsync == FsyncPolicy::EverySecond && due && self.appender.is_dirty() {
                     self.progress.delayed_syncs.fetch_add(1, Ordering::Relaxed);
                     self.synced_at_us = now_us;
                 }
                 // With `no-appendfsync-on-rewrite`, replies do not wait for the disk during a snapshot, even
                 // under `always`.
-                if self.fsync == Fsync::Always {
+                if self.fsync == FsyncPolicy::Always {
                     self.unsynced.clear();
                     self.progress.set_synced(self.written);
                 }
                 Ok(())
             }
-            Fsync::Always => self.sync(now_us),
-            Fsync::EverySecond if now_us.saturating_sub(self.synced_at_us) >= SECOND_US => self.sync(now_us),
-            Fsync::EverySecond | Fsync::No => Ok(()),
+            FsyncPolicy::Always => self.sync(now_us),
+            FsyncPolicy::EverySecond if now_us.saturating_sub(self.synced_at_us) >= FSYNC_INTERVAL_US => {
+                self.sync(now_us)
+            }
+            FsyncPolicy::EverySecond | FsyncPolicy::No => Ok(()),
         }
     }
 
@@ -258,7 +260,7 @@ impl Writer {
                 self.progress.set_synced(self.written);
             }
             // No reply has been sent for the unsynced chunks, and they are still in memory. Write them again.
-            Err(_) if self.fsync == Fsync::Always => {
+            Err(_) if self.fsync == FsyncPolicy::Always => {
                 self.appender.discard_unsynced();
                 while let Some(request) = self.unsynced.pop_back() {
                     self.queue.push_front(request);
@@ -273,7 +275,8 @@ impl Writer {
     fn rotate(&mut self, now_us: u64) -> io::Result<()> {
         if self.replace_files {
             // The base will contain everything that was written so far.
-            self.appender = Appender::new(Box::new(create(&self.directory.temporary_incremental())?), 0);
+            self.appender =
+                Appender::new(Box::new(create_file(&self.directory.temporary_incremental_path())?), 0);
             self.unsynced.clear();
             return Ok(());
         }
@@ -298,7 +301,7 @@ mod tests {
     use crate::testing::TempDir;
 
     /// The manifest line that shows that no other server has appended to the files.
-    const TRIPWIRE_LINE: &str = "file appendonly.aof.tripwire seq 1 type h\n";
+    const CANARY_ENTRY_LINE: &str = "file appendonly.aof.tripwire seq 1 type h\n";
 
     struct Fixture {
         writer: Writer,
@@ -309,7 +312,7 @@ mod tests {
 
     impl Fixture {
         /// Creates a writer at stream offset 100 whose file is on a fake disk.
-        fn new(fsync: Fsync) -> Self {
+        fn new(fsync: FsyncPolicy) -> Self {
             let (scratch, mut writer) = open_writer(fsync, false);
             let disk = FakeDisk::default();
             writer.appender = Appender::new(Box::new(disk.clone()), 0);
@@ -321,7 +324,7 @@ mod tests {
             self.writer.enqueue(WriterRequest::Append { bytes: text.as_bytes().to_vec(), end: self.end });
         }
 
-        fn offsets(&self) -> (u64, u64) {
+        fn written_and_synced_offsets(&self) -> (u64, u64) {
             let progress = &self.writer.progress;
             (progress.written.load(Ordering::Relaxed), progress.synced.load(Ordering::Relaxed))
         }
@@ -336,7 +339,7 @@ mod tests {
         }
     }
 
-    fn open_writer(fsync: Fsync, replace_files: bool) -> (TempDir, Writer) {
+    fn open_writer(fsync: FsyncPolicy, replace_files: bool) -> (TempDir, Writer) {
         let scratch = TempDir::new();
         let directory = Directory::open_unchecked(aof_paths(&scratch));
         let options = WriterOptions { directory, replace_files, fsync, offset: 100 };
@@ -349,120 +352,141 @@ mod tests {
 
     #[test]
     fn queued_chunks_share_one_write_and_one_fsync() {
-        let mut fixture = Fixture::new(Fsync::Always);
+        let mut fixture = Fixture::new(FsyncPolicy::Always);
         for text in ["one ", "two ", "three "] {
             fixture.append(text);
         }
         fixture.writer.process(1);
         assert_eq!(fixture.disk.state().durable, b"one two three ");
-        assert_eq!((fixture.disk.state().syncs, fixture.offsets()), (1, (114, 114)));
+        assert_eq!((fixture.disk.state().syncs, fixture.written_and_synced_offsets()), (1, (114, 114)));
         assert_eq!(fixture.disk.state().writes, 1);
-        assert_eq!(fixture.writer.idle_us(1), None);
+        assert_eq!(fixture.writer.us_until_next_timer(1), None);
     }
 
     #[test]
     fn everysec_fsyncs_once_per_second_and_only_when_dirty() {
-        let mut fixture = Fixture::new(Fsync::EverySecond);
+        let mut fixture = Fixture::new(FsyncPolicy::EverySecond);
         fixture.append("a");
-        fixture.writer.process(SECOND_US);
-        assert_eq!(fixture.offsets(), (101, 101));
+        fixture.writer.process(FSYNC_INTERVAL_US);
+        assert_eq!(fixture.written_and_synced_offsets(), (101, 101));
         fixture.append("b");
-        fixture.writer.process(SECOND_US + 10);
+        fixture.writer.process(FSYNC_INTERVAL_US + 10);
         assert_eq!(
-            (fixture.offsets(), fixture.writer.idle_us(SECOND_US + 10)),
-            ((102, 101), Some(SECOND_US - 10))
+            (
+                fixture.written_and_synced_offsets(),
+                fixture.writer.us_until_next_timer(FSYNC_INTERVAL_US + 10)
+            ),
+            ((102, 101), Some(FSYNC_INTERVAL_US - 10))
         );
-        fixture.writer.process(2 * SECOND_US);
-        assert_eq!((fixture.offsets(), fixture.writer.idle_us(2 * SECOND_US)), ((102, 102), None));
+        fixture.writer.process(2 * FSYNC_INTERVAL_US);
+        assert_eq!(
+            (fixture.written_and_synced_offsets(), fixture.writer.us_until_next_timer(2 * FSYNC_INTERVAL_US)),
+            ((102, 102), None)
+        );
         fixture.append("c");
         fixture.writer.finish();
         assert_eq!(fixture.disk.state().durable, b"abc");
     }
 
     #[test]
-    fn full_disk_is_retried_every_second_without_lost_or_torn_writes() {
-        let mut fixture = Fixture::new(Fsync::Always);
+    fn write_to_a_full_disk_is_retried_without_data_loss() {
+        let mut fixture = Fixture::new(FsyncPolicy::Always);
         fixture.disk.state().capacity = Some(6);
         fixture.append("one ");
         fixture.append("two ");
         fixture.append("three ");
         fixture.writer.process(1);
         assert_eq!(fixture.disk.state().durable, b"one ");
-        assert_eq!(fixture.offsets(), (104, 104));
+        assert_eq!(fixture.written_and_synced_offsets(), (104, 104));
         assert_eq!(fixture.writer.progress.failure().as_deref(), Some("No space left on device"));
         fixture.disk.state().capacity = None;
         fixture.append("four ");
-        fixture.writer.process(SECOND_US);
-        assert_eq!((fixture.disk.state().bytes.len(), fixture.writer.idle_us(SECOND_US)), (4, Some(1)));
-        fixture.writer.process(SECOND_US + 1);
+        fixture.writer.process(FSYNC_INTERVAL_US);
+        assert_eq!(
+            (fixture.disk.state().bytes.len(), fixture.writer.us_until_next_timer(FSYNC_INTERVAL_US)),
+            (4, Some(1))
+        );
+        fixture.writer.process(FSYNC_INTERVAL_US + 1);
         assert_eq!(fixture.disk.state().durable, b"one two three four ");
-        assert_eq!((fixture.offsets(), fixture.writer.progress.failure()), ((119, 119), None));
+        assert_eq!(
+            (fixture.written_and_synced_offsets(), fixture.writer.progress.failure()),
+            ((119, 119), None)
+        );
     }
 
     #[test]
-    fn failed_fsync_under_always_rewrites_chunks_before_acknowledging() {
-        let mut fixture = Fixture::new(Fsync::Always);
+    fn fsync_always_rewrites_chunks_after_a_failed_fsync() {
+        let mut fixture = Fixture::new(FsyncPolicy::Always);
         fixture.append("a");
         fixture.writer.process(1);
         fixture.append("b");
         fixture.append("c");
         fixture.disk.state().sync_fails = true;
         fixture.writer.process(2);
-        assert_eq!((fixture.offsets().1, fixture.writer.progress.failure().is_some()), (101, true));
+        assert_eq!(
+            (fixture.written_and_synced_offsets().1, fixture.writer.progress.failure().is_some()),
+            (101, true)
+        );
         // Simulate the kernel discarding the pages that it failed to write.
         let durable = fixture.disk.state().durable.clone();
         fixture.disk.state().bytes = durable;
         fixture.disk.state().sync_fails = false;
         fixture.append("d");
-        fixture.writer.process(SECOND_US + 2);
-        assert_eq!((fixture.disk.state().durable.as_slice(), fixture.offsets()), (&b"abcd"[..], (104, 104)));
+        fixture.writer.process(FSYNC_INTERVAL_US + 2);
+        assert_eq!(
+            (fixture.disk.state().durable.as_slice(), fixture.written_and_synced_offsets()),
+            (&b"abcd"[..], (104, 104))
+        );
     }
 
     #[test]
-    fn failed_fsync_under_everysec_requests_a_rewrite() {
-        let mut fixture = Fixture::new(Fsync::EverySecond);
+    fn fsync_everysec_requests_an_aof_rewrite_after_a_failed_fsync() {
+        let mut fixture = Fixture::new(FsyncPolicy::EverySecond);
         fixture.append("a");
         fixture.disk.state().sync_fails = true;
-        assert!(matches!(fixture.writer.process(SECOND_US)[..], [Event::RewriteNeeded]));
+        assert!(matches!(fixture.writer.process(FSYNC_INTERVAL_US)[..], [Event::RewriteNeeded]));
         assert!(fixture.writer.progress.failure().is_some());
         fixture.disk.state().sync_fails = false;
-        assert!(fixture.writer.process(2 * SECOND_US).is_empty());
-        assert_eq!((fixture.writer.progress.failure(), fixture.offsets()), (None, (101, 101)));
+        assert!(fixture.writer.process(2 * FSYNC_INTERVAL_US).is_empty());
+        assert_eq!(
+            (fixture.writer.progress.failure(), fixture.written_and_synced_offsets()),
+            (None, (101, 101))
+        );
     }
 
     #[test]
     fn fsync_is_skipped_while_suspended() {
-        for fsync in [Fsync::Always, Fsync::EverySecond] {
+        for fsync in [FsyncPolicy::Always, FsyncPolicy::EverySecond] {
             let mut fixture = Fixture::new(fsync);
             fixture.writer.enqueue(WriterRequest::SuspendFsync(true));
             fixture.append("a");
-            fixture.writer.process(SECOND_US);
+            fixture.writer.process(FSYNC_INTERVAL_US);
             assert_eq!(fixture.disk.state().syncs, 0);
             fixture.writer.enqueue(WriterRequest::SuspendFsync(false));
-            fixture.writer.process(3 * SECOND_US);
-            assert_eq!((fixture.disk.state().syncs, fixture.offsets()), (1, (101, 101)));
+            fixture.writer.process(3 * FSYNC_INTERVAL_US);
+            assert_eq!((fixture.disk.state().syncs, fixture.written_and_synced_offsets()), (1, (101, 101)));
         }
     }
 
     #[test]
     fn rewrite_rotates_files_between_chunks() {
-        let (scratch, mut writer) = open_writer(Fsync::EverySecond, false);
+        let (scratch, mut writer) = open_writer(FsyncPolicy::EverySecond, false);
         let folder = scratch.path().join("appendonlydir");
         writer.enqueue(WriterRequest::Append { bytes: b"old ".to_vec(), end: 104 });
         writer.enqueue(WriterRequest::Rotate);
         writer.enqueue(WriterRequest::Append { bytes: b"new ".to_vec(), end: 108 });
         assert!(matches!(writer.process(1)[..], [Event::Rotated(Ok(()))]));
         let manifest = format!(
-            "{TRIPWIRE_LINE}file appendonly.aof.1.incr.aof seq 1 type i\nfile appendonly.aof.2.incr.aof seq 2 type i\n"
+            "{CANARY_ENTRY_LINE}file appendonly.aof.1.incr.aof seq 1 type i\nfile appendonly.aof.2.incr.aof seq 2 type i\n"
         );
         assert_eq!(read_text(folder.join("appendonly.aof.manifest")), manifest);
         assert_eq!(read_text(folder.join("appendonly.aof.1.incr.aof")), "old ");
-        fs::write(writer.directory.temporary_base(), "base").unwrap();
+        fs::write(writer.directory.temporary_base_path(), "base").unwrap();
         writer.enqueue(WriterRequest::Install(BaseFormat::Rdb));
         writer.enqueue(WriterRequest::Append { bytes: b"newer ".to_vec(), end: 114 });
         assert!(matches!(writer.process(1)[..], [Event::Installed(Ok(4))]));
         let manifest = format!(
-            "file appendonly.aof.1.base.rdb seq 1 type b\n{TRIPWIRE_LINE}file appendonly.aof.2.incr.aof seq 2 type i\n"
+            "file appendonly.aof.1.base.rdb seq 1 type b\n{CANARY_ENTRY_LINE}file appendonly.aof.2.incr.aof seq 2 type i\n"
         );
         assert_eq!(read_text(folder.join("appendonly.aof.manifest")), manifest);
         assert_eq!(read_text(folder.join("appendonly.aof.2.incr.aof")), "new newer ");
@@ -480,23 +504,23 @@ mod tests {
 
     #[test]
     fn old_files_are_replaced_only_when_the_first_base_is_complete() {
-        let (scratch, mut writer) = open_writer(Fsync::EverySecond, false);
+        let (scratch, mut writer) = open_writer(FsyncPolicy::EverySecond, false);
         let folder = scratch.path().join("appendonlydir");
         writer.enqueue(WriterRequest::Append { bytes: b"old ".to_vec(), end: 104 });
         writer.process(1);
         writer.finish();
         let directory = Directory::open_unchecked(aof_paths(&scratch));
-        let options = WriterOptions { directory, replace_files: true, fsync: Fsync::No, offset: 7 };
+        let options = WriterOptions { directory, replace_files: true, fsync: FsyncPolicy::No, offset: 7 };
         let mut writer = Writer::open(options, Arc::default()).unwrap();
         writer.enqueue(WriterRequest::Append { bytes: b"new ".to_vec(), end: 11 });
         writer.process(1);
-        let before = format!("{TRIPWIRE_LINE}file appendonly.aof.1.incr.aof seq 1 type i\n");
+        let before = format!("{CANARY_ENTRY_LINE}file appendonly.aof.1.incr.aof seq 1 type i\n");
         assert_eq!(read_text(folder.join("appendonly.aof.manifest")), before);
-        fs::write(writer.directory.temporary_base(), "base").unwrap();
+        fs::write(writer.directory.temporary_base_path(), "base").unwrap();
         writer.enqueue(WriterRequest::Install(BaseFormat::Rdb));
         writer.process(1);
         let after = format!(
-            "file appendonly.aof.1.base.rdb seq 1 type b\n{TRIPWIRE_LINE}file appendonly.aof.2.incr.aof seq 2 type i\n"
+            "file appendonly.aof.1.base.rdb seq 1 type b\n{CANARY_ENTRY_LINE}file appendonly.aof.2.incr.aof seq 2 type i\n"
         );
         assert_eq!(read_text(folder.join("appendonly.aof.manifest")), after);
         writer.enqueue(WriterRequest::Append { bytes: b"newer ".to_vec(), end: 17 });
@@ -507,13 +531,13 @@ mod tests {
 
     #[test]
     fn manifest_is_marked_exclusive_only_after_the_marker_is_fsynced() {
-        let (scratch, writer) = open_writer(Fsync::No, false);
+        let (scratch, writer) = open_writer(FsyncPolicy::No, false);
         writer.finish();
         let manifest = scratch.path().join("appendonlydir/appendonly.aof.manifest");
-        let foreign_manifest = read_text(manifest.clone()).replace(TRIPWIRE_LINE, "");
+        let foreign_manifest = read_text(manifest.clone()).replace(CANARY_ENTRY_LINE, "");
         fs::write(&manifest, &foreign_manifest).unwrap();
         let (directory, _) = Directory::open(aof_paths(&scratch)).unwrap();
-        let options = WriterOptions { directory, replace_files: false, fsync: Fsync::No, offset: 100 };
+        let options = WriterOptions { directory, replace_files: false, fsync: FsyncPolicy::No, offset: 100 };
         let mut writer = Writer::open(options, Arc::default()).unwrap();
         let disk = FakeDisk::default();
         writer.appender = Appender::new(Box::new(disk.clone()), 0);
@@ -523,10 +547,10 @@ mod tests {
         writer.process(1);
         assert_eq!(read_text(manifest.clone()), foreign_manifest);
         disk.state().sync_fails = false;
-        writer.process(SECOND_US + 1);
+        writer.process(FSYNC_INTERVAL_US + 1);
         assert_eq!(
             (disk.state().durable.as_slice(), read_text(manifest)),
-            (&b"place"[..], format!("{TRIPWIRE_LINE}{foreign_manifest}"))
+            (&b"place"[..], format!("{CANARY_ENTRY_LINE}{foreign_manifest}"))
         );
     }
 }

@@ -10,7 +10,7 @@ use super::annotations::{Annotation, scan_annotation};
 use crate::resp::{Parser, Progress, RequestLimits};
 
 /// The size of each read.
-const READ_BYTES: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// Returns true if everything from `offset` on is an incomplete command, possibly empty, followed by zeros.
 ///
@@ -26,9 +26,9 @@ pub(super) fn ends_in_zeros(path: &Path, offset: u64, limits: &RequestLimits) ->
 /// Returns the offset at which the trailing zeros begin, but at least `start`.
 fn end_of_content(file: &File, start: u64, length: u64) -> io::Result<u64> {
     let mut end = length;
-    let mut buffer = vec![0; READ_BYTES];
+    let mut buffer = vec![0; READ_CHUNK_BYTES];
     while end > start {
-        let from = start.max(end.saturating_sub(READ_BYTES as u64));
+        let from = start.max(end.saturating_sub(READ_CHUNK_BYTES as u64));
         let block = &mut buffer[..(end - from) as usize];
         file.read_exact_at(block, from)?;
         if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
@@ -46,7 +46,7 @@ fn is_incomplete_command(file: &File, start: u64, end: u64, limits: &RequestLimi
     let mut at = start;
     while at < end {
         let buffered = bytes.len();
-        bytes.resize(buffered + READ_BYTES.min((end - at) as usize), 0);
+        bytes.resize(buffered + READ_CHUNK_BYTES.min((end - at) as usize), 0);
         file.read_exact_at(&mut bytes[buffered..], at)?;
         at += (bytes.len() - buffered) as u64;
         match bytes.first() {

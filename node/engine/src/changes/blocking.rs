@@ -9,12 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::Changes;
-use crate::clients::{Blocked, ClientKey, Session, SessionFlags, Waiting, WakeCondition};
+use crate::clients::{BlockedState, ClientKey, Session, SessionFlags, WaitReason, WakeCondition};
 use crate::keyspace::HashedKey;
 use crate::segmented::{KeyName, KeyTable};
 
 /// The error sent to a client unblocked by `CLIENT UNBLOCK ... ERROR`.
-pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+pub const UNBLOCKED_ERROR: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// The reason a client is unblocked without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ struct KeyQueue {
     /// Keyed by ticket, so in arrival order. A map keeps removal cheap even with ten thousand waiters.
     waiters: BTreeMap<u64, Waiter>,
     wake_on_delete_count: usize,
-    /// The key is in [`Blocking::ready`].
+    /// The key is in [`BlockedClients::ready`].
     ready: bool,
 }
 
@@ -49,7 +49,7 @@ pub struct Waiter {
 
 /// The registry of blocked clients.
 #[derive(Debug, Default)]
-pub struct Blocking {
+pub struct BlockedClients {
     last_ticket: u64,
     keys: KeyTable<KeyQueue>,
     /// Number of keys whose deletion also wakes clients.
@@ -66,14 +66,14 @@ pub struct Blocking {
     released: Vec<(ClientKey, UnblockReason)>,
 }
 
-impl Blocking {
+impl BlockedClients {
     /// Returns the number of blocked clients.
     pub fn clients_len(&self) -> usize {
         self.clients.len()
     }
 
     /// Returns the number of blocked clients that have a timeout.
-    pub fn deadlines_len(&self) -> usize {
+    pub fn clients_with_timeout_len(&self) -> usize {
         self.deadlines.len()
     }
 
@@ -132,18 +132,18 @@ impl Blocking {
     }
 
     /// Schedules a client to be unblocked by the reactor after the running command.
-    pub fn release(&mut self, client: ClientKey, release: UnblockReason) {
+    pub fn schedule_unblock(&mut self, client: ClientKey, release: UnblockReason) {
         self.released.push((client, release));
     }
 
     /// Takes the clients that are scheduled to be unblocked.
-    pub fn take_released(&mut self) -> Vec<(ClientKey, UnblockReason)> {
+    pub fn take_scheduled_unblocks(&mut self) -> Vec<(ClientKey, UnblockReason)> {
         std::mem::take(&mut self.released)
     }
 
     /// Marks a key as ready because it was modified or deleted.
     #[inline]
-    pub fn touch(&mut self, db: usize, key: &HashedKey<'_>) {
+    pub fn signal_key_ready(&mut self, db: usize, key: &HashedKey<'_>) {
         if let Some((name, queue)) = self.keys.get_mut(db, key)
             && !queue.ready
         {
@@ -153,7 +153,7 @@ impl Blocking {
     }
 
     /// Marks all keys of a database that have blocked clients as ready.
-    pub fn touch_all(&mut self, db: usize) {
+    pub fn signal_all_keys_ready(&mut self, db: usize) {
         for (name, queue) in self.keys.iter_mut().filter(|(name, queue)| name.db == db && !queue.ready) {
             queue.ready = true;
             self.ready.push(name.clone());
@@ -161,10 +161,10 @@ impl Blocking {
     }
 
     /// Takes the ready keys.
-    pub fn take_ready(&mut self) -> Vec<KeyName> {
+    pub fn take_ready_keys(&mut self) -> Vec<KeyName> {
         let ready = std::mem::take(&mut self.ready);
         for name in &ready {
-            if let Some((_, queue)) = self.keys.get_mut(name.db, &name.hashed()) {
+            if let Some((_, queue)) = self.keys.get_mut(name.db, &name.as_hashed_key()) {
                 queue.ready = false;
             }
         }
@@ -173,18 +173,18 @@ impl Blocking {
 
     /// Returns the waiter that follows `ticket` in the key's queue.
     pub fn waiter_after(&self, name: &KeyName, ticket: u64) -> Option<Waiter> {
-        let queue = self.keys.get(name.db, &name.hashed())?;
+        let queue = self.keys.get(name.db, &name.as_hashed_key())?;
         queue.waiters.range(ticket + 1..).next().map(|(_, waiter)| *waiter)
     }
 
     /// Returns whether a client blocked on this key must be woken when the key is deleted.
     pub fn wakes_on_delete(&self, name: &KeyName) -> bool {
-        self.keys.get(name.db, &name.hashed()).is_some_and(|queue| queue.wake_on_delete_count > 0)
+        self.keys.get(name.db, &name.as_hashed_key()).is_some_and(|queue| queue.wake_on_delete_count > 0)
     }
 
     /// Blocks the client whose command is running.
     pub fn block(&mut self, changes: &mut Changes, session: &mut Session, wait: Wait<'_>) {
-        session.waiting = Waiting::Keys;
+        session.waiting = WaitReason::Keys;
         self.last_ticket += 1;
         let ticket = self.last_ticket;
         let Wait { db, keys, waited_for, deadline_us, memo } = wait;
@@ -206,7 +206,7 @@ impl Blocking {
         self.clients.insert(session.id, session.key);
         self.deadlines.extend(deadline_us.map(|deadline_us| (deadline_us, session.id)));
         session.flags.insert(SessionFlags::RETRYING_BLOCKED);
-        session.blocked = Some(Box::new(Blocked {
+        session.blocked = Some(Box::new(BlockedState {
             ticket,
             keys: names,
             deadline_us,
@@ -235,9 +235,9 @@ impl Blocking {
     }
 
     /// Removes a client from the key queues and the timers.
-    fn unregister(&mut self, changes: &mut Changes, id: u64, blocked: &Blocked) {
+    fn unregister(&mut self, changes: &mut Changes, id: u64, blocked: &BlockedState) {
         for name in &blocked.keys {
-            let key = name.hashed();
+            let key = name.as_hashed_key();
             let Some((_, queue)) = self.keys.get_mut(name.db, &key) else { continue };
             queue.waiters.remove(&blocked.ticket);
             queue.wake_on_delete_count -= usize::from(blocked.wake_condition.wake_on_delete);

@@ -3,7 +3,7 @@
 mod blocking;
 mod watches;
 
-pub use blocking::{Blocking, UNBLOCKED, UnblockReason, Wait};
+pub use blocking::{BlockedClients, UNBLOCKED_ERROR, UnblockReason, Wait};
 pub use watches::Watches;
 
 use crate::config::EventClass;
@@ -73,33 +73,33 @@ impl Changes {
 
     /// Returns whether events have any consumer.
     #[inline]
-    pub fn are_wanted(&self) -> bool {
+    pub fn has_consumers(&self) -> bool {
         self.wanted
     }
 
     /// Returns whether events of this class are published for all keys.
     #[inline]
-    pub fn are_published(&self, class: EventClass) -> bool {
+    pub fn is_class_published(&self, class: EventClass) -> bool {
         self.classes.intersects(class)
     }
 
     /// Sets the classes whose events are collected for all keys.
     pub fn set_published_classes(&mut self, classes: EventClass) {
         self.classes = classes;
-        self.update_wanted();
+        self.update_has_consumers();
     }
 
     /// Sets whether each change is checked against the keys that clients have cached.
     pub fn set_tracking_enabled(&mut self, tracked: bool) {
         self.tracked = tracked;
-        self.update_wanted();
+        self.update_has_consumers();
     }
 
     /// Collects events for keys with this hash. Reference-counted: each call needs a matching
     /// [`Changes::unregister_key`].
     pub fn register_key(&mut self, hash: u64) {
         self.keys.find_or_insert(hash, |(other, _)| *other == hash, || (hash, 0)).0.1 += 1;
-        self.update_wanted();
+        self.update_has_consumers();
     }
 
     /// Undoes one call to [`Changes::register_key`].
@@ -110,7 +110,7 @@ impl Changes {
                 self.keys.remove(hash, |(other, _)| *other == hash);
             }
         }
-        self.update_wanted();
+        self.update_has_consumers();
     }
 
     #[inline]
@@ -131,7 +131,7 @@ impl Changes {
         }
     }
 
-    fn update_wanted(&mut self) {
+    fn update_has_consumers(&mut self) {
         self.wanted = !self.keys.is_empty() || !self.classes.is_empty() || self.tracked;
     }
 }

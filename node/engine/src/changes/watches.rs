@@ -6,7 +6,7 @@ use crate::segmented::{KeyName, KeyTable};
 
 /// The state of a watched key.
 #[derive(Debug, Default)]
-struct Watched {
+struct WatchedKeyState {
     watchers: usize,
     /// Logical time of the last modification.
     changed_at: u64,
@@ -18,7 +18,7 @@ struct Watched {
 /// on the number of watchers.
 #[derive(Debug, Default)]
 pub struct Watches {
-    keys: KeyTable<Watched>,
+    keys: KeyTable<WatchedKeyState>,
     clock: u64,
     /// Number of clients that watch at least one key.
     pub clients_count: usize,
@@ -37,14 +37,14 @@ impl Watches {
 
     /// Starts watching a key. `existed` is whether the key currently exists.
     pub fn add(&mut self, db: usize, key: &HashedKey<'_>, existed: bool) -> Watch {
-        let (name, watched, _) = self.keys.get_or_insert(db, key, Watched::default);
+        let (name, watched, _) = self.keys.get_or_insert(db, key, WatchedKeyState::default);
         watched.watchers += 1;
         Watch { name: name.clone(), existed, since: self.clock }
     }
 
     /// Removes a watch created by [`Watches::add`].
     pub fn remove(&mut self, watch: &Watch) {
-        let key = watch.name.hashed();
+        let key = watch.name.as_hashed_key();
         if let Some((_, watched)) = self.keys.get_mut(watch.name.db, &key) {
             watched.watchers -= 1;
             if watched.watchers == 0 {
@@ -78,7 +78,7 @@ impl Watches {
     /// Returns whether the key has changed since `watch` was created. The caller must check for expiry
     /// itself.
     pub fn has_changed(&self, watch: &Watch) -> bool {
-        let watched = self.keys.get(watch.name.db, &watch.name.hashed());
+        let watched = self.keys.get(watch.name.db, &watch.name.as_hashed_key());
         watched.is_none_or(|watched| {
             watched.changed_at > watch.since || (watch.existed && watched.flushed_at > watch.since)
         })

@@ -14,7 +14,7 @@ pub struct WakeCondition {
 
 /// The state of a blocked client, kept until its command is answered.
 #[derive(Debug)]
-pub struct Blocked {
+pub struct BlockedState {
     /// The client's sequence number in order of arrival.
     pub ticket: u64,
     pub keys: Vec<KeyName>,

@@ -13,7 +13,7 @@ use crate::resp::Reply;
 
 /// One client's contribution to [`BufferTotal`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct BufferCount {
+pub struct ClientBufferUsage {
     /// Replies and the queued transaction, which grow while a command runs.
     request_bytes: u64,
     /// The connection itself and its input.
@@ -25,7 +25,7 @@ pub struct BufferCount {
 pub struct BufferTotal {
     is_enabled: bool,
     owned_bytes: u64,
-    /// Large values and snapshot chunks that only unsent replies keep alive, as of the last [`BufferTotal::measure_orphans`].
+    /// Large values and snapshot chunks that only unsent replies keep alive, as of the last [`BufferTotal::measure_reply_only_values`].
     orphan_bytes: u64,
     /// A reply has referred to a large value since the last measurement.
     may_have_orphans: bool,
@@ -39,36 +39,40 @@ impl BufferTotal {
     }
 
     /// Enables or disables the accounting, and recounts `clients` if the state changes.
-    pub(super) fn enable<'a>(&mut self, is_enabled: bool, clients: impl Iterator<Item = &'a mut Client>) {
+    pub(super) fn set_enabled<'a>(
+        &mut self,
+        is_enabled: bool,
+        clients: impl Iterator<Item = &'a mut Client>,
+    ) {
         if std::mem::replace(&mut self.is_enabled, is_enabled) == is_enabled {
             return;
         }
         for client in clients {
             self.remove_client(&mut client.session);
-            self.count(client);
+            self.update_client(client);
         }
     }
 
     /// Updates the total with all of a client's buffers.
     #[inline]
-    pub fn count(&mut self, client: &mut Client) {
+    pub fn update_client(&mut self, client: &mut Client) {
         if self.is_enabled {
             let input_bytes = client.input.capacity()
                 + client.backlog.memory_bytes()
                 + client.parser.large_capacity_bytes();
             let bytes = size_of::<Client>()
                 + if client.is_sending_data() { 0 } else { input_bytes }
-                + client.parser.index_bytes()
+                + client.parser.arg_index_bytes()
                 + client.transport.memory_bytes();
-            self.replace(&mut client.session.buffers.connection_bytes, bytes);
-            self.count_request(&mut client.session, &client.reply, 0);
+            self.update_counted_bytes(&mut client.session.buffers.connection_bytes, bytes);
+            self.update_command_buffers(&mut client.session, &client.reply, 0);
         }
     }
 
     /// Updates the total with the buffers that commands fill. `extra_bytes` is additional memory held for the
     /// running command.
     #[inline]
-    pub fn count_request(&mut self, session: &mut Session, reply: &Reply, extra_bytes: usize) {
+    pub fn update_command_buffers(&mut self, session: &mut Session, reply: &Reply, extra_bytes: usize) {
         if !self.is_enabled {
             return;
         }
@@ -78,7 +82,7 @@ impl BufferTotal {
             .as_deref()
             .filter(|transaction| !transaction.flags().intersects(Flags::WRITE | Flags::DENYOOM))
             .map_or(0, |transaction| transaction.memory_bytes());
-        self.replace(
+        self.update_counted_bytes(
             &mut session.buffers.request_bytes,
             reply.queue.owned_bytes() + queued_bytes + extra_bytes,
         );
@@ -86,17 +90,17 @@ impl BufferTotal {
 
     /// Removes a client's buffers from the total.
     pub fn remove_client(&mut self, session: &mut Session) {
-        let BufferCount { request_bytes, connection_bytes } = std::mem::take(&mut session.buffers);
+        let ClientBufferUsage { request_bytes, connection_bytes } = std::mem::take(&mut session.buffers);
         self.owned_bytes -= request_bytes + connection_bytes;
     }
 
-    /// Returns whether [`BufferTotal::measure_orphans`] could change the total.
-    pub fn may_have_orphans(&self) -> bool {
+    /// Returns whether [`BufferTotal::measure_reply_only_values`] could change the total.
+    pub fn may_have_reply_only_values(&self) -> bool {
         self.may_have_orphans
     }
 
     /// Measures the large values that have left the keyspace and are kept alive only by `replies`.
-    pub(super) fn measure_orphans<'a>(&mut self, replies: impl Iterator<Item = &'a Reply>) {
+    pub(super) fn measure_reply_only_values<'a>(&mut self, replies: impl Iterator<Item = &'a Reply>) {
         let mut references: HashMap<*const Vec<u8>, usize> = HashMap::new();
         self.orphan_bytes = 0;
         for value in replies.flat_map(|reply| reply.queue.shared_values()) {
@@ -110,7 +114,7 @@ impl BufferTotal {
     }
 
     #[inline]
-    fn replace(&mut self, counted_bytes: &mut u64, bytes: usize) {
+    fn update_counted_bytes(&mut self, counted_bytes: &mut u64, bytes: usize) {
         self.owned_bytes = self.owned_bytes - *counted_bytes + bytes as u64;
         *counted_bytes = bytes as u64;
     }

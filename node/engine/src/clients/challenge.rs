@@ -43,7 +43,7 @@ impl Challenge {
     }
 
     /// Verifies the caller's proof and, if it is valid, returns the node's proof.
-    pub fn answer(&self, secret: &[u8], proof: &[u8]) -> Option<String> {
+    pub fn verify_and_respond(&self, secret: &[u8], proof: &[u8]) -> Option<String> {
         let proof = from_hex(proof)?;
         self.mac(secret, Side::Caller)?.verify_slice(&proof).ok()?;
         Some(to_hex(&self.mac(secret, Side::Node)?.finalize().into_bytes()))
@@ -96,17 +96,17 @@ mod tests {
         let proof = to_hex(&challenge.mac(b"secret", Side::Caller).unwrap().finalize().into_bytes());
         // Same test vector as in tests/unit/runtime/test_member_login.py.
         assert_eq!(proof, "462241a452403d165086d20c14a78dd236eba471d519923da73fac3a71c096d4");
-        let answer = challenge.answer(b"secret", proof.as_bytes()).unwrap();
+        let answer = challenge.verify_and_respond(b"secret", proof.as_bytes()).unwrap();
         assert_eq!(answer, "6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f");
-        assert_eq!(challenge.answer(b"secret", answer.as_bytes()), None);
-        assert_eq!(challenge.answer(b"another", proof.as_bytes()), None);
-        assert_eq!(challenge.answer(b"", proof.as_bytes()), None);
+        assert_eq!(challenge.verify_and_respond(b"secret", answer.as_bytes()), None);
+        assert_eq!(challenge.verify_and_respond(b"another", proof.as_bytes()), None);
+        assert_eq!(challenge.verify_and_respond(b"", proof.as_bytes()), None);
         let next = Challenge::for_nonce(&challenge.0.as_bytes()[..NONCE_HEX_LEN]).unwrap();
-        assert_eq!(next.answer(b"secret", proof.as_bytes()), None);
+        assert_eq!(next.verify_and_respond(b"secret", proof.as_bytes()), None);
     }
 
     #[test]
-    fn relay_token_matches_the_test_vector_and_needs_a_secret() {
+    fn relay_token_matches_the_test_vector() {
         // Same test vector as in tests/unit/cluster/test_plain_relay.py.
         let expected = "db92b269731f6e3cba5b571194274fef9ba098b66809092b8ed1e7fe821eb746";
         assert_eq!(relay_token(b"secret", &"f".repeat(40)), expected);
@@ -114,13 +114,13 @@ mod tests {
     }
 
     #[test]
-    fn challenge_rejects_malformed_nonces_and_uses_a_fresh_nonce() {
+    fn challenge_requires_a_valid_nonce_and_returns_a_fresh_one() {
         let nonce = b"5f".repeat(NONCE_BYTES);
         let challenges = [Challenge::for_nonce(&nonce).unwrap(), Challenge::for_nonce(&nonce).unwrap()];
         assert_ne!(challenges[0].nonce(), challenges[1].nonce());
         for wrong in [&nonce[1..], &b"5F".repeat(NONCE_BYTES), "é".repeat(NONCE_BYTES).as_bytes(), b""] {
             assert_eq!(Challenge::for_nonce(wrong), None);
-            assert_eq!(challenges[0].answer(b"secret", wrong), None);
+            assert_eq!(challenges[0].verify_and_respond(b"secret", wrong), None);
         }
     }
 }

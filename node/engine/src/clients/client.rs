@@ -69,7 +69,7 @@ pub struct Interest {
 impl Interest {
     /// Returns whether any event is of interest. If none is, the socket is removed from epoll, which would
     /// otherwise report a hangup repeatedly.
-    pub fn is_any(self) -> bool {
+    pub fn has_any_event(self) -> bool {
         self.read || self.write
     }
 }
@@ -125,7 +125,7 @@ impl Client {
     /// Returns the number of output bytes that may be sent now.
     #[inline]
     pub fn sendable_bytes(&self) -> usize {
-        self.session.deferred.sendable(self.session.bytes_out, self.reply.queue.len())
+        self.session.deferred.sendable_bytes(self.session.bytes_out, self.reply.queue.len())
     }
 
     /// Returns whether there is input to process or an end of input to handle.
@@ -137,7 +137,7 @@ impl Client {
 
     /// Returns the cost of closing this client, in units of one subscription or watched key.
     pub fn close_cost(&self) -> usize {
-        self.session.registration_count() + self.backlog.chunk_count() * CHUNK_CLOSE_COST
+        self.session.subscription_and_watch_count() + self.backlog.chunk_count() * CHUNK_CLOSE_COST
     }
 
     /// Discards all input that has not been executed.

@@ -58,12 +58,12 @@ impl ControlQueue {
 
     /// Returns whether there are requests for Python to fetch.
     #[inline]
-    pub fn has_outgoing(&self) -> bool {
+    pub fn has_unfetched_requests(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
     /// Takes the requests that Python has not fetched yet.
-    pub fn take_outgoing(&mut self) -> Vec<ControlRequest> {
+    pub fn take_unfetched_requests(&mut self) -> Vec<ControlRequest> {
         std::mem::take(&mut self.outgoing)
     }
 

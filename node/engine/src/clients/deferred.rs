@@ -39,7 +39,7 @@ pub struct DeferredReply {
 impl DeferredReply {
     /// Creates a mark that holds back the output from `start` until `deadline_us` at the latest, and never
     /// replaces it.
-    pub fn delay(start: u64, offset: u64, condition: ReleaseCondition, deadline_us: u64) -> Self {
+    pub fn with_deadline(start: u64, offset: u64, condition: ReleaseCondition, deadline_us: u64) -> Self {
         let (deadline_us, request) = (Some(deadline_us), RequestId::default());
         Self {
             start,
@@ -63,7 +63,7 @@ impl DeferredReplies {
 
     /// Returns how many of the `waiting_bytes` may be sent, given that `sent_bytes` have been sent so far.
     #[inline]
-    pub fn sendable(&self, sent_bytes: u64, waiting_bytes: usize) -> usize {
+    pub fn sendable_bytes(&self, sent_bytes: u64, waiting_bytes: usize) -> usize {
         match self.marks.front() {
             None => waiting_bytes,
             Some(first) => {

@@ -27,7 +27,7 @@ pub enum UnconfirmedWrites {
 impl UnconfirmedWrites {
     /// Records a new write.
     #[inline]
-    pub fn add(&mut self) {
+    pub fn record_write(&mut self) {
         if *self == Self::None {
             *self = Self::Some;
         }
@@ -71,7 +71,7 @@ impl ReachedOffsets {
     }
 
     /// Sets the sequence number of the last finished save.
-    pub fn with_saved(self, saved: u64) -> Self {
+    pub fn with_last_save_seq(self, saved: u64) -> Self {
         Self { saved, ..self }
     }
 
@@ -79,7 +79,7 @@ impl ReachedOffsets {
     pub fn satisfies(&self, offset: u64, condition: ReleaseCondition) -> bool {
         match condition {
             ReleaseCondition::Durable(durability) => {
-                self.durable(durability).is_some_and(|durable| durable >= offset)
+                self.durable_offset(durability).is_some_and(|durable| durable >= offset)
             }
             ReleaseCondition::Announced => self.announced >= offset,
             ReleaseCondition::Saved => self.saved >= offset,
@@ -89,7 +89,7 @@ impl ReachedOffsets {
 
     /// Returns the offset up to which the stream has this durability, or `None` if there are too few
     /// replicas.
-    pub fn durable(&self, durability: Durability) -> Option<u64> {
+    pub fn durable_offset(&self, durability: Durability) -> Option<u64> {
         let replicated = match usize::from(durability.replicas).checked_sub(1) {
             Some(last) => *self.acknowledged.get(last)?,
             None => u64::MAX,
@@ -98,7 +98,7 @@ impl ReachedOffsets {
     }
 
     /// Returns the number of replicas that have acknowledged the stream up to `offset`.
-    pub fn replicas_at(&self, offset: u64) -> usize {
+    pub fn replicas_acked_count(&self, offset: u64) -> usize {
         self.acknowledged.iter().filter(|acknowledged| **acknowledged >= offset).count()
     }
 }

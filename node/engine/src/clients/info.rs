@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-use super::{Client, Interest, Session, SessionFlags, Topic};
+use super::{Client, Interest, Session, SessionFlags, SubscriptionKind};
 use crate::clock::Now;
 use crate::command_table::CommandSpec;
-use crate::resp::{Args, Protocol, Reply, until_nul};
+use crate::resp::{Args, Protocol, Reply, truncate_at_nul};
 
 /// The data for one line of CLIENT LIST: the session plus buffer and socket state.
 pub struct ClientInfo<'a> {
@@ -22,7 +22,7 @@ pub struct ClientInfo<'a> {
 
 impl<'a> ClientInfo<'a> {
     /// Describes the client whose command is running.
-    pub fn running(
+    pub fn for_running_client(
         session: &'a Session,
         spec: &'static CommandSpec,
         args: Args<'_>,
@@ -43,7 +43,7 @@ impl<'a> ClientInfo<'a> {
     }
 
     /// Describes a client other than the running one.
-    pub fn other(client: &'a Client) -> Self {
+    pub fn for_other_client(client: &'a Client) -> Self {
         Self {
             session: &client.session,
             command: client.session.last_command,
@@ -76,7 +76,11 @@ impl<'a> ClientInfo<'a> {
         field("flags", &session.flag_letters());
         field("capa", &if session.flags.contains(SessionFlags::CAPA_REDIRECT) { "r" } else { "" });
         field("db", &session.db);
-        for (name, topic) in [("sub", Topic::Channel), ("psub", Topic::Pattern), ("ssub", Topic::Shard)] {
+        for (name, topic) in [
+            ("sub", SubscriptionKind::Channel),
+            ("psub", SubscriptionKind::Pattern),
+            ("ssub", SubscriptionKind::Shard),
+        ] {
             field(name, &session.subscriptions_len(topic));
         }
         let transaction = session.transaction.as_deref();
@@ -120,5 +124,5 @@ impl<'a> ClientInfo<'a> {
 
 /// Converts a client-supplied name for display. It has been validated as printable up to its first NUL.
 fn display_text(text: &[u8]) -> std::borrow::Cow<'_, str> {
-    String::from_utf8_lossy(until_nul(text))
+    String::from_utf8_lossy(truncate_at_nul(text))
 }

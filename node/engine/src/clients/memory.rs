@@ -27,7 +27,7 @@ impl ClientMemory {
 
     /// Updates the total with a client's current memory usage.
     #[inline]
-    pub fn count(&mut self, client: &mut Client) {
+    pub fn update_client(&mut self, client: &mut Client) {
         if self.limit_bytes.is_some() {
             self.recount(client);
         }
@@ -89,15 +89,15 @@ mod tests {
     use crate::testing::{TestClient, TestServer};
 
     /// Sends an incomplete request: the first `len` bytes of a much longer argument.
-    fn send_part(host: &mut TestServer, wire: &mut TestClient, len: usize) {
+    fn send_partial_request(host: &mut TestServer, wire: &mut TestClient, len: usize) {
         wire.send_bytes(b"*1\r\n$9000000\r\n");
         for _ in 0..len / 50_000 {
             wire.send_bytes(&[b'x'; 50_000]);
-            host.turn();
+            host.run_until_idle();
         }
     }
 
-    fn evicted(host: &mut TestServer) -> String {
+    fn evicted_clients_stat(host: &mut TestServer) -> String {
         let mut admin = host.connect();
         let text = host.run(&mut admin, "INFO stats");
         let line = text.lines().find_map(|line| line.strip_prefix("evicted_clients:"));
@@ -105,10 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn total_is_correct_after_the_limit_is_disabled_and_reenabled() {
+    fn client_memory_total_is_correct_after_toggling_the_limit() {
         let mut host = TestServer::standalone();
         let (mut admin, mut large) = (host.connect(), host.connect());
-        send_part(&mut host, &mut large, 100_000);
+        send_partial_request(&mut host, &mut large, 100_000);
         for setting in ["8mb", "0", "8mb"] {
             host.run(&mut admin, &format!("CONFIG SET maxmemory-clients {setting}"));
             host.run(&mut admin, "PING");
@@ -125,14 +125,14 @@ mod tests {
         let mut host = TestServer::standalone();
         let (mut small, mut large) = (host.connect(), host.connect());
         assert_eq!(host.run(&mut small, "CONFIG SET maxmemory-clients 1mb"), "+OK\r\n");
-        send_part(&mut host, &mut large, 500_000);
+        send_partial_request(&mut host, &mut large, 500_000);
         assert_eq!(large.received(), "");
         large.send_bytes(&[b'x'; 100_000]);
-        host.turn();
+        host.run_until_idle();
         assert_eq!(host.run(&mut small, "CONFIG SET maxmemory-clients 300kb"), "+OK\r\n");
         assert_eq!(large.received(), "<closed>");
         assert_eq!(host.run(&mut small, "PING"), "+PONG\r\n");
-        assert_eq!(evicted(&mut host), "1");
+        assert_eq!(evicted_clients_stat(&mut host), "1");
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
         host.run(&mut control, "SETRANGE k 400000 x");
         for _ in 0..3 {
             reader.send("GET k");
-            host.turn();
+            host.run_until_idle();
         }
         assert!(reader.received().ends_with("<closed>"));
         host.run(&mut writer, "MULTI");
@@ -151,11 +151,11 @@ mod tests {
         let closed = (0..30).any(|_| {
             let received = host.run(&mut writer, &set);
             // An oversized client is closed in the next event-loop iteration.
-            host.turn();
+            host.run_until_idle();
             (received + &writer.received()).ends_with("<closed>")
         });
         assert!(closed);
-        assert_eq!(evicted(&mut host), "2");
+        assert_eq!(evicted_clients_stat(&mut host), "2");
     }
 
     #[test]
@@ -164,8 +164,8 @@ mod tests {
         let (mut control, mut large) = (host.connect(), host.connect());
         host.run(&mut large, "CLIENT NO-EVICT ON");
         host.run(&mut control, "CONFIG SET maxmemory-clients 200kb");
-        send_part(&mut host, &mut large, 500_000);
+        send_partial_request(&mut host, &mut large, 500_000);
         assert_eq!(large.received(), "");
-        assert_eq!(evicted(&mut host), "0");
+        assert_eq!(evicted_clients_stat(&mut host), "0");
     }
 }

@@ -4,7 +4,8 @@ use super::{Client, ClientKind, Session, SessionFlags};
 use crate::config::{Config, OutputLimit};
 
 /// An unauthenticated client receives only a few short replies, so its limit is small.
-const UNAUTHENTICATED: OutputLimit = OutputLimit { hard_bytes: 1 << 10, soft_bytes: 0, soft_seconds: 0 };
+const UNAUTHENTICATED_OUTPUT_LIMIT: OutputLimit =
+    OutputLimit { hard_bytes: 1 << 10, soft_bytes: 0, soft_seconds: 0 };
 
 impl Session {
     /// Returns the limit for this client's class. Monitors and the recipients of redirected or broadcast
@@ -12,7 +13,7 @@ impl Session {
     fn output_limit(&self, config: &Config) -> OutputLimit {
         let limits = &config.output_limits;
         if self.flags.contains(SessionFlags::UNAUTHENTICATED) {
-            return UNAUTHENTICATED;
+            return UNAUTHENTICATED_OUTPUT_LIMIT;
         }
         match self.kind() {
             ClientKind::PubSub => limits.pubsub,

@@ -5,7 +5,7 @@
 
 use bitflags::bitflags;
 
-use super::{Clients, Waiting};
+use super::{Clients, WaitReason};
 use crate::keyspace::Keyspace;
 
 bitflags! {
@@ -13,13 +13,13 @@ bitflags! {
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub struct WritePause: u8 {
         /// A switchover to another node is in progress.
-        const HANDOVER = 1;
+        const SWITCHOVER = 1;
         /// The node is shutting down and waits for its replicas to catch up.
         const SHUTDOWN = 2;
         /// The node is saving its final snapshot before it shuts down.
         const FINAL_SAVE = 4;
         /// Migrated slots are being transferred to their new owner. Only writes to those slots are paused.
-        const SLOTS = 8;
+        const SLOT_MIGRATION = 8;
     }
 }
 
@@ -48,7 +48,7 @@ impl Pauses {
 
     /// Returns whether writes to migrating slots are paused.
     pub fn are_slots_paused(&self) -> bool {
-        self.writes.contains(WritePause::SLOTS)
+        self.writes.contains(WritePause::SLOT_MIGRATION)
     }
 
     /// Pauses writes for an internal reason.
@@ -73,10 +73,10 @@ impl Pauses {
     pub fn wake_clients(&self, clients: &mut Clients, keyspace: &mut Keyspace) {
         keyspace.expiry_paused = self.is_active();
         // Clients to which another pause still applies will be paused again.
-        let waiting = clients.others().filter(|client| client.session.waiting == Waiting::Pause);
+        let waiting = clients.others().filter(|client| client.session.waiting == WaitReason::Pause);
         let keys: Vec<_> = waiting.map(|client| client.key).collect();
         for key in keys {
-            clients.touch(key);
+            clients.schedule_processing(key);
         }
     }
 }
@@ -91,7 +91,7 @@ mod tests {
     fn each_pause_reason_is_lifted_independently() {
         let mut node = Node::standalone();
         let core = &mut node.core;
-        core.server.pauses.pause_writes(WritePause::HANDOVER, &mut core.keyspace);
+        core.server.pauses.pause_writes(WritePause::SWITCHOVER, &mut core.keyspace);
         core.server.pauses.pause_writes(WritePause::SHUTDOWN, &mut core.keyspace);
         core.server.pauses.client = Some(ClientPause { until_us: u64::MAX, all: true });
         core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
@@ -99,7 +99,11 @@ mod tests {
         assert!(core.server.is_paused_for(Flags::WRITE, None));
         assert!(!core.server.is_paused_for(Flags::READONLY, None));
         assert!(core.keyspace.expiry_paused);
-        core.server.pauses.resume_writes(WritePause::HANDOVER, &mut core.server.clients, &mut core.keyspace);
+        core.server.pauses.resume_writes(
+            WritePause::SWITCHOVER,
+            &mut core.server.clients,
+            &mut core.keyspace,
+        );
         assert!(!core.server.is_paused_for(Flags::WRITE, None));
         assert!(!core.server.pauses.is_active() && !core.keyspace.expiry_paused);
     }

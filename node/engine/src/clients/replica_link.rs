@@ -105,7 +105,7 @@ impl Default for ReplicaLink {
 
 impl ReplicaLink {
     /// Returns whether the log must retain the bytes that this replica has not been sent yet.
-    pub fn reads_log(&self) -> bool {
+    pub fn needs_log_retention(&self) -> bool {
         !self.snapshot_only
             && matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading | ReplicaState::Online)
     }
@@ -121,7 +121,7 @@ impl ReplicaLink {
     }
 
     /// Returns the host that the replica announced, or else the host part of `address`.
-    pub fn host_or(&self, address: &str) -> String {
+    pub fn announced_or_peer_host(&self, address: &str) -> String {
         match &self.host {
             Some(host) if !host.is_empty() => host.clone(),
             _ => host_of(address).to_owned(),
@@ -130,7 +130,7 @@ impl ReplicaLink {
 
     /// Returns the format in which the replica can read hash field expiries. Tools that only store the
     /// snapshot do not announce `capa psync2`, and get Valkey's format.
-    pub fn expiries_format(&self) -> Format {
+    pub fn field_expiry_format(&self) -> Format {
         let is_redis = self.supports_psync2 && !self.is_valkey && !self.supports_records;
         if is_redis { Format::Redis12 } else { Format::Valkey80 }
     }
@@ -139,7 +139,7 @@ impl ReplicaLink {
     /// snapshot.
     pub fn listening_address(&self, address: &str) -> Option<String> {
         let is_server = self.port != 0 && self.uses_psync && !self.snapshot_only && !self.without_keys;
-        is_server.then(|| format!("{}:{}", self.host_or(address), self.port))
+        is_server.then(|| format!("{}:{}", self.announced_or_peer_host(address), self.port))
     }
 
     /// Returns the seconds since the replica last reported its offset.

@@ -7,8 +7,8 @@ use bitflags::bitflags;
 use super::deferred::DeferredReplies;
 use super::subscriptions::Subscriptions;
 use super::{
-    Blocked, BufferCount, Challenge, ClientKey, ClientTracking, PartialReply, ReplicaLink, Topic,
-    TrackingMode, Transaction, UnconfirmedWrites,
+    BlockedState, Challenge, ClientBufferUsage, ClientKey, ClientTracking, PartialReply, ReplicaLink,
+    SubscriptionKind, TrackingMode, Transaction, UnconfirmedWrites,
 };
 use crate::acl::{User, superuser};
 use crate::clock::Now;
@@ -42,7 +42,7 @@ bitflags! {
         /// The client connected while authentication was required and has not logged in.
         const UNAUTHENTICATED = 1 << 10;
         /// Suppress the reply that the client is waiting for.
-        const REPLY_SKIP_CONTROL = 1 << 11;
+        const SKIP_CONTROL_REPLY = 1 << 11;
         /// Suppress the reply to the running command.
         const REPLY_SKIP = 1 << 15;
         /// A relay has sent its handshake; the following input comes from the relayed client.
@@ -79,14 +79,14 @@ bitflags! {
         /// The client connected through a Unix socket.
         const UNIX_SOCKET = 1 << 31;
         /// The client's user has ACL restrictions.
-        const RESTRICTED = 1 << 28;
+        const ACL_RESTRICTED = 1 << 28;
 
         /// CLIENT TRACKING: the client uses client-side caching.
         const TRACKING = 1 << 26;
         /// The client is, or has been, the redirect target for another client's invalidation messages.
         const TRACKING_TARGET = 1 << 30;
         /// The client's redirect target has disconnected, and an invalidation message was lost.
-        const TRACKING_BROKEN = 1 << 29;
+        const TRACKING_BROKEN_REDIRECT = 1 << 29;
 
         /// Any of these flags sends the client's commands through the dispatcher's slow path.
         const SLOW_PATH = Self::MULTI.bits()
@@ -97,13 +97,13 @@ bitflags! {
             | Self::TRACKING_TARGET.bits()
             | Self::IMPORT_SOURCE.bits()
             | Self::SLOT_IMPORT.bits()
-            | Self::RESTRICTED.bits();
+            | Self::ACL_RESTRICTED.bits();
     }
 }
 
 /// The reason why a client's next command cannot run yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Waiting {
+pub enum WaitReason {
     /// Not waiting: commands run as soon as they arrive.
     #[default]
     No,
@@ -114,7 +114,7 @@ pub enum Waiting {
     /// Backpressure: the unsent replies have exceeded their limit.
     Output,
     /// Sleeping until this time on the monotonic clock, in microseconds. The reply is then OK (see
-    /// [`super::Sleepers`]).
+    /// [`super::SleepingClients`]).
     Until(u64),
     /// Waiting for replicas to acknowledge the client's writes (WAIT).
     Replicas,
@@ -132,25 +132,25 @@ pub enum Waiting {
     Turn,
 }
 
-impl Waiting {
+impl WaitReason {
     /// Returns whether other clients or replicas end the wait. Such a wait is cancelled if the client
     /// disconnects.
     #[inline]
-    pub fn depends_on_others(self) -> bool {
+    pub fn depends_on_other_clients(self) -> bool {
         matches!(self, Self::Keys | Self::Replicas)
     }
 
     /// Returns whether the wait may not end until the client has sent all its input, so the server must keep
     /// reading.
     #[inline]
-    pub fn needs_reading(self) -> bool {
-        self == Self::Output || self.depends_on_others()
+    pub fn needs_socket_reads(self) -> bool {
+        self == Self::Output || self.depends_on_other_clients()
     }
 }
 
 /// The state of a key listing that is produced in slices. Its request is run again for each slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Listing {
+pub struct KeyListingState {
     /// The scan cursor for the next slice.
     pub cursor: u64,
     /// The latest attempt produced a slice and was not rejected.
@@ -202,7 +202,7 @@ pub struct Session {
     pub flags: SessionFlags,
     /// The ACL user. Change it with [`Session::set_user`].
     pub user: Arc<User>,
-    pub waiting: Waiting,
+    pub waiting: WaitReason,
     pub name: Vec<u8>,
     pub lib_name: Vec<u8>,
     pub lib_version: Vec<u8>,
@@ -225,7 +225,7 @@ pub struct Session {
     /// The CLIENT TRACKING options.
     pub tracking: Option<Box<ClientTracking>>,
     /// The state of a command that is blocked on keys.
-    pub blocked: Option<Box<Blocked>>,
+    pub blocked: Option<Box<BlockedState>>,
     /// The rest of the EXEC reply, while Python is still handling some of its commands.
     pub partial_reply: Option<Box<PartialReply>>,
     /// Replies that are held back until the client's writes are durable and its subscriptions are announced.
@@ -250,8 +250,8 @@ pub struct Session {
     /// The client uses the memcached protocol and has not sent a request yet.
     pub is_before_first_request: bool,
     /// The key listing that the current request is producing.
-    pub listing: Option<Listing>,
-    pub buffers: BufferCount,
+    pub listing: Option<KeyListingState>,
+    pub buffers: ClientBufferUsage,
 }
 
 impl Session {
@@ -264,7 +264,7 @@ impl Session {
             db: 0,
             flags: SessionFlags::empty(),
             user: superuser().clone(),
-            waiting: Waiting::No,
+            waiting: WaitReason::No,
             name: Vec::new(),
             lib_name: Vec::new(),
             lib_version: Vec::new(),
@@ -293,14 +293,14 @@ impl Session {
             revealed_offset: 0,
             is_before_first_request: false,
             listing: None,
-            buffers: BufferCount::default(),
+            buffers: ClientBufferUsage::default(),
         }
     }
 
     /// Switches the session to `user`.
     pub fn set_user(&mut self, user: &Arc<User>) {
         self.user = user.clone();
-        self.flags.set(SessionFlags::RESTRICTED, !user.is_unrestricted());
+        self.flags.set(SessionFlags::ACL_RESTRICTED, !user.is_unrestricted());
     }
 
     /// Switches the connection to the memcached protocol, using database `db`.
@@ -322,7 +322,7 @@ impl Session {
             | SessionFlags::DRAINING
             | SessionFlags::TRACKING_TARGET
             | SessionFlags::CAPA_REDIRECT
-            | SessionFlags::RESTRICTED
+            | SessionFlags::ACL_RESTRICTED
             | SessionFlags::UNAUTHENTICATED;
         self.name = Vec::new();
         self.challenge = None;
@@ -350,7 +350,7 @@ impl Session {
 
     /// Returns the `flags` field of CLIENT LIST.
     pub fn flag_letters(&self) -> String {
-        let waits = !matches!(self.waiting, Waiting::No | Waiting::Output);
+        let waits = !matches!(self.waiting, WaitReason::No | WaitReason::Output);
         let states = [
             (self.flags.contains(SessionFlags::REPLICA), 'S'),
             (self.flags.contains(SessionFlags::PRIMARY), 'M'),
@@ -359,7 +359,7 @@ impl Session {
             (self.flags.contains(SessionFlags::MULTI), 'x'),
             (waits, 'b'),
             (self.flags.contains(SessionFlags::TRACKING), 't'),
-            (self.flags.contains(SessionFlags::TRACKING_BROKEN), 'R'),
+            (self.flags.contains(SessionFlags::TRACKING_BROKEN_REDIRECT), 'R'),
             (self.is_broadcast_tracking(), 'B'),
             (self.flags.contains(SessionFlags::CLOSE_AFTER_REPLY), 'c'),
             (self.flags.contains(SessionFlags::KILLED), 'A'),
@@ -381,13 +381,13 @@ impl Session {
     }
 
     /// Returns the number of the client's subscriptions and watched keys.
-    pub fn registration_count(&self) -> usize {
+    pub fn subscription_and_watch_count(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.watches_len())
             + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count())
     }
 
     /// Returns the number of the client's channel, pattern or shard channel subscriptions.
-    pub fn subscriptions_len(&self, topic: Topic) -> usize {
+    pub fn subscriptions_len(&self, topic: SubscriptionKind) -> usize {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.len_of(topic))
     }
 

@@ -6,12 +6,12 @@ use super::ClientKey;
 
 /// The clients in DEBUG SLEEP, ordered by wake-up time.
 #[derive(Debug, Default)]
-pub struct Sleepers {
+pub struct SleepingClients {
     /// Pairs of wake-up time (monotonic clock, in microseconds) and client key.
     due: BTreeSet<(u64, u64)>,
 }
 
-impl Sleepers {
+impl SleepingClients {
     /// Schedules a client to wake at `until_us`, on the monotonic clock in microseconds.
     pub fn add(&mut self, key: ClientKey, until_us: u64) {
         self.due.insert((until_us, key.to_u64()));

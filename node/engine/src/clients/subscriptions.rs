@@ -6,14 +6,14 @@ use crate::segmented::{Hashed, SegmentedTable};
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Topic {
+pub enum SubscriptionKind {
     Channel,
     Pattern,
     /// A channel whose messages stay within the shard that serves its slot.
     Shard,
 }
 
-impl Topic {
+impl SubscriptionKind {
     /// Parses the topic name used in bus messages.
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Channel, Self::Pattern, Self::Shard].into_iter().find(|topic| topic.name() == name)
@@ -62,38 +62,40 @@ pub struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub fn of(&self, topic: Topic) -> &SegmentedTable<ChannelName> {
+    pub fn table_for(&self, topic: SubscriptionKind) -> &SegmentedTable<ChannelName> {
         match topic {
-            Topic::Channel => &self.channels,
-            Topic::Pattern => &self.patterns,
-            Topic::Shard => &self.shards,
+            SubscriptionKind::Channel => &self.channels,
+            SubscriptionKind::Pattern => &self.patterns,
+            SubscriptionKind::Shard => &self.shards,
         }
     }
 
-    pub fn of_mut(&mut self, topic: Topic) -> &mut SegmentedTable<ChannelName> {
+    pub fn table_for_mut(&mut self, topic: SubscriptionKind) -> &mut SegmentedTable<ChannelName> {
         match topic {
-            Topic::Channel => &mut self.channels,
-            Topic::Pattern => &mut self.patterns,
-            Topic::Shard => &mut self.shards,
+            SubscriptionKind::Channel => &mut self.channels,
+            SubscriptionKind::Pattern => &mut self.patterns,
+            SubscriptionKind::Shard => &mut self.shards,
         }
     }
 
     /// Returns the number of subscriptions of this kind.
-    pub fn len_of(&self, topic: Topic) -> usize {
-        self.of(topic).len()
+    pub fn len_of(&self, topic: SubscriptionKind) -> usize {
+        self.table_for(topic).len()
     }
 
     /// Returns the count for a confirmation message: channels plus patterns, or shard channels.
-    pub fn confirmed_count(&self, topic: Topic) -> usize {
+    pub fn count_for_confirmation(&self, topic: SubscriptionKind) -> usize {
         match topic {
-            Topic::Channel | Topic::Pattern => self.channels.len() + self.patterns.len(),
-            Topic::Shard => self.shards.len(),
+            SubscriptionKind::Channel | SubscriptionKind::Pattern => {
+                self.channels.len() + self.patterns.len()
+            }
+            SubscriptionKind::Shard => self.shards.len(),
         }
     }
 
     /// Returns the subscribed names of this kind.
-    pub fn names(&self, topic: Topic) -> Vec<Arc<[u8]>> {
-        self.of(topic).iter().map(|name| Arc::clone(&name.bytes)).collect()
+    pub fn names(&self, topic: SubscriptionKind) -> Vec<Arc<[u8]>> {
+        self.table_for(topic).iter().map(|name| Arc::clone(&name.bytes)).collect()
     }
 
     /// Returns the total number of subscriptions.

@@ -50,7 +50,7 @@ impl Clients {
     /// Stores a client in its reserved entry.
     #[inline]
     pub fn put(&mut self, mut client: Box<Client>) {
-        self.buffers.count(&mut client);
+        self.buffers.update_client(&mut client);
         let index = client.key.index as usize;
         self.entries[index] = Some(client);
     }
@@ -86,7 +86,7 @@ impl Clients {
         self.entries.iter().filter_map(Option::as_deref)
     }
 
-    /// Iterates mutably over all clients except the running one. Call [`Clients::touch`] for each client that
+    /// Iterates mutably over all clients except the running one. Call [`Clients::schedule_processing`] for each client that
     /// is given output.
     pub fn others_mut(&mut self) -> impl Iterator<Item = &mut Client> {
         self.entries.iter_mut().filter_map(Option::as_deref_mut)
@@ -105,10 +105,10 @@ impl Clients {
 
     /// Schedules a client for processing by the reactor, after another client's command has given it output
     /// or killed it.
-    pub fn touch(&mut self, key: ClientKey) {
+    pub fn schedule_processing(&mut self, key: ClientKey) {
         let entry = self.entries.get_mut(key.index as usize).and_then(Option::as_deref_mut);
         let Some(client) = entry.filter(|client| client.key == key) else { return };
-        self.buffers.count_request(&mut client.session, &client.reply, 0);
+        self.buffers.update_command_buffers(&mut client.session, &client.reply, 0);
         if !client.touched {
             client.touched = true;
             self.touched.push_back(key);
@@ -116,15 +116,15 @@ impl Clients {
     }
 
     /// Starts or stops maintaining [`Clients::buffers`].
-    pub fn count_buffers(&mut self, is_enabled: bool) {
-        self.buffers.enable(is_enabled, self.entries.iter_mut().filter_map(Option::as_deref_mut));
+    pub fn set_buffer_accounting(&mut self, is_enabled: bool) {
+        self.buffers.set_enabled(is_enabled, self.entries.iter_mut().filter_map(Option::as_deref_mut));
     }
 
     /// Adds the values that only unsent replies keep alive to [`Clients::buffers`]. `running` is the running
     /// client's reply buffer.
-    pub fn measure_orphans(&mut self, running: Option<&Reply>) {
+    pub fn measure_reply_only_values(&mut self, running: Option<&Reply>) {
         let clients = self.entries.iter().filter_map(Option::as_deref);
-        self.buffers.measure_orphans(clients.map(|client| &client.reply).chain(running));
+        self.buffers.measure_reply_only_values(clients.map(|client| &client.reply).chain(running));
     }
 
     /// Marks a client for closing and frees its unsent replies immediately.
@@ -139,7 +139,7 @@ impl Clients {
     pub fn kill(&mut self, key: ClientKey) {
         if let Some(client) = self.get_mut(key) {
             client.session.flags.insert(SessionFlags::KILLED);
-            self.touch(key);
+            self.schedule_processing(key);
         }
     }
 }

@@ -121,7 +121,7 @@ impl Transaction {
     }
 
     /// Removes and returns an arbitrary watched key.
-    pub fn unwatch(&mut self) -> Option<Watch> {
+    pub fn pop_watch(&mut self) -> Option<Watch> {
         let watch = self.watches.pop()?;
         self.watches_bytes -= watch.name.bytes.len() + size_of::<Watch>();
         Some(watch)
@@ -180,9 +180,9 @@ impl Transaction {
 /// A cached empty transaction. Most transactions are so short that allocating one would cost as much as
 /// running it.
 #[derive(Debug, Default)]
-pub struct SpareTransaction(Option<Box<Transaction>>);
+pub struct CachedTransaction(Option<Box<Transaction>>);
 
-impl SpareTransaction {
+impl CachedTransaction {
     /// Returns an empty transaction, reusing the cached one if possible.
     pub fn take(&mut self) -> Box<Transaction> {
         self.0.take().unwrap_or_default()

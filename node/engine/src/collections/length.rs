@@ -5,12 +5,12 @@
 
 use std::ptr::NonNull;
 
-const TWO_BYTES: u8 = 254;
-const FOUR_BYTES: u8 = 255;
+const U16_LENGTH_TAG: u8 = 254;
+const U32_LENGTH_TAG: u8 = 255;
 
 /// Returns the encoded size of `length` in bytes.
 #[inline]
-pub const fn length_bytes(length: usize) -> usize {
+pub const fn length_prefix_size(length: usize) -> usize {
     match length {
         0..=253 => 1,
         254..=0xffff => 3,
@@ -30,10 +30,10 @@ impl LengthPrefix {
     #[inline]
     pub fn new(length: usize) -> Self {
         let [a, b, c, d] = (length as u32).to_le_bytes();
-        match length_bytes(length) {
+        match length_prefix_size(length) {
             1 => Self { bytes: [a, 0, 0, 0, 0], count: 1 },
-            3 => Self { bytes: [TWO_BYTES, a, b, 0, 0], count: 3 },
-            _ => Self { bytes: [FOUR_BYTES, a, b, c, d], count: 5 },
+            3 => Self { bytes: [U16_LENGTH_TAG, a, b, 0, 0], count: 3 },
+            _ => Self { bytes: [U32_LENGTH_TAG, a, b, c, d], count: 5 },
         }
     }
 
@@ -49,8 +49,8 @@ impl LengthPrefix {
 #[inline]
 pub fn read_length(bytes: &[u8]) -> (usize, usize) {
     match bytes[0] {
-        TWO_BYTES => (usize::from(u16::from_le_bytes([bytes[1], bytes[2]])), 3),
-        FOUR_BYTES => (u32::from_le_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]) as usize, 5),
+        U16_LENGTH_TAG => (usize::from(u16::from_le_bytes([bytes[1], bytes[2]])), 3),
+        U32_LENGTH_TAG => (u32::from_le_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]) as usize, 5),
         length => (usize::from(length), 1),
     }
 }
@@ -60,13 +60,13 @@ pub fn read_length(bytes: &[u8]) -> (usize, usize) {
 /// # Safety
 /// `ptr` must point to a complete encoded length.
 #[inline]
-pub unsafe fn length_at(ptr: NonNull<u8>) -> (usize, usize) {
+pub unsafe fn read_length_at(ptr: NonNull<u8>) -> (usize, usize) {
     // SAFETY: the caller guarantees a complete encoded length at `ptr`, so the 2 or 4 bytes that follow a
     // marker byte are readable. They are read without assuming alignment.
     unsafe {
         match ptr.read() {
-            TWO_BYTES => (usize::from(u16::from_le(ptr.add(1).cast::<u16>().read_unaligned())), 3),
-            FOUR_BYTES => (u32::from_le(ptr.add(1).cast::<u32>().read_unaligned()) as usize, 5),
+            U16_LENGTH_TAG => (usize::from(u16::from_le(ptr.add(1).cast::<u16>().read_unaligned())), 3),
+            U32_LENGTH_TAG => (u32::from_le(ptr.add(1).cast::<u32>().read_unaligned()) as usize, 5),
             length => (usize::from(length), 1),
         }
     }
@@ -75,12 +75,12 @@ pub unsafe fn length_at(ptr: NonNull<u8>) -> (usize, usize) {
 /// Encodes `length`, which must be below 4 GiB, at `ptr`. Returns a pointer just past the encoded length.
 ///
 /// # Safety
-/// `ptr` must be valid for writes of [`length_bytes`] bytes for this length.
+/// `ptr` must be valid for writes of [`length_prefix_size`] bytes for this length.
 #[inline]
 pub unsafe fn write_length(ptr: NonNull<u8>, length: usize) -> NonNull<u8> {
     let prefix = LengthPrefix::new(length);
     let bytes = prefix.as_bytes();
-    // SAFETY: `bytes` is `length_bytes(length)` long, and the caller guarantees that much space at `ptr`.
+    // SAFETY: `bytes` is `length_prefix_size(length)` long, and the caller guarantees that much space at `ptr`.
     // `bytes` is on this function's stack, so the ranges do not overlap.
     unsafe {
         ptr.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len());
@@ -97,14 +97,14 @@ mod tests {
         for length in [0, 1, 253, 254, 255, 256, 65_535, 65_536, 512 << 20, u32::MAX as usize] {
             let prefix = LengthPrefix::new(length);
             let bytes = prefix.as_bytes();
-            assert_eq!(read_length(bytes), (length, length_bytes(length)));
+            assert_eq!(read_length(bytes), (length, length_prefix_size(length)));
             let mut block = [0u8; 5];
             let ptr = NonNull::from(&mut block).cast::<u8>();
-            // SAFETY: `block` has five bytes, the largest encoded size, and `length_at` reads the length that
+            // SAFETY: `block` has five bytes, the largest encoded size, and `read_length_at` reads the length that
             // was just written.
             unsafe {
                 assert_eq!(write_length(ptr, length), ptr.add(bytes.len()));
-                assert_eq!(length_at(ptr), (length, bytes.len()));
+                assert_eq!(read_length_at(ptr), (length, bytes.len()));
             }
         }
     }

@@ -11,8 +11,8 @@
 use crate::resp::parse_i64;
 
 const HEADER_BYTES: usize = 6;
-const END: u8 = 0xff;
-const EMPTY: [u8; HEADER_BYTES + 1] = [HEADER_BYTES as u8 + 1, 0, 0, 0, 0, 0, END];
+const TERMINATOR: u8 = 0xff;
+const EMPTY_LISTPACK: [u8; HEADER_BYTES + 1] = [HEADER_BYTES as u8 + 1, 0, 0, 0, 0, 0, TERMINATOR];
 
 /// The element count in the header when the real count does not fit.
 const COUNT_UNKNOWN: u16 = u16::MAX;
@@ -56,13 +56,13 @@ pub struct Listpack(Vec<u8>);
 impl Listpack {
     /// Creates an empty listpack with capacity for `bytes` bytes of elements.
     pub fn with_capacity(bytes: usize) -> Self {
-        Self::in_buffer(Vec::with_capacity(EMPTY.len() + bytes))
+        Self::reusing_buffer(Vec::with_capacity(EMPTY_LISTPACK.len() + bytes))
     }
 
     /// Creates an empty listpack that reuses `buffer`, discarding its contents.
-    pub fn in_buffer(mut buffer: Vec<u8>) -> Self {
+    pub fn reusing_buffer(mut buffer: Vec<u8>) -> Self {
         buffer.clear();
-        buffer.extend_from_slice(&EMPTY);
+        buffer.extend_from_slice(&EMPTY_LISTPACK);
         Self(buffer)
     }
 
@@ -93,7 +93,7 @@ impl Listpack {
         let mut appender = Appender { pack: &mut self.0, count: 0 };
         write(&mut appender);
         let count = appender.count;
-        self.0.push(END);
+        self.0.push(TERMINATOR);
         let header_count = u16::from_le_bytes([self.0[4], self.0[5]]);
         if header_count != COUNT_UNKNOWN {
             let total = u16::try_from(usize::from(header_count) + count).unwrap_or(COUNT_UNKNOWN);
@@ -105,7 +105,7 @@ impl Listpack {
     /// Replaces the integer at offset `at`.
     pub fn set_int(&mut self, at: usize, value: i64) {
         if !overwrite_int(&mut self.0, at, value) {
-            let end = skip(&self.0, at);
+            let end = next_offset(&self.0, at);
             self.0.splice(at..end, encoded_int(value));
             self.update_total_bytes();
         }
@@ -127,18 +127,18 @@ pub struct Appender<'a> {
 impl Appender<'_> {
     /// Appends an integer.
     #[inline]
-    pub fn int(&mut self, value: i64) {
+    pub fn push_int(&mut self, value: i64) {
         self.count += 1;
         push_int(self.pack, value);
     }
 
     /// Appends a string, encoded as an integer if it is a canonical one.
     #[inline]
-    pub fn string(&mut self, bytes: &[u8]) {
+    pub fn push_string(&mut self, bytes: &[u8]) {
         if bytes.len() <= INTEGER_BYTES_MAX
             && let Some(value) = parse_i64(bytes)
         {
-            return self.int(value);
+            return self.push_int(value);
         }
         self.count += 1;
         self.pack.reserve(bytes.len() + OVERHEAD_BYTES_MAX);
@@ -165,7 +165,7 @@ impl Appender<'_> {
 /// Overwrites the integer at offset `at` in place if the new encoding has the same size. Otherwise returns
 /// false and changes nothing.
 pub fn overwrite_int(pack: &mut [u8], at: usize, value: i64) -> bool {
-    let end = skip(pack, at);
+    let end = next_offset(pack, at);
     let encoded = encoded_int(value);
     let fits = encoded.len() == end - at;
     if fits {
@@ -225,16 +225,16 @@ fn backlen_bytes(length: usize) -> usize {
 }
 
 /// Offset of the first element.
-pub const FIRST: usize = HEADER_BYTES;
+pub const FIRST_ELEMENT_OFFSET: usize = HEADER_BYTES;
 
 /// Returns true if `at` is the offset of the terminator.
 #[inline]
 pub fn is_end(pack: &[u8], at: usize) -> bool {
-    pack[at] == END
+    pack[at] == TERMINATOR
 }
 
 /// Returns the offset just past the last element.
-pub fn end(pack: &[u8]) -> usize {
+pub fn end_offset(pack: &[u8]) -> usize {
     pack.len() - 1
 }
 
@@ -282,13 +282,13 @@ pub fn read_int(pack: &[u8], at: usize) -> (i64, usize) {
 
 /// Returns the offset of the element that follows the one at `at`.
 #[inline]
-pub fn skip(pack: &[u8], at: usize) -> usize {
+pub fn next_offset(pack: &[u8], at: usize) -> usize {
     read(pack, at).1
 }
 
 /// Returns the offset of the element that ends at `end`.
 #[inline]
-pub fn previous(pack: &[u8], end: usize) -> usize {
+pub fn previous_offset(pack: &[u8], end: usize) -> usize {
     let mut length = 0;
     let mut bytes = 0;
     loop {
@@ -307,7 +307,7 @@ mod tests {
 
     fn pack(values: &[&[u8]]) -> Listpack {
         let mut pack = Listpack::with_capacity(0);
-        pack.append(|out| values.iter().for_each(|value| out.string(value)));
+        pack.append(|out| values.iter().for_each(|value| out.push_string(value)));
         pack
     }
 
@@ -327,16 +327,16 @@ mod tests {
         let pack = pack(&texts);
         let bytes = pack.bytes();
         let mut starts = Vec::new();
-        let mut at = FIRST;
+        let mut at = FIRST_ELEMENT_OFFSET;
         for text in &texts {
             starts.push(at);
             let (element, next) = read(bytes, at);
             assert!(element.matches(text) && element.to_vec() == *text);
             at = next;
         }
-        assert!(is_end(bytes, at) && at == end(bytes));
+        assert!(is_end(bytes, at) && at == end_offset(bytes));
         for start in starts.into_iter().rev() {
-            at = previous(bytes, at);
+            at = previous_offset(bytes, at);
             assert_eq!(at, start);
         }
         assert_eq!(bytes[..4], (bytes.len() as u32).to_le_bytes());
@@ -351,19 +351,19 @@ mod tests {
     }
 
     #[test]
-    fn set_int_grows_the_listpack_for_a_longer_encoding() {
+    fn overwriting_with_a_wider_integer_grows_the_listpack() {
         let mut pack = pack(&[b"127", b"tail"]);
-        pack.set_int(FIRST, 128);
-        assert_eq!(read(pack.bytes(), FIRST), (Element::Int(128), FIRST + 3));
-        assert_eq!(read(pack.bytes(), FIRST + 3).0, Element::Bytes(b"tail"));
+        pack.set_int(FIRST_ELEMENT_OFFSET, 128);
+        assert_eq!(read(pack.bytes(), FIRST_ELEMENT_OFFSET), (Element::Int(128), FIRST_ELEMENT_OFFSET + 3));
+        assert_eq!(read(pack.bytes(), FIRST_ELEMENT_OFFSET + 3).0, Element::Bytes(b"tail"));
         assert_eq!(pack.bytes()[0] as usize, pack.bytes().len());
     }
 
     #[test]
     fn header_count_becomes_unknown_on_overflow() {
         let mut pack = Listpack::with_capacity(0);
-        pack.append(|out| (0..70_000).for_each(|_| out.int(1)));
-        pack.append(|out| out.int(1));
+        pack.append(|out| (0..70_000).for_each(|_| out.push_int(1)));
+        pack.append(|out| out.push_int(1));
         assert_eq!(pack.bytes()[4..6], [0xff, 0xff]);
     }
 }

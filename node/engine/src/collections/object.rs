@@ -8,8 +8,8 @@ use crate::keyspace::{KeyHasher, ValueType};
 use crate::memory::SlabAllocator;
 
 /// Thresholds for [`Object::is_large`].
-const LARGE_MEMBERS: usize = 2_048;
-const LARGE_BYTES: usize = 64 << 10;
+const LARGE_THRESHOLD_MEMBERS: usize = 2_048;
+const LARGE_THRESHOLD_BYTES: usize = 64 << 10;
 
 /// A collection that is too large to be stored inline in its keyspace entry. Dropping it leaks its blocks, so
 /// empty it with [`Object::free_step`] first.
@@ -64,7 +64,7 @@ impl Object {
             Self::List(list) if list.is_quicklist() => "quicklist",
             Self::List(_) => "listpack",
             Self::Stream(_) => "stream",
-            Self::Hash(hash) if hash.reports_listpack() => "listpack",
+            Self::Hash(hash) if hash.has_listpack_encoding() => "listpack",
             Self::Hash(_) => "hashtable",
             Self::Set(set) => set.encoding().name(),
             Self::SortedSet(set) if set.skiplist => "skiplist",
@@ -73,7 +73,7 @@ impl Object {
     }
 
     /// Returns the hash, or `None` for another type.
-    pub fn hash(&self) -> Option<&HashObject> {
+    pub fn as_hash(&self) -> Option<&HashObject> {
         match self {
             Self::Hash(hash) => Some(hash),
             _ => None,
@@ -81,7 +81,7 @@ impl Object {
     }
 
     /// Returns the number of hash fields with an expiry, or 0 for another type.
-    pub fn volatile_fields(&self) -> usize {
+    pub fn volatile_field_count(&self) -> usize {
         match self {
             Self::Hash(hash) => hash.volatile_len(),
             _ => 0,
@@ -102,7 +102,7 @@ impl Object {
     /// Returns true if the object is slow to serialize or copy.
     pub fn is_large(&self) -> bool {
         // Check the length first: for some types, `memory_bytes` has to visit every part.
-        self.len() > LARGE_MEMBERS || self.memory_bytes() > LARGE_BYTES
+        self.len() > LARGE_THRESHOLD_MEMBERS || self.memory_bytes() > LARGE_THRESHOLD_BYTES
     }
 
     /// Returns a deep copy.
@@ -167,7 +167,7 @@ impl<'a> ObjectMut<'a> {
 
     /// Returns the hash and its allocator. Panics if the object is of another type.
     #[inline]
-    pub fn hash(&mut self) -> (&mut HashObject, &mut SlabAllocator) {
+    pub fn expect_hash(&mut self) -> (&mut HashObject, &mut SlabAllocator) {
         match &mut *self.object {
             Object::Hash(hash) => (hash, self.slabs),
             other => panic!("expected a hash, found {other:?}"),
@@ -176,7 +176,7 @@ impl<'a> ObjectMut<'a> {
 
     /// Returns the set and its allocator. Panics if the object is of another type.
     #[inline]
-    pub fn set(&mut self) -> (&mut SetObject, &mut SlabAllocator) {
+    pub fn expect_set(&mut self) -> (&mut SetObject, &mut SlabAllocator) {
         match &mut *self.object {
             Object::Set(set) => (set, self.slabs),
             other => panic!("expected a set, found {other:?}"),

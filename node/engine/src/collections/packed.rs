@@ -5,7 +5,7 @@
 //! because a search scans the sequence anyway. Modifications are expressed as [`Splice`]s, which the keyspace
 //! applies to the entry.
 
-use super::length::{LengthPrefix, length_bytes, read_length};
+use super::length::{LengthPrefix, length_prefix_size, read_length};
 use crate::keyspace::Splice;
 
 /// An element and its byte range in the sequence.
@@ -21,14 +21,14 @@ pub struct Element<'a> {
 impl Element<'_> {
     /// Returns the splice that removes the element.
     #[inline]
-    pub fn removal(&self) -> Splice<'static> {
+    pub fn removal_splice(&self) -> Splice<'static> {
         Splice { at: self.start, remove: self.end - self.start, insert: &[] }
     }
 
     /// Returns the splice that replaces the element. `insert` is the new element's [`LengthPrefix`] followed by its
     /// bytes.
     #[inline]
-    pub fn replacement<'p>(&self, insert: &'p [&'p [u8]]) -> Splice<'p> {
+    pub fn replacement_splice<'p>(&self, insert: &'p [&'p [u8]]) -> Splice<'p> {
         Splice { at: self.start, remove: self.end - self.start, insert }
     }
 }
@@ -36,7 +36,7 @@ impl Element<'_> {
 /// Returns the encoded size of an element of `length` bytes.
 #[inline]
 pub const fn element_bytes(length: usize) -> usize {
-    length_bytes(length) + length
+    length_prefix_size(length) + length
 }
 
 /// Appends an element.
@@ -143,7 +143,7 @@ mod tests {
         bytes
     }
 
-    fn list() -> impl Strategy<Value = Vec<Vec<u8>>> {
+    fn elements_strategy() -> impl Strategy<Value = Vec<Vec<u8>>> {
         let element = prop_oneof![
             9 => prop::collection::vec(any::<u8>(), 0..4),
             1 => prop::collection::vec(any::<u8>(), 250..260),
@@ -153,7 +153,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn packed_sequence_round_trips(list in list()) {
+        fn packed_sequence_round_trips(list in elements_strategy()) {
             let bytes = packed(&list);
             prop_assert_eq!(count(&bytes), list.len());
             prop_assert_eq!(bytes.len(), list.iter().map(|element| element_bytes(element.len())).sum::<usize>());
@@ -168,7 +168,7 @@ mod tests {
         }
 
         #[test]
-        fn find_returns_the_first_match_or_the_number_of_candidates(list in list(), index in 0..40usize) {
+        fn find_returns_the_first_match_or_the_count_of_elements_searched(list in elements_strategy(), index in 0..40usize) {
             let needle = list.get(index).cloned().unwrap_or_else(|| b"not in it".to_vec());
             let bytes = packed(&list);
             let first = list.iter().position(|element| *element == needle).ok_or(list.len());
@@ -182,7 +182,7 @@ mod tests {
 
         #[test]
         fn splices_match_the_same_edit_on_a_vec(
-            mut list in list(),
+            mut list in elements_strategy(),
             index in 0..20usize,
             new in prop::option::of(prop::collection::vec(any::<u8>(), 0..300)),
         ) {
@@ -192,8 +192,8 @@ mod tests {
             let pieces = new.as_ref().map(|new| [prefix.as_bytes(), new]);
             let insert: &[&[u8]] = pieces.as_ref().map_or(&[], |pieces| pieces);
             let splice = match nth(&bytes, index) {
-                Some(old) if insert.is_empty() => old.removal(),
-                Some(old) => old.replacement(insert),
+                Some(old) if insert.is_empty() => old.removal_splice(),
+                Some(old) => old.replacement_splice(insert),
                 None => Splice { at: bytes.len(), remove: 0, insert },
             };
             bytes.splice(splice.at..splice.at + splice.remove, splice.insert.concat());

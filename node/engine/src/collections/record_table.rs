@@ -14,7 +14,7 @@ use crate::memory::SlabAllocator;
 /// # Safety
 /// For every view, `write` must write at most `size` bytes. Calling `read` on a cell that points to the
 /// written record, and whose volatile flag equals `is_volatile`, must return an equal view with the same
-/// `key` and `size`.
+/// `read_key` and `size`.
 pub unsafe trait Record {
     /// The decoded form of a record. It borrows from the stored record after `read`, or from the caller's
     /// data for `write`.
@@ -27,7 +27,7 @@ pub unsafe trait Record {
     unsafe fn read<'a>(cell: Cell) -> Self::View<'a>;
 
     /// Returns the lookup key of the record.
-    fn key<'r>(view: &'r Self::View<'_>) -> &'r [u8];
+    fn read_key<'r>(view: &'r Self::View<'_>) -> &'r [u8];
 
     /// Returns the encoded size in bytes, which is at least 1.
     fn size(view: Self::View<'_>) -> usize;
@@ -104,7 +104,7 @@ impl<R: Record> RecordTable<R> {
     /// until it is replaced, relocated or removed.
     #[inline]
     pub fn find_cell(&self, key: &[u8]) -> Option<Cell> {
-        self.table.find(self.hasher.hash(key), has_key::<R>(key))
+        self.table.find(self.hasher.hash(key), key_matcher::<R>(key))
     }
 
     /// Returns true if the table has a record for `key`.
@@ -115,15 +115,15 @@ impl<R: Record> RecordTable<R> {
 
     /// Inserts a record and returns its cell. The key must not be in the table yet.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, new: R::View<'_>) -> Cell {
-        self.insert_hashed(slabs, self.hasher.hash(R::key(&new)), new)
+        self.insert_hashed(slabs, self.hasher.hash(R::read_key(&new)), new)
     }
 
     /// Inserts a record, or replaces the record with the same key. Returns true if the key is new.
     #[inline]
     pub fn put(&mut self, slabs: &mut SlabAllocator, new: R::View<'_>) -> bool {
-        let hash = self.hasher.hash(R::key(&new));
+        let hash = self.hasher.hash(R::read_key(&new));
         let record_bytes = &mut self.record_bytes;
-        let replaced = self.table.update(hash, has_key::<R>(R::key(&new)), |cell| {
+        let replaced = self.table.update(hash, key_matcher::<R>(R::read_key(&new)), |cell| {
             // SAFETY: every cell of the table points to a live `R` record. The view is dropped before the
             // record is overwritten or freed.
             let old_size = R::size(unsafe { R::read(cell) });
@@ -158,14 +158,14 @@ impl<R: Record> RecordTable<R> {
         change: impl FnOnce(&mut R::View<'_>),
     ) -> bool {
         let record_bytes = &mut self.record_bytes;
-        let changed = self.table.update(self.hasher.hash(key), has_key::<R>(key), |cell| {
+        let changed = self.table.update(self.hasher.hash(key), key_matcher::<R>(key), |cell| {
             // SAFETY: every cell of the table points to a live `R` record. `old` and `new` are last used
             // before the old block is freed.
             let old = unsafe { R::read(cell) };
             let old_size = R::size(old);
             let mut new = old;
             change(&mut new);
-            debug_assert!(R::key(&new) == key);
+            debug_assert!(R::read_key(&new) == key);
             *record_bytes += SlabAllocator::usable_bytes(R::size(new));
             *record_bytes -= SlabAllocator::usable_bytes(old_size);
             let volatile = R::is_volatile(new);
@@ -182,8 +182,8 @@ impl<R: Record> RecordTable<R> {
     /// Inserts a record unless its key is already present. Returns true if it was inserted.
     #[inline]
     pub fn insert_if_missing(&mut self, slabs: &mut SlabAllocator, new: R::View<'_>) -> bool {
-        let hash = self.hasher.hash(R::key(&new));
-        let missing = self.table.find(hash, has_key::<R>(R::key(&new))).is_none();
+        let hash = self.hasher.hash(R::read_key(&new));
+        let missing = self.table.find(hash, key_matcher::<R>(R::read_key(&new))).is_none();
         if missing {
             self.insert_hashed(slabs, hash, new);
         }
@@ -197,7 +197,7 @@ impl<R: Record> RecordTable<R> {
         let hasher = &self.hasher;
         // SAFETY: the table only passes its own cells to the rehash callback, and they all point to live `R`
         // records.
-        self.table.insert(slabs, hash, cell, |cell| hasher.hash(R::key(&unsafe { R::read(cell) })));
+        self.table.insert(slabs, hash, cell, |cell| hasher.hash(R::read_key(&unsafe { R::read(cell) })));
         cell
     }
 
@@ -214,7 +214,7 @@ impl<R: Record> RecordTable<R> {
         key: &[u8],
         inspect: impl FnOnce(R::View<'_>) -> T,
     ) -> Option<T> {
-        let cell = self.table.remove(slabs, self.hasher.hash(key), has_key::<R>(key))?;
+        let cell = self.table.remove(slabs, self.hasher.hash(key), key_matcher::<R>(key))?;
         // SAFETY: the cell was just removed from the table, and its record stays live until `free_record`
         // below. The view cannot escape the callback.
         let result = inspect(unsafe { R::read(cell) });
@@ -292,7 +292,7 @@ impl<R: Record> RecordTable<R> {
 
     /// Returns a uniformly random record, or `None` if the table is empty.
     pub fn random(&self, rng: &mut Rng) -> Option<R::View<'_>> {
-        self.nth(rng.below(self.len() as u64) as usize)
+        self.nth(rng.next_below(self.len() as u64) as usize)
     }
 
     /// Runs one SCAN step: visits about `count` records starting at `cursor`. Returns the next cursor, or 0
@@ -306,7 +306,7 @@ impl<R: Record> RecordTable<R> {
 
     /// Like [`scan`](Self::scan), but prefetches a fixed-size batch of records so that their cache misses
     /// overlap. Each record is visited exactly once if the table is not modified.
-    pub fn batch<'a>(&'a self, cursor: u64, visit: impl FnMut(R::View<'a>)) -> u64 {
+    pub fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(R::View<'a>)) -> u64 {
         let (cells, next) = self.next_cells(cursor);
         cells.into_iter().map(|cell| self.view(cell)).for_each(visit);
         next.unwrap_or(0)
@@ -346,10 +346,10 @@ impl<R: Record> RecordTable<R> {
 
 /// Returns a predicate that tests whether a cell's record has this key.
 #[inline]
-fn has_key<R: Record>(key: &[u8]) -> impl FnMut(Cell) -> bool {
+fn key_matcher<R: Record>(key: &[u8]) -> impl FnMut(Cell) -> bool {
     // SAFETY: the predicate is only passed to the table of a `RecordTable<R>`, whose cells all point to live
     // `R` records.
-    move |cell| R::key(&unsafe { R::read(cell) }) == key
+    move |cell| R::read_key(&unsafe { R::read(cell) }) == key
 }
 
 fn write_record<R: Record>(slabs: &mut SlabAllocator, new: R::View<'_>) -> NonNull<u8> {

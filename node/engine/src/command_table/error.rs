@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::keyspace::WrongType;
-use crate::resp::until_nul;
+use crate::resp::truncate_at_nul;
 
 /// Maximum number of bytes of a subcommand name that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 128;
@@ -69,8 +69,8 @@ impl CommandError {
     }
 
     /// Creates an error that quotes client input. The input is truncated at its first NUL, like a C string.
-    pub fn quoting(before: &str, input: &[u8], after: &str) -> Self {
-        Self::new([before.as_bytes(), until_nul(input), after.as_bytes()].concat())
+    pub fn with_quoted_input(before: &str, input: &[u8], after: &str) -> Self {
+        Self::new([before.as_bytes(), truncate_at_nul(input), after.as_bytes()].concat())
     }
 
     /// Returns the error for a wrong number of arguments. `name` is spelled as in the command table.
@@ -81,9 +81,9 @@ impl CommandError {
     /// Returns the error for an unknown subcommand.
     #[cold]
     pub fn unknown_subcommand(container: &str, name: &[u8]) -> Self {
-        let name = until_nul(name);
+        let name = truncate_at_nul(name);
         let shown = &name[..name.len().min(QUOTED_BYTES_MAX)];
-        Self::quoting(
+        Self::with_quoted_input(
             "ERR unknown subcommand '",
             shown,
             &format!("'. Try {} HELP.", container.to_ascii_uppercase()),
@@ -92,7 +92,7 @@ impl CommandError {
 
     /// Returns the error for a subcommand that is unknown or has the wrong number of arguments.
     pub fn unknown_subcommand_or_arity(container: &str, name: &[u8]) -> Self {
-        let name = until_nul(name);
+        let name = truncate_at_nul(name);
         let quoted = &name[..name.len().min(QUOTED_BYTES_MAX)];
         let text = "ERR unknown subcommand or wrong number of arguments for '".as_bytes();
         Self::new([text, quoted, format!("'. Try {container} HELP.").as_bytes()].concat())
@@ -104,7 +104,7 @@ impl CommandError {
     }
 
     /// Wraps this error in `EXECABORT`, for when EXEC itself is rejected.
-    pub fn aborting_transaction(&self) -> Self {
+    pub fn into_execabort(&self) -> Self {
         let mut text = b"EXECABORT Transaction discarded because of: ".to_vec();
         text.extend_from_slice(self.0.strip_prefix(b"ERR ").unwrap_or(&self.0));
         Self::new(text)

@@ -2,11 +2,11 @@
 
 use bitflags::bitflags;
 
-use super::keys::InvalidKeys;
+use super::keys::InvalidKeysError;
 use crate::resp::Args;
 
 /// A function that returns the argument index and access flags of each key of a command.
-pub type KeyFinder = fn(Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys>;
+pub type KeyFinder = fn(Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError>;
 
 bitflags! {
     /// How a command accesses a key, named as in the key specifications of COMMAND INFO.
@@ -92,7 +92,7 @@ impl KeySpec {
     }
 
     /// Specifies a `numkeys` argument at `index`, followed by that many keys, `step` arguments apart.
-    pub const fn counted(index: usize, step: usize, flags: KeyFlags) -> Self {
+    pub const fn with_numkeys(index: usize, step: usize, flags: KeyFlags) -> Self {
         let find = FindKeys::Count { count: 0, first: 1, step };
         Self { flags, begin: BeginSearch::Index(index), find, notes: None }
     }

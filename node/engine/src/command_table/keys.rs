@@ -15,19 +15,19 @@ pub struct FirstKey {
 
 /// The keys of a command cannot be located: its key count is not a valid number or exceeds the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct InvalidKeys;
+pub struct InvalidKeysError;
 
 /// Calls `visit` with the flags and argument index of every key of a command, in the order of its key
 /// specifications.
 ///
 /// # Errors
-/// [`InvalidKeys`] if a key count in the arguments is invalid.
+/// [`InvalidKeysError`] if a key count in the arguments is invalid.
 #[inline]
 pub fn for_each_key(
     spec: &CommandSpec,
     args: Args<'_>,
     mut visit: impl FnMut(KeyFlags, usize),
-) -> Result<(), InvalidKeys> {
+) -> Result<(), InvalidKeysError> {
     // Prefer the key finder if there are several key specifications or the first key has no fixed index: it
     // is more precise.
     if let Some(find) = spec.key_finder
@@ -50,7 +50,7 @@ pub fn for_each_key(
                 }
             }
             _ => {
-                for index in positions(key_spec, args)? {
+                for index in key_positions(key_spec, args)? {
                     visit(key_spec.flags, index);
                 }
             }
@@ -74,8 +74,11 @@ pub fn first_key_position(spec: &CommandSpec) -> Option<usize> {
 /// Returns every key of a command with its access flags, as reported by COMMAND GETKEYSANDFLAGS.
 ///
 /// # Errors
-/// [`InvalidKeys`] if a key count in the arguments is invalid.
-pub fn keys_and_flags(spec: &CommandSpec, args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+/// [`InvalidKeysError`] if a key count in the arguments is invalid.
+pub fn keys_and_flags(
+    spec: &CommandSpec,
+    args: Args<'_>,
+) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     if let Some(find) = spec.key_finder {
         let mut found = find(args)?;
         found.retain(|(_, flags)| !flags.contains(KeyFlags::NOT_KEY));
@@ -91,7 +94,7 @@ pub fn keys_and_flags(spec: &CommandSpec, args: Args<'_>) -> Result<Vec<(usize, 
 }
 
 /// Returns the argument indexes of the keys that match one key specification.
-fn positions(spec: &KeySpec, args: Args<'_>) -> Result<Vec<usize>, InvalidKeys> {
+fn key_positions(spec: &KeySpec, args: Args<'_>) -> Result<Vec<usize>, InvalidKeysError> {
     let Some(begin) = search_start(spec.begin, args) else {
         return Ok(Vec::new());
     };
@@ -110,13 +113,13 @@ fn positions(spec: &KeySpec, args: Args<'_>) -> Result<Vec<usize>, InvalidKeys> 
         FindKeys::Count { count: at, first, step } => {
             let keys = parse_i64(args.get(begin + at))
                 .and_then(|keys| usize::try_from(keys).ok())
-                .ok_or(InvalidKeys)?;
+                .ok_or(InvalidKeysError)?;
             let start = begin + first;
             let last = keys.checked_sub(1).and_then(|keys| keys.checked_mul(step)).map(|span| start + span);
             match last {
                 None => Vec::new(),
                 Some(last) if last < count => (start..=last).step_by(step).collect(),
-                Some(_) => return Err(InvalidKeys),
+                Some(_) => return Err(InvalidKeysError),
             }
         }
         FindKeys::Unknown => Vec::new(),
@@ -146,28 +149,28 @@ mod tests {
     use super::*;
     use crate::resp::Arg;
 
-    fn keys(specs: &'static [KeySpec], command: &str) -> Result<Vec<usize>, InvalidKeys> {
+    fn keys(specs: &'static [KeySpec], command: &str) -> Result<Vec<usize>, InvalidKeysError> {
         let args: Vec<Arg> = command.split(' ').map(|word| Arg::from(word.as_bytes().to_vec())).collect();
         let spec = CommandSpec { key_specs: specs, ..CommandSpec::new("x", -1, Group::Generic) };
         let mut found = Vec::new();
-        for_each_key(&spec, Args::owned(&args), |_, index| found.push(index))?;
+        for_each_key(&spec, Args::from_owned(&args), |_, index| found.push(index))?;
         Ok(found)
     }
 
     #[test]
     fn key_ranges_support_negative_end_and_step() {
-        const ALL: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::RO)];
-        const PAIRS: &[KeySpec] = &[KeySpec::range(1, -1, 2, KeyFlags::OW)];
-        assert_eq!(keys(ALL, "MGET a b c"), Ok(vec![1, 2, 3]));
-        assert_eq!(keys(PAIRS, "MSET a 1 b 2"), Ok(vec![1, 3]));
+        const ALL_ARGS_SPEC: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::RO)];
+        const PAIRS_SPEC: &[KeySpec] = &[KeySpec::range(1, -1, 2, KeyFlags::OW)];
+        assert_eq!(keys(ALL_ARGS_SPEC, "MGET a b c"), Ok(vec![1, 2, 3]));
+        assert_eq!(keys(PAIRS_SPEC, "MSET a 1 b 2"), Ok(vec![1, 3]));
     }
 
     #[test]
     fn invalid_key_count_is_rejected() {
-        const COUNTED: &[KeySpec] = &[KeySpec::counted(1, 2, KeyFlags::OW)];
-        assert_eq!(keys(COUNTED, "MSETEX 2 a 1 b 2 EX 5"), Ok(vec![2, 4]));
+        const NUMKEYS_SPEC: &[KeySpec] = &[KeySpec::with_numkeys(1, 2, KeyFlags::OW)];
+        assert_eq!(keys(NUMKEYS_SPEC, "MSETEX 2 a 1 b 2 EX 5"), Ok(vec![2, 4]));
         for command in ["MSETEX 9 a 1", "MSETEX x a 1", "MSETEX -1 a 1", "MSETEX 9223372036854775807 a 1"] {
-            assert_eq!(keys(COUNTED, command), Err(InvalidKeys), "{command}");
+            assert_eq!(keys(NUMKEYS_SPEC, command), Err(InvalidKeysError), "{command}");
         }
     }
 }

@@ -15,7 +15,7 @@ mod unsupported;
 pub use error::{CommandError, error_code};
 pub use flags::{CATEGORY_NAMES, Category, FLAG_NAMES, Flags};
 pub use key_spec::{BeginSearch, FindKeys, KEY_FLAG_NAMES, KeyFinder, KeyFlags, KeySpec};
-pub use keys::{FirstKey, InvalidKeys, first_key_position, for_each_key, keys_and_flags};
+pub use keys::{FirstKey, InvalidKeysError, first_key_position, for_each_key, keys_and_flags};
 pub use registry::{Entry, Registry};
 pub use renamed::RenamedCommands;
 pub use spec::{CommandSpec, Group};

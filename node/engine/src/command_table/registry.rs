@@ -4,7 +4,7 @@ use super::spec::CommandSpec;
 
 /// Maximum length of a command name. Longer names are rejected without a lookup.
 const NAME_BYTES_MAX: usize = 32;
-const BUCKETS: usize = 2_048;
+const BUCKET_COUNT: usize = 2_048;
 
 /// A command and its numeric id, which indexes the per-command statistics.
 #[derive(Clone, Copy, Debug)]
@@ -27,15 +27,15 @@ impl Registry {
     /// Builds a registry from `commands`, in which each container must be followed by its subcommands.
     pub fn new(commands: impl Iterator<Item = &'static CommandSpec>) -> Self {
         let entries: Vec<Entry> = commands.enumerate().map(|(id, spec)| Entry { id, spec }).collect();
-        let mut registry = Self { entries, buckets: vec![0; BUCKETS], top_level: Vec::new() };
+        let mut registry = Self { entries, buckets: vec![0; BUCKET_COUNT], top_level: Vec::new() };
         let mut next = 0;
         while let Some(&entry) = registry.entries.get(next) {
             let spec = entry.spec;
             next += 1 + spec.subcommands_count;
             registry.top_level.push(entry);
-            let mut bucket = hash(spec.name.as_bytes()) % BUCKETS;
+            let mut bucket = hash(spec.name.as_bytes()) % BUCKET_COUNT;
             while registry.buckets[bucket] != 0 {
-                bucket = (bucket + 1) % BUCKETS;
+                bucket = (bucket + 1) % BUCKET_COUNT;
             }
             registry.buckets[bucket] = entry.id as u16 + 1;
         }
@@ -48,7 +48,7 @@ impl Registry {
         if name.len() > NAME_BYTES_MAX {
             return None;
         }
-        let mut bucket = hash(name) % BUCKETS;
+        let mut bucket = hash(name) % BUCKET_COUNT;
         loop {
             let entry = match self.buckets[bucket] {
                 0 => return None,
@@ -57,7 +57,7 @@ impl Registry {
             if entry.spec.name.as_bytes().eq_ignore_ascii_case(name) {
                 return Some(entry);
             }
-            bucket = (bucket + 1) % BUCKETS;
+            bucket = (bucket + 1) % BUCKET_COUNT;
         }
     }
 

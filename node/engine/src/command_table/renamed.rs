@@ -32,7 +32,7 @@ impl RenamedCommands {
 
     /// Resolves a command name in data written by another server: tries the original names first, then the
     /// new ones.
-    pub fn find_any(&self, registry: &Registry, name: &[u8]) -> Option<Entry> {
+    pub fn find_original_or_renamed(&self, registry: &Registry, name: &[u8]) -> Option<Entry> {
         registry.find(name).or_else(|| self.find_override(name).flatten())
     }
 
@@ -47,7 +47,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn renamed_command_needs_its_new_name_and_replicates_under_the_original() {
+    fn renamed_command_replicates_under_its_original_name() {
         let mut node = Node::standalone();
         let renamed = node.core.server.renamed.insert(Box::default());
         assert!(!renamed.rename(registry(), b"nosuch", b"x"));
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn control_request_uses_the_original_command_name() {
+    fn renamed_command_is_forwarded_to_python_under_its_original_name() {
         let mut node = Node::standalone();
         let renamed = node.core.server.renamed.insert(Box::default());
         for (command, name) in [("shutdown", "halt"), ("config", "cfg"), ("replicaof", "SHUTDOWN")] {
@@ -81,7 +81,7 @@ mod tests {
             ("shutdown no one", "REPLICAOF no one"),
         ] {
             node.run(request);
-            let requests = node.core.server.control.take_outgoing();
+            let requests = node.core.server.control.take_unfetched_requests();
             assert_eq!(requests.len(), 1, "{request}");
             assert_eq!(String::from_utf8(requests[0].argv.join(&b' ')).unwrap(), expected);
         }

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn subcommand_is_unsupported_by_its_own_or_its_container_name() {
+    fn subcommand_is_unsupported_if_it_or_its_parent_command_is_listed() {
         for (name, expected) in [
             ("TRIMSLOTS", true),
             ("Cluster|Migration", true),

@@ -77,8 +77,8 @@ impl<'a> Call<'a> {
     #[inline]
     pub fn hash_key(&self, bytes: &'a [u8]) -> HashedKey<'a> {
         match self.slot {
-            Some(slot) => self.keys.key_in_slot(bytes, slot),
-            None => self.keys.key(bytes),
+            Some(slot) => self.keys.hash_key_in_slot(bytes, slot),
+            None => self.keys.hash_key(bytes),
         }
     }
 
@@ -101,7 +101,7 @@ impl<'a> Call<'a> {
         if self.keys.keyspace.access_clock.tracks_modifications() {
             self.keys.keyspace.database_mut(db).mark_modified(key);
         }
-        if self.server.changes.are_wanted() {
+        if self.server.changes.has_consumers() {
             self.queue_event(db, class, event, key, true);
         }
     }
@@ -110,7 +110,7 @@ impl<'a> Call<'a> {
     /// stored value.
     #[inline]
     pub fn record_extra_event(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
-        if self.server.changes.are_wanted() {
+        if self.server.changes.has_consumers() {
             self.queue_event(self.keys.db, class, event, key, true);
         }
     }
@@ -125,7 +125,7 @@ impl<'a> Call<'a> {
         key: &HashedKey<'_>,
     ) {
         self.dirty += 1;
-        if self.server.changes.are_wanted() {
+        if self.server.changes.has_consumers() {
             self.queue_event(self.keys.db, class, event, key, false);
         }
     }
@@ -138,8 +138,8 @@ impl<'a> Call<'a> {
 
     /// Records a change that affects entire databases.
     pub fn record_database_change(&mut self, change: Change) {
-        if self.server.changes.are_wanted() {
-            self.server.take_effects(self.keys.keyspace);
+        if self.server.changes.has_consumers() {
+            self.server.collect_side_effects(self.keys.keyspace);
             self.server.changes.record_database_event(change);
         }
     }
@@ -154,7 +154,7 @@ impl<'a> Call<'a> {
         key: &HashedKey<'_>,
         signal_key: bool,
     ) {
-        self.server.take_effects(self.keys.keyspace);
+        self.server.collect_side_effects(self.keys.keyspace);
         if self.session.flags.contains(SessionFlags::SLOT_IMPORT) {
             // No client can see a key that is still being imported, and the source node has already published
             // the event.
@@ -181,7 +181,7 @@ impl<'a> Call<'a> {
     /// # Errors
     /// Redis's `value is not an integer or out of range`.
     #[inline]
-    pub fn integer(&self, index: usize) -> Result<i64, CommandError> {
+    pub fn parse_integer(&self, index: usize) -> Result<i64, CommandError> {
         parse_i64(self.args.get(index)).ok_or(CommandError::NOT_AN_INTEGER)
     }
 

@@ -28,7 +28,7 @@ impl Command {
             extra_categories: Category::empty(),
             ..CommandSpec::new(name, -2, group)
         };
-        Self { spec, handler: no_subcommand, subcommands }
+        Self { spec, handler: reject_missing_subcommand, subcommands }
     }
 
     /// Sets the handler that runs when a container is called without a subcommand.
@@ -57,7 +57,7 @@ impl Command {
 
     /// Sets the Redis version that introduced the command, and its summary. Summaries are our own text, not
     /// copied from Redis.
-    pub const fn about(self, since: &'static str, summary: &'static str) -> Self {
+    pub const fn with_docs(self, since: &'static str, summary: &'static str) -> Self {
         Self { spec: CommandSpec { since, summary, ..self.spec }, ..self }
     }
 
@@ -77,7 +77,7 @@ impl Command {
     }
 }
 
-fn no_subcommand(_call: &mut Call<'_>) -> CommandResult {
+fn reject_missing_subcommand(_call: &mut Call<'_>) -> CommandResult {
     // Unreachable in practice: the dispatcher rejects a container without a known subcommand.
     Err(CommandError::SYNTAX)
 }
@@ -87,7 +87,7 @@ const ROWS_MAX: usize = 1_024;
 
 /// The handlers, indexed by command id. Built at compile time, so a lookup is a single load.
 static HANDLERS: [Handler; ROWS_MAX] = {
-    let mut handlers: [Handler; ROWS_MAX] = [no_subcommand; ROWS_MAX];
+    let mut handlers: [Handler; ROWS_MAX] = [reject_missing_subcommand; ROWS_MAX];
     let mut rows = 0;
     let mut folder = 0;
     while folder < TABLES.len() {

@@ -9,7 +9,7 @@ use crate::keyspace::Value;
 /// Length of a digest in hexadecimal digits.
 const DIGEST_DIGITS: usize = 16;
 
-const INVALID_DIGEST: CommandError =
+const INVALID_DIGEST_ERROR: CommandError =
     CommandError::from_static("ERR must be exactly 16 hexadecimal characters");
 
 /// A condition on a string value.
@@ -51,7 +51,7 @@ impl<'a> Comparison<'a> {
     pub fn holds_for(self, value: Value<'_>) -> Result<bool, CommandError> {
         let equal = match self.operand {
             Operand::String(expected) => *bytes_of(value) == *expected,
-            Operand::Digest(expected) if expected.len() != DIGEST_DIGITS => return Err(INVALID_DIGEST),
+            Operand::Digest(expected) if expected.len() != DIGEST_DIGITS => return Err(INVALID_DIGEST_ERROR),
             Operand::Digest(expected) => digest(value).as_bytes().eq_ignore_ascii_case(expected),
         };
         Ok(equal == self.wants_equal)

@@ -1,7 +1,7 @@
 //! Commands that are forwarded to Python.
 
 use super::call::{Call, CommandResult};
-use crate::clients::{ControlRequest, Waiting};
+use crate::clients::{ControlRequest, WaitReason};
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 
@@ -24,7 +24,7 @@ pub(super) fn forward_to_python(call: &mut Call<'_>) -> CommandResult {
         local_address: call.session.local_host().to_owned(),
         is_from_script: false,
     };
-    call.session.waiting = Waiting::Control(call.server.control.push(request)?);
+    call.session.waiting = WaitReason::Control(call.server.control.push(request)?);
     Ok(())
 }
 
@@ -38,31 +38,31 @@ fn shutdown(call: &mut Call<'_>) -> CommandResult {
     forward_to_python(call)
 }
 
-const SHUTDOWN: Flags = Flags::ADMIN
+const SHUTDOWN_FLAGS: Flags = Flags::ADMIN
     .union(Flags::NOSCRIPT)
     .union(Flags::LOADING)
     .union(Flags::STALE)
     .union(Flags::NO_MULTI)
     .union(Flags::ALLOW_BUSY);
 
-const REPLICAOF: Flags =
+const REPLICAOF_FLAGS: Flags =
     Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE).union(Flags::NO_ASYNC_LOADING);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("shutdown", -1, Group::Server, shutdown)
-        .flags(SHUTDOWN)
+        .flags(SHUTDOWN_FLAGS)
         .usage("[[NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] | ABORT]")
-        .about("1.0.0", "Shut the server down gracefully."),
+        .with_docs("1.0.0", "Shut the server down gracefully."),
     Command::new("replicaof", 3, Group::Server, forward_to_python)
-        .flags(REPLICAOF)
+        .flags(REPLICAOF_FLAGS)
         .usage("<host port | NO ONE>")
-        .about("5.0.0", "Replicate from a primary, or stop replicating."),
+        .with_docs("5.0.0", "Replicate from a primary, or stop replicating."),
     Command::new("failover", -1, Group::Server, forward_to_python)
         .flags(Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE))
         .usage("[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]")
-        .about("6.2.0", "Swap roles with a replica without losing writes."),
+        .with_docs("6.2.0", "Swap roles with a replica without losing writes."),
     Command::new("slaveof", 3, Group::Server, forward_to_python)
-        .flags(REPLICAOF)
+        .flags(REPLICAOF_FLAGS)
         .usage("<host port | NO ONE>")
-        .about("1.0.0", "Legacy alias of REPLICAOF."),
+        .with_docs("1.0.0", "Legacy alias of REPLICAOF."),
 ];

@@ -1,15 +1,15 @@
 //! Executes a command: calls its handler, then replicates its effects and updates the statistics.
 
-use crate::clients::{Session, SessionFlags, Waiting};
+use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::clock::ticks;
 use crate::command_table::{Entry, FirstKey};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::handler;
 use crate::keyspace::{Keys, Keyspace};
-use crate::replication::NOT_APPENDED;
+use crate::replication::UNASSIGNED_OFFSET;
 use crate::resp::{Args, Reply};
 use crate::server::Server;
-use crate::server::clients::Executed;
+use crate::server::clients::ExecutedCommand;
 use crate::server::observe::{self, FinishedCommand};
 use crate::slot::SlotIndex;
 
@@ -56,17 +56,17 @@ pub fn execute_with(
     let spec = entry.spec;
     let is_monitored = !server.monitors.is_empty() && !session.flags.contains(SessionFlags::RETRYING_BLOCKED);
     if is_monitored {
-        observe::feed_monitors_before(server, session, reply, spec, args);
+        observe::feed_monitors_before_script(server, session, reply, spec, args);
     }
     server.heartbeat.begin_command(entry.id);
     let start = ticks();
     let now = server.now;
     let touch = !session.flags.contains(SessionFlags::NO_TOUCH);
-    let is_replicated = server.stream.is_wanted()
+    let is_replicated = server.stream.is_enabled()
         && !session.flags.intersects(SessionFlags::PRIMARY | SessionFlags::UNREPLICATED);
     let mut added_bytes = 0;
     if is_replicated {
-        server.stream.begin();
+        server.stream.begin_command();
         added_bytes = server.stream.added_bytes();
     }
     let mut call = Call {
@@ -93,16 +93,16 @@ pub fn execute_with(
         call.replicate_changes();
         has_written = server.stream.added_bytes() != added_bytes;
         if has_written {
-            session.revealed_offset = NOT_APPENDED;
+            session.revealed_offset = UNASSIGNED_OFFSET;
         }
     }
     keyspace.stats.dirty += dirty;
     server.dispatch_changes(keyspace);
-    if server.confirms_reads() {
-        server.record_access(session, Executed { spec, args, first_key, has_written });
+    if server.defers_read_replies() {
+        server.record_access(session, ExecutedCommand { spec, args, first_key, has_written });
     }
     session.last_command = Some(spec);
-    if session.waiting == Waiting::Keys {
+    if session.waiting == WaitReason::Keys {
         // MONITOR shows a blocked command when it arrives; the statistics count it when it completes.
         if is_monitored {
             observe::feed_monitors(server, session, reply, spec, args);
@@ -110,7 +110,7 @@ pub fn execute_with(
         return Outcome::Postponed;
     }
     let elapsed = ticks().wrapping_sub(start) + std::mem::take(&mut session.ticks_before_suspend);
-    if matches!(session.waiting, Waiting::Script | Waiting::Snapshot) {
+    if matches!(session.waiting, WaitReason::Script | WaitReason::Snapshot) {
         session.ticks_before_suspend = elapsed;
         return Outcome::Postponed;
     }
@@ -126,6 +126,6 @@ pub fn execute_with(
     }
     let reply_bytes = reply.queue.len().saturating_sub(queued_bytes) as u64;
     let finished = FinishedCommand { spec, id: entry.id, args, failed, ticks: elapsed, reply_bytes };
-    observe::command_finished(server, session, &finished);
+    observe::on_command_finished(server, session, &finished);
     Outcome::Done
 }

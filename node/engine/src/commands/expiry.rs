@@ -46,13 +46,13 @@ impl TimeFormat {
 ///
 /// # Errors
 /// The argument is not an integer, is not positive, or overflows.
-pub(super) fn positive_deadline(
+pub(super) fn parse_positive_deadline(
     call: &Call<'_>,
     index: usize,
     format: TimeFormat,
 ) -> Result<i64, CommandError> {
-    let value = call.integer(index)?;
-    deadline(call, value, format)
+    let value = call.parse_integer(index)?;
+    to_deadline_ms(call, value, format)
         .filter(|_| value > 0)
         .ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
@@ -62,13 +62,13 @@ pub(super) fn positive_deadline(
 ///
 /// # Errors
 /// The argument is not an integer, is negative, or overflows.
-pub(super) fn non_negative_deadline(
+pub(super) fn parse_non_negative_deadline(
     call: &Call<'_>,
     index: usize,
     format: TimeFormat,
 ) -> Result<i64, CommandError> {
-    let value = call.integer(index)?;
-    deadline(call, value, format)
+    let value = call.parse_integer(index)?;
+    to_deadline_ms(call, value, format)
         .filter(|_| value >= 0)
         .ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
@@ -78,12 +78,16 @@ pub(super) fn non_negative_deadline(
 ///
 /// # Errors
 /// The argument is not an integer, or overflows.
-pub(super) fn any_deadline(call: &Call<'_>, index: usize, format: TimeFormat) -> Result<i64, CommandError> {
-    let value = call.integer(index)?;
-    deadline(call, value, format).ok_or_else(|| CommandError::invalid_expire(call.spec.name))
+pub(super) fn parse_any_deadline(
+    call: &Call<'_>,
+    index: usize,
+    format: TimeFormat,
+) -> Result<i64, CommandError> {
+    let value = call.parse_integer(index)?;
+    to_deadline_ms(call, value, format).ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
 
-fn deadline(call: &Call<'_>, value: i64, format: TimeFormat) -> Option<i64> {
+fn to_deadline_ms(call: &Call<'_>, value: i64, format: TimeFormat) -> Option<i64> {
     let value_ms = if format.seconds { value.checked_mul(1_000)? } else { value };
     if format.relative { value_ms.checked_add(call.now.unix_ms()) } else { Some(value_ms) }
 }
@@ -105,12 +109,12 @@ impl ExpiryOption {
     /// Returns the expiry for a value that is stored with this option.
     ///
     /// # Errors
-    /// See [`positive_deadline`].
+    /// See [`parse_positive_deadline`].
     pub fn for_new_value(self, call: &Call<'_>) -> Result<NewExpiry, CommandError> {
         match self {
             Self::Unspecified | Self::Persist => Ok(NewExpiry::None),
             Self::Keep => Ok(NewExpiry::Keep),
-            Self::At { format, index } => positive_deadline(call, index, format).map(NewExpiry::At),
+            Self::At { format, index } => parse_positive_deadline(call, index, format).map(NewExpiry::At),
         }
     }
 

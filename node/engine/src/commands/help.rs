@@ -27,5 +27,5 @@ fn help(call: &mut Call<'_>) -> CommandResult {
 pub(super) const fn row(name: &'static str, group: Group, since: &'static str) -> Command {
     Command::new(name, 2, group, help)
         .flags(Flags::LOADING.union(Flags::STALE))
-        .about(since, "List the available subcommands.")
+        .with_docs(since, "List the available subcommands.")
 }

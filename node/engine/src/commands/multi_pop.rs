@@ -31,7 +31,7 @@ impl<E: Copy> MultiPop<E> {
             return Err(CommandError::SYNTAX);
         }
         let end = parse_end(call, keys.end)?;
-        let count = count_option(call, keys.end + 1)?;
+        let count = parse_count_option(call, keys.end + 1)?;
         Ok(Self { keys, end, count })
     }
 
@@ -70,7 +70,7 @@ fn parse_key_range(call: &Call<'_>, index: usize) -> Result<Range<usize>, Comman
 ///
 /// # Errors
 /// The count is not positive, or there are other trailing arguments.
-fn count_option(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
+fn parse_count_option(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     let mut count = None;
     let mut index = index;
     while index < call.args.len() {

@@ -33,7 +33,7 @@ impl NestedExecutor {
     ) -> Outcome {
         let keyspace = &mut *call.keys.keyspace;
         let outcome = execute(keyspace, call.server, call.session, call.reply, args, entry, slot, first_key);
-        Self::remember_read(call, args, entry, first_key);
+        Self::track_read_keys(call, args, entry, first_key);
         self.restore_frozen_time(call);
         outcome
     }
@@ -49,13 +49,13 @@ impl NestedExecutor {
         slot: Option<SlotIndex>,
     ) {
         execute(call.keys.keyspace, call.server, session, reply, args, entry, slot, None);
-        Self::remember_read(call, args, entry, None);
+        Self::track_read_keys(call, args, entry, None);
         self.restore_frozen_time(call);
     }
 
     /// Tracks the keys that were read, because the client may cache them.
     #[inline]
-    fn remember_read(call: &mut Call<'_>, args: Args<'_>, entry: Entry, first_key: Option<FirstKey>) {
+    fn track_read_keys(call: &mut Call<'_>, args: Args<'_>, entry: Entry, first_key: Option<FirstKey>) {
         if call.session.flags.contains(SessionFlags::TRACKING) {
             let server = &mut *call.server;
             server.tracking.track_reads(call.session, call.keys.keyspace, entry.spec, args, first_key);

@@ -17,7 +17,7 @@ pub(super) enum OptionsCommand {
 
 impl OptionsCommand {
     /// Returns whether the command stores values rather than reading them.
-    fn stores(self) -> bool {
+    fn is_store_command(self) -> bool {
         matches!(self, Self::Set | Self::MSetEx | Self::HSetEx)
     }
 }
@@ -37,7 +37,7 @@ pub(super) enum Condition<'a> {
 
 impl Condition<'_> {
     /// Combines two conditions. Returns `None` if they conflict.
-    fn and(self, other: Self) -> Option<Self> {
+    fn combine(self, other: Self) -> Option<Self> {
         (self == Self::Always || self == other).then_some(other)
     }
 }
@@ -99,15 +99,15 @@ impl<'a> Options<'a> {
         command: OptionsCommand,
     ) -> Option<usize> {
         let is = |name: &[u8]| keyword.eq_ignore_ascii_case(name);
-        let stores = command.stores();
+        let stores = command.is_store_command();
         if stores && is(b"NX") {
-            self.condition = self.condition.and(Condition::Missing)?;
+            self.condition = self.condition.combine(Condition::Missing)?;
         } else if stores && is(b"XX") {
-            self.condition = self.condition.and(Condition::Exists)?;
+            self.condition = self.condition.combine(Condition::Exists)?;
         } else if command == OptionsCommand::HSetEx && is(b"FNX") {
-            self.field_condition = self.field_condition.and(Condition::Missing)?;
+            self.field_condition = self.field_condition.combine(Condition::Missing)?;
         } else if command == OptionsCommand::HSetEx && is(b"FXX") {
-            self.field_condition = self.field_condition.and(Condition::Exists)?;
+            self.field_condition = self.field_condition.combine(Condition::Exists)?;
         } else if command == OptionsCommand::Set && is(b"GET") {
             self.get = true;
         } else if stores && is(b"KEEPTTL") {

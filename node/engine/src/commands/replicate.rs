@@ -69,7 +69,7 @@ impl Call<'_> {
     /// Replicates a published message, because replicas have their own subscribers. In a cluster, the nodes
     /// forward messages to each other instead.
     pub fn replicate_message(&mut self) {
-        if self.is_replicated && self.server.stream.are_messages_wanted() && !self.server.identity.cluster {
+        if self.is_replicated && self.server.stream.replicates_pubsub() && !self.server.identity.cluster {
             if self.server.renamed.is_none() {
                 return self.server.stream.add(self.keys.db, self.args.iter_from(0));
             }
@@ -84,11 +84,11 @@ impl Call<'_> {
         self.server.replicate_effects(self.keys.keyspace);
         if self.dirty > 0 && !self.has_custom_replication {
             if self.server.renamed.is_none() {
-                return self.server.stream.end_with(self.keys.db, self.args);
+                return self.server.stream.end_command_verbatim(self.keys.db, self.args);
             }
             self.server.stream.add(self.keys.db, args_with_original_name(self.spec, self.args).into_iter());
         }
-        self.server.stream.end();
+        self.server.stream.end_command();
     }
 }
 
@@ -108,7 +108,7 @@ mod tests {
 
     /// Write commands that are replicated verbatim, because replaying them on the same data always gives the
     /// same result.
-    const VERBATIM: &str = "append bitfield copy decr decrby del flushall flushdb function|delete \
+    const VERBATIM_COMMANDS: &str = "append bitfield copy decr decrby del flushall flushdb function|delete \
         function|flush function|load function|restore georadius georadiusbymember geosearchstore hmset hset \
         incr incrby linsert lmove lpop lpush lpushx lrem lset ltrim move mset msetnx persist pfadd pfdebug \
         pfmerge rename renamenx rpop rpoplpush rpush rpushx sadd sdiffstore setbit setnx setrange sinterstore smove \
@@ -118,15 +118,15 @@ mod tests {
 
     /// Write commands that replicate their effects, either always or when the result may depend on the time,
     /// on another command or on randomness.
-    const REWRITTEN: &str = "bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin cluster|flushslot delex \
+    const REWRITTEN_COMMANDS: &str = "bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin cluster|flushslot delex \
         delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat hgetdel hgetex hincrby hincrbyfloat hpersist hpexpire \
         hpexpireat hsetex hsetnx incrbyfloat increx lmpop migrate msetex pexpire pexpireat psetex restore restore-asking set setex sort \
         spop xackdel xadd xautoclaim xcfgset xclaim xdelex xidmprecord xnack xreadgroup xtrim zinterstore zmpop zunionstore";
 
     #[test]
-    fn every_write_command_is_listed_as_verbatim_or_rewritten() {
+    fn every_write_command_is_classified_for_replication() {
         let words = |text: &'static str| text.split_whitespace().collect::<BTreeSet<_>>();
-        let (verbatim, rewritten) = (words(VERBATIM), words(REWRITTEN));
+        let (verbatim, rewritten) = (words(VERBATIM_COMMANDS), words(REWRITTEN_COMMANDS));
         assert_eq!(verbatim.intersection(&rewritten).next(), None);
         let writes =
             |spec: &&CommandSpec| spec.flags.contains(Flags::WRITE) && !spec.name.starts_with("wait");

@@ -7,14 +7,14 @@ use crate::clock::Rng;
 use crate::command_table::CommandError;
 
 /// Maximum number of members that one command may sample with replacement. More would only exhaust memory.
-const REPEATS_MAX: u64 = 10_000_000;
+const REPEATED_SAMPLES_MAX: u64 = 10_000_000;
 
 /// Parses argument `index` as the number of members to sample. A negative count allows repeats.
 ///
 /// # Errors
 /// The argument is not an integer, or is `i64::MIN`, which cannot be negated.
-pub(super) fn sampling_count(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
-    match call.integer(index)? {
+pub(super) fn parse_sample_count(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
+    match call.parse_integer(index)? {
         i64::MIN => Err(CommandError::new(format!(
             "ERR value is out of range, value must between {} and {}",
             -i64::MAX,
@@ -27,10 +27,10 @@ pub(super) fn sampling_count(call: &Call<'_>, index: usize) -> Result<i64, Comma
 /// Returns the number of members that a negative count requests.
 ///
 /// # Errors
-/// The count exceeds `REPEATS_MAX`.
-pub(super) fn checked_repeats(count: i64) -> Result<usize, CommandError> {
+/// The count exceeds `REPEATED_SAMPLES_MAX`.
+pub(super) fn checked_sample_count(count: i64) -> Result<usize, CommandError> {
     let repeats = count.unsigned_abs();
-    if repeats > REPEATS_MAX { Err(CommandError::VALUE_OUT_OF_RANGE) } else { Ok(repeats as usize) }
+    if repeats > REPEATED_SAMPLES_MAX { Err(CommandError::VALUE_OUT_OF_RANGE) } else { Ok(repeats as usize) }
 }
 
 /// Returns a uniform sample of `count` distinct numbers below `bound`, in increasing order. `count` must not
@@ -43,7 +43,7 @@ pub(super) fn sample(rng: &mut Rng, bound: usize, count: usize) -> Vec<usize> {
         let mut drawn = Vec::with_capacity(count);
         for number in 0..bound {
             let (left, wanted) = (bound - number, count - drawn.len());
-            if (rng.below(left as u64) as usize) < wanted {
+            if (rng.next_below(left as u64) as usize) < wanted {
                 drawn.push(number);
             }
         }
@@ -51,7 +51,7 @@ pub(super) fn sample(rng: &mut Rng, bound: usize, count: usize) -> Vec<usize> {
     }
     let mut drawn = HashSet::with_capacity(count);
     for last in bound - count..bound {
-        let number = rng.below(last as u64 + 1) as usize;
+        let number = rng.next_below(last as u64 + 1) as usize;
         if !drawn.insert(number) {
             drawn.insert(last);
         }

@@ -4,7 +4,7 @@ use super::call::Call;
 use crate::command_table::CommandError;
 use crate::glob;
 use crate::keyspace::ValueType;
-use crate::resp::{Args, parse_i64, until_nul};
+use crate::resp::{Args, parse_i64, truncate_at_nul};
 use crate::slot::SlotIndex;
 
 /// The default COUNT.
@@ -98,7 +98,7 @@ impl<'a> ScanOptions<'a> {
 ///
 /// # Errors
 /// Redis's `invalid cursor`.
-pub(super) fn cursor(call: &Call<'_>, index: usize) -> Result<u64, CommandError> {
+pub(super) fn parse_cursor_arg(call: &Call<'_>, index: usize) -> Result<u64, CommandError> {
     parse_cursor(call.args.get(index)).ok_or(CommandError::INVALID_CURSOR)
 }
 
@@ -107,7 +107,7 @@ fn parse_type(name: &[u8]) -> Result<ValueType, CommandError> {
     TYPES
         .into_iter()
         .find(is_named)
-        .ok_or_else(|| CommandError::new([b"ERR unknown type name '", until_nul(name), b"'"].concat()))
+        .ok_or_else(|| CommandError::new([b"ERR unknown type name '", truncate_at_nul(name), b"'"].concat()))
 }
 
 /// Parses a cursor. Like Redis, falls back to the rules of C's `strtoull` if the text is not a canonical
@@ -116,7 +116,7 @@ fn parse_cursor(text: &[u8]) -> Option<u64> {
     if let Some(value) = parse_i64(text) {
         return u64::try_from(value).ok();
     }
-    let text = until_nul(text).trim_ascii_start();
+    let text = truncate_at_nul(text).trim_ascii_start();
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
         [b'+', rest @ ..] => (false, rest),

@@ -39,35 +39,35 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     &[
         row("sentinel|ckquorum", 3, ckquorum)
             .usage("master-name")
-            .about("2.8.4", "Check whether enough hosts are reachable for a failover."),
+            .with_docs("2.8.4", "Check whether enough hosts are reachable for a failover."),
         row("sentinel|get-master-addr-by-name", 3, forward_sentinel_command)
             .usage("master-name")
-            .about("2.8.4", "Return the address of the primary."),
+            .with_docs("2.8.4", "Return the address of the primary."),
         row("sentinel|get-primary-addr-by-name", 3, forward_sentinel_command)
             .usage("primary-name")
-            .about("8.0.0", "Valkey's alias of SENTINEL GET-MASTER-ADDR-BY-NAME."),
+            .with_docs("8.0.0", "Valkey's alias of SENTINEL GET-MASTER-ADDR-BY-NAME."),
         help::row("sentinel|help", Group::Sentinel, "6.2.0"),
         row("sentinel|master", 3, forward_sentinel_command)
             .usage("master-name")
-            .about("2.8.4", "Return the state of the primary."),
+            .with_docs("2.8.4", "Return the state of the primary."),
         row("sentinel|masters", 2, forward_sentinel_command)
-            .about("2.8.4", "Return the state of the primary once for each of its names."),
+            .with_docs("2.8.4", "Return the state of the primary once for each of its names."),
         row("sentinel|myid", 2, forward_sentinel_command)
-            .about("6.2.0", "Return the ID of the responding node."),
+            .with_docs("6.2.0", "Return the ID of the responding node."),
         row("sentinel|primaries", 2, forward_sentinel_command)
-            .about("8.0.0", "Valkey's alias of SENTINEL MASTERS."),
+            .with_docs("8.0.0", "Valkey's alias of SENTINEL MASTERS."),
         row("sentinel|primary", 3, forward_sentinel_command)
             .usage("primary-name")
-            .about("8.0.0", "Valkey's alias of SENTINEL MASTER."),
+            .with_docs("8.0.0", "Valkey's alias of SENTINEL MASTER."),
         row("sentinel|replicas", 3, forward_sentinel_command)
             .usage("master-name")
-            .about("5.0.0", "Return the state of each replica."),
+            .with_docs("5.0.0", "Return the state of each replica."),
         row("sentinel|sentinels", 3, forward_sentinel_command)
             .usage("master-name")
-            .about("2.8.4", "List the other hosts that serve SENTINEL."),
+            .with_docs("2.8.4", "List the other hosts that serve SENTINEL."),
         row("sentinel|slaves", 3, forward_sentinel_command)
             .usage("master-name")
-            .about("2.8.0", "Legacy alias of SENTINEL REPLICAS."),
+            .with_docs("2.8.0", "Legacy alias of SENTINEL REPLICAS."),
     ],
 )
-.about("2.8.4", "Primary discovery for Sentinel-aware clients.")];
+.with_docs("2.8.4", "Primary discovery for Sentinel-aware clients.")];

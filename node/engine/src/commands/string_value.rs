@@ -46,7 +46,7 @@ pub(super) fn new_value(args: Args<'_>, index: usize) -> NewValue<'_> {
     {
         return NewValue::Int(value);
     }
-    match args.large(index) {
+    match args.large_arg(index) {
         Some(large) => NewValue::Large(large.clone()),
         None => NewValue::Bytes(bytes),
     }

@@ -8,7 +8,7 @@ pub struct AofSettings {
     /// (`appendfilename`).
     pub dir_name: String,
     pub prefix: String,
-    pub fsync: Fsync,
+    pub fsync: FsyncPolicy,
     /// Skip fsync while a snapshot is being written (`no-appendfsync-on-rewrite`).
     pub no_fsync_on_rewrite: bool,
     /// The growth since the last rewrite, in percent, that triggers the next one once the AOF has reached
@@ -29,7 +29,7 @@ impl Default for AofSettings {
             enabled: false,
             dir_name: "appendonlydir".to_owned(),
             prefix: "appendonly.aof".to_owned(),
-            fsync: Fsync::EverySecond,
+            fsync: FsyncPolicy::EverySecond,
             no_fsync_on_rewrite: false,
             rewrite_percentage: 100,
             rewrite_min_bytes: 64 << 20,
@@ -42,7 +42,7 @@ impl Default for AofSettings {
 
 /// The `appendfsync` policy: when written data is made durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Fsync {
+pub enum FsyncPolicy {
     /// Before the command's reply is sent.
     Always,
     /// About once a second.

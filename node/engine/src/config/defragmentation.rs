@@ -34,7 +34,7 @@ impl Default for DefragmentationSettings {
 
 impl DefragmentationSettings {
     /// Returns the allowed CPU share, in percent, at the given fragmentation.
-    pub fn time_percent(&self, fragmentation: u64) -> u64 {
+    pub fn cpu_percent(&self, fragmentation: u64) -> u64 {
         let (lower, upper) = (self.threshold_lower, self.threshold_upper.max(self.threshold_lower + 1));
         let above = i64::try_from(fragmentation).unwrap_or(i64::MAX).clamp(lower, upper) - lower;
         let range = (self.cycle_max - self.cycle_min).max(0);
@@ -49,9 +49,9 @@ mod tests {
     #[test]
     fn cpu_share_grows_with_fragmentation() {
         let settings = DefragmentationSettings::default();
-        let percents = [0, 10, 55, 100, u64::MAX].map(|unused| settings.time_percent(unused));
+        let percents = [0, 10, 55, 100, u64::MAX].map(|unused| settings.cpu_percent(unused));
         assert_eq!(percents, [1, 1, 13, 25, 25]);
         let flat = DefragmentationSettings { threshold_upper: 0, cycle_max: 0, ..settings };
-        assert_eq!(flat.time_percent(50), 1);
+        assert_eq!(flat.cpu_percent(50), 1);
     }
 }

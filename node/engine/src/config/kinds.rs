@@ -8,8 +8,8 @@ use super::memory_size::parse_memory;
 /// The reason a value is rejected, worded as in Redis.
 pub type Reason = Cow<'static, str>;
 
-const ONE_OF: &str = "argument(s) must be one of the following: ";
-const FLAG: &str = "yes, no";
+const ONE_OF_ERROR_PREFIX: &str = "argument(s) must be one of the following: ";
+const FLAG_VALUES_TEXT: &str = "yes, no";
 
 type Get<T> = fn(&Config) -> T;
 type Field<T> = fn(&mut Config) -> &mut T;
@@ -51,13 +51,13 @@ pub enum Kind {
     /// A setting that has no effect and exists only for compatibility. Its value must satisfy `allowed`.
     Inert {
         default: &'static str,
-        allowed: Allowed,
+        allowed: AllowedValues,
     },
 }
 
 /// The values that an inert setting accepts.
 #[derive(Clone, Copy, Debug)]
-pub enum Allowed {
+pub enum AllowedValues {
     Any,
     /// A host name or IP address.
     Host,
@@ -116,27 +116,27 @@ impl Kind {
 
 impl Kind {
     /// Returns a human-readable description of the valid values, or an empty string for a custom format.
-    pub fn range(&self) -> String {
+    pub fn describe_values(&self) -> String {
         match self {
             Self::Integer { min, max, .. } => format_range(i128::from(*min), i128::from(*max)),
             Self::Memory { min, max, .. } => format_range(i128::from(*min), i128::from(*max)),
-            Self::Flag { .. } => FLAG.to_owned(),
+            Self::Flag { .. } => FLAG_VALUES_TEXT.to_owned(),
             Self::Text { .. } | Self::Secret { .. } => String::new(),
             // An enum setting lists its valid keywords in the error for an invalid value.
             Self::Custom { set, .. } => match set(&mut Config::default(), "\u{1}") {
-                Err(reason) => reason.strip_prefix(ONE_OF).unwrap_or_default().to_owned(),
+                Err(reason) => reason.strip_prefix(ONE_OF_ERROR_PREFIX).unwrap_or_default().to_owned(),
                 Ok(()) => String::new(),
             },
-            Self::Inert { default, allowed } => allowed.range(default),
+            Self::Inert { default, allowed } => allowed.describe_values(default),
         }
     }
 }
 
-impl Allowed {
-    fn range(&self, default: &str) -> String {
+impl AllowedValues {
+    fn describe_values(&self, default: &str) -> String {
         match self {
             Self::Any | Self::Host | Self::Shutdown => String::new(),
-            Self::Flag => FLAG.to_owned(),
+            Self::Flag => FLAG_VALUES_TEXT.to_owned(),
             Self::Keywords(keywords) => keywords.join(", "),
             Self::Range(min, max) => format_range(i128::from(*min), i128::from(*max)),
             Self::DefaultOnly(_) => default.to_owned(),
@@ -151,7 +151,7 @@ impl Allowed {
             Self::Flag => if parse_flag(value)? { "yes" } else { "no" }.to_owned(),
             Self::Keywords(keywords) => parse_keyword(value, keywords)?.to_owned(),
             Self::Range(min, max) => parse_in_range(value, *min, *max)?.to_string(),
-            Self::Shutdown => parse_shutdown(value)?,
+            Self::Shutdown => parse_shutdown_options(value)?,
             Self::DefaultOnly(_) if value.eq_ignore_ascii_case(default) => default.to_owned(),
             Self::DefaultOnly(reason) => return Err((*reason).into()),
         })
@@ -164,12 +164,12 @@ impl Allowed {
 /// No keyword matches.
 pub fn parse_keyword(value: &str, keywords: &[&'static str]) -> Result<&'static str, Reason> {
     let known = keywords.iter().copied().find(|keyword| keyword.eq_ignore_ascii_case(value));
-    known.ok_or_else(|| one_of(keywords))
+    known.ok_or_else(|| invalid_keyword_error(keywords))
 }
 
 /// Returns the error for a value that is none of the given keywords.
-pub fn one_of(keywords: &[&str]) -> Reason {
-    format!("{ONE_OF}{}", keywords.join(", ")).into()
+pub fn invalid_keyword_error(keywords: &[&str]) -> Reason {
+    format!("{ONE_OF_ERROR_PREFIX}{}", keywords.join(", ")).into()
 }
 
 /// Formats a range for people. Bounds that are merely the limits of the integer type are omitted.
@@ -226,7 +226,7 @@ fn parse_memory_in_range(value: &str, min: u64, max: u64) -> Result<u64, Reason>
 }
 
 /// Parses SHUTDOWN options and returns them in canonical order, or `default` if there are none.
-fn parse_shutdown(value: &str) -> Result<String, Reason> {
+fn parse_shutdown_options(value: &str) -> Result<String, Reason> {
     const OPTIONS: &[&str] = &["default", "save", "nosave", "now", "force", "safe", "failover"];
     let given =
         value.split(' ').map(|keyword| parse_keyword(keyword, OPTIONS)).collect::<Result<Vec<_>, _>>()?;
@@ -242,15 +242,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inert_values_are_normalized() {
+    fn values_of_no_op_settings_are_normalized() {
         for (allowed, given, expected) in [
-            (Allowed::Flag, "YES", "yes"),
-            (Allowed::Keywords(&["notice", "warning"]), "Warning", "warning"),
-            (Allowed::Range(-1, 5), "-1", "-1"),
-            (Allowed::Shutdown, "force Save", "save force"),
-            (Allowed::Shutdown, "default", "default"),
-            (Allowed::Shutdown, "default now", "now"),
-            (Allowed::DefaultOnly("not yet"), "NO", "no"),
+            (AllowedValues::Flag, "YES", "yes"),
+            (AllowedValues::Keywords(&["notice", "warning"]), "Warning", "warning"),
+            (AllowedValues::Range(-1, 5), "-1", "-1"),
+            (AllowedValues::Shutdown, "force Save", "save force"),
+            (AllowedValues::Shutdown, "default", "default"),
+            (AllowedValues::Shutdown, "default now", "now"),
+            (AllowedValues::DefaultOnly("not yet"), "NO", "no"),
         ] {
             assert_eq!(allowed.normalize(given, "no").as_deref(), Ok(expected));
         }
@@ -259,36 +259,40 @@ mod tests {
     #[test]
     fn range_description_omits_integer_type_limits() {
         for (allowed, expected) in [
-            (Allowed::Range(0, 65_535), "0 to 65535"),
-            (Allowed::Range(-1, i64::MAX), "from -1"),
-            (Allowed::Range(i64::from(i32::MIN), i64::from(i32::MAX)), ""),
-            (Allowed::Keywords(&["a", "b"]), "a, b"),
-            (Allowed::DefaultOnly("not yet"), "no"),
+            (AllowedValues::Range(0, 65_535), "0 to 65535"),
+            (AllowedValues::Range(-1, i64::MAX), "from -1"),
+            (AllowedValues::Range(i64::from(i32::MIN), i64::from(i32::MAX)), ""),
+            (AllowedValues::Keywords(&["a", "b"]), "a, b"),
+            (AllowedValues::DefaultOnly("not yet"), "no"),
         ] {
-            assert_eq!(allowed.range("no"), expected);
+            assert_eq!(allowed.describe_values("no"), expected);
         }
         let policy = crate::config::settings().find(|row| row.name == "maxmemory-policy").unwrap();
-        assert!(policy.range().split(", ").any(|keyword| keyword == "allkeys-lru"), "{}", policy.range());
+        assert!(
+            policy.describe_values().split(", ").any(|keyword| keyword == "allkeys-lru"),
+            "{}",
+            policy.describe_values()
+        );
     }
 
     #[test]
     fn invalid_values_are_rejected_with_redis_messages() {
         for (allowed, given, reason) in [
-            (Allowed::Flag, "maybe", "argument must be 'yes' or 'no'"),
-            (Allowed::Keywords(&["a", "b"]), "c", "argument(s) must be one of the following: a, b"),
-            (Allowed::Range(0, 5), "05", "argument couldn't be parsed into an integer"),
-            (Allowed::Range(0, 5), "6", "argument must be between 0 and 5 inclusive"),
+            (AllowedValues::Flag, "maybe", "argument must be 'yes' or 'no'"),
+            (AllowedValues::Keywords(&["a", "b"]), "c", "argument(s) must be one of the following: a, b"),
+            (AllowedValues::Range(0, 5), "05", "argument couldn't be parsed into an integer"),
+            (AllowedValues::Range(0, 5), "6", "argument must be between 0 and 5 inclusive"),
             (
-                Allowed::Shutdown,
+                AllowedValues::Shutdown,
                 "now  force",
                 "argument(s) must be one of the following: default, save, nosave, now, force, safe, failover",
             ),
             (
-                Allowed::Shutdown,
+                AllowedValues::Shutdown,
                 "save nosave",
                 "shutdown options SAVE and NOSAVE can't be used simultaneously",
             ),
-            (Allowed::DefaultOnly("not yet"), "yes", "not yet"),
+            (AllowedValues::DefaultOnly("not yet"), "yes", "not yet"),
         ] {
             assert_eq!(allowed.normalize(given, "no").unwrap_err(), reason);
         }

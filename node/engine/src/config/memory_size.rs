@@ -17,13 +17,13 @@ impl MemoryShare {
     /// # Errors
     /// The reason the value is invalid, worded as in Redis.
     pub fn parse(text: &str) -> Result<Self, Reason> {
-        const INVALID: &str = "argument must be a memory or percent value";
+        const INVALID_SIZE_ERROR: &str = "argument must be a memory or percent value";
         let Some(percent) = text.strip_suffix('%') else {
-            return Ok(Self::Bytes(parse_memory(text).ok_or(INVALID)?));
+            return Ok(Self::Bytes(parse_memory(text).ok_or(INVALID_SIZE_ERROR)?));
         };
         let percent =
             crate::resp::parse_i64(percent.as_bytes()).and_then(|percent| u64::try_from(percent).ok());
-        match percent.ok_or(INVALID)? {
+        match percent.ok_or(INVALID_SIZE_ERROR)? {
             percent @ 0..=100 => Ok(Self::Percent(percent)),
             _ => Err("percentage argument must be less or equal to 100".into()),
         }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_share_is_a_percentage_or_a_size() {
+    fn memory_limit_accepts_a_percentage_or_a_size() {
         let shown = |text| MemoryShare::parse(text).map(|share| share.to_string());
         assert_eq!((shown("5%"), shown("1mb")), (Ok("5%".to_owned()), Ok("1048576".to_owned())));
         assert_eq!(MemoryShare::Percent(5).limit_bytes(200), Some(10));

@@ -14,7 +14,7 @@ mod replication;
 mod save_points;
 mod table;
 
-pub use append_only::{AofSettings, Fsync};
+pub use append_only::{AofSettings, FsyncPolicy};
 pub use error::ConfigError;
 pub use memory_size::{MemoryShare, format_memory, parse_memory};
 pub use notify::EventClass;
@@ -299,7 +299,7 @@ impl Config {
         &mut self,
         changes: impl IntoIterator<Item = (T, T)>,
     ) -> Result<(), ConfigError> {
-        self.change(changes, false)
+        self.apply_changes(changes, false)
     }
 
     /// Applies settings at startup, when immutable settings are allowed too.
@@ -310,11 +310,11 @@ impl Config {
         &mut self,
         changes: impl IntoIterator<Item = (T, T)>,
     ) -> Result<(), ConfigError> {
-        self.change(changes, true)
+        self.apply_changes(changes, true)
     }
 
     /// Applies the changes. As in Redis, all names are validated before any value.
-    fn change<T: AsRef<[u8]>>(
+    fn apply_changes<T: AsRef<[u8]>>(
         &mut self,
         changes: impl IntoIterator<Item = (T, T)>,
         at_start: bool,
@@ -345,7 +345,7 @@ impl Config {
     }
 
     /// Returns the settings whose names match a glob pattern, with their values.
-    pub fn matching(&self, pattern: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
+    pub fn get_matching(&self, pattern: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
         let is_glob = pattern.iter().any(|byte| matches!(byte, b'[' | b'*' | b'?'));
         let matches = |name: &str| {
             if is_glob {
@@ -366,7 +366,7 @@ impl Config {
     }
 
     /// Configures the access clock with the eviction policy, the LFU settings and `maxmemory`.
-    pub fn apply_to(&self, clock: &mut AccessClock) {
+    pub fn configure_access_clock(&self, clock: &mut AccessClock) {
         let factor = |value: i64| u32::try_from(value).unwrap_or(u32::MAX);
         clock.configure(self.maxmemory_policy, factor(self.lfu_log_factor), factor(self.lfu_decay_time));
         clock.set_limit(self.maxmemory);
@@ -375,7 +375,7 @@ impl Config {
 
 /// Looks up a setting that the replicas of a plain port inherit from their primary; see
 /// [`Setting::is_replicated`].
-pub fn replicated_setting(name: &[u8]) -> Option<&'static Setting> {
+pub fn find_replicated_setting(name: &[u8]) -> Option<&'static Setting> {
     find(name).map(|(row, _)| row).filter(|row| row.is_replicated())
 }
 
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_names_are_unique_and_default_values_round_trip() {
+    fn every_setting_has_a_unique_name_and_a_valid_default() {
         let mut names = std::collections::HashSet::new();
         let config = Config::default();
         for row in settings() {
@@ -415,12 +415,12 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_binary_safe_and_other_strings_end_at_nul() {
+    fn string_settings_end_at_nul_except_passwords() {
         let mut config = Config::default();
         let password = b"\0s\xffcret\0".as_slice();
         for name in ["requirepass", "primaryauth", "primaryuser"] {
             assert_eq!(config.set_all([(name.as_bytes(), password)]), Ok(()));
-            assert_eq!(config.matching(name.as_bytes()), [(name, password.to_vec())]);
+            assert_eq!(config.get_matching(name.as_bytes()), [(name, password.to_vec())]);
         }
         assert_eq!(set(&mut config, &[("replica-announce-ip", "there\0not")]), Ok(()));
         assert_eq!(config.replica_announce_ip, "there");
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_validated_before_values_and_quoted_as_given() {
+    fn config_set_validates_names_before_values() {
         let mut config = Config::default();
         let assert_rejected =
             |error: Result<(), String>, text: &str| assert!(error.unwrap_err().contains(text));
@@ -465,8 +465,8 @@ mod tests {
     #[test]
     fn hidden_settings_match_only_their_exact_name() {
         let config = Config::default();
-        assert_eq!(config.matching(b"use-exit-on-panic").len(), 1);
-        assert_eq!(config.matching(b"use-exit-on-*"), []);
+        assert_eq!(config.get_matching(b"use-exit-on-panic").len(), 1);
+        assert_eq!(config.get_matching(b"use-exit-on-*"), []);
     }
 
     #[test]
@@ -474,10 +474,10 @@ mod tests {
         let mut config = Config::default();
         let both = [("hash-max-ziplist-entries", "5"), ("hash-max-listpack-entries", "6")];
         assert_eq!(set(&mut config, &both), Ok(()));
-        let matched = config.matching(b"HASH-max-*-entries");
+        let matched = config.get_matching(b"HASH-max-*-entries");
         assert_eq!(matched.len(), 2);
         assert!(matched.iter().all(|(_, value)| value == b"6"));
-        assert_eq!(config.matching(b"nosuch"), []);
-        assert_eq!(config.matching(b"").len(), 0);
+        assert_eq!(config.get_matching(b"nosuch"), []);
+        assert_eq!(config.get_matching(b"").len(), 0);
     }
 }

@@ -38,7 +38,7 @@ bitflags! {
 }
 
 /// The classes that `A` stands for: all except key misses and new keys.
-const ALL: EventClass = EventClass::GENERIC
+const ALL_CLASSES: EventClass = EventClass::GENERIC
     .union(EventClass::STRING)
     .union(EventClass::LIST)
     .union(EventClass::SET)
@@ -50,7 +50,7 @@ const ALL: EventClass = EventClass::GENERIC
     .union(EventClass::MODULE);
 
 /// The letters of the classes, in CONFIG GET order.
-const CLASSES: [(char, EventClass); 11] = [
+const CLASS_LETTERS: [(char, EventClass); 11] = [
     ('g', EventClass::GENERIC),
     ('$', EventClass::STRING),
     ('l', EventClass::LIST),
@@ -72,21 +72,21 @@ const TRAILING_LETTERS: [(char, EventClass); 3] =
 pub fn from_letters(letters: &str) -> Option<EventClass> {
     letters.chars().try_fold(EventClass::empty(), |events, letter| {
         if letter == 'A' {
-            return Some(events | ALL);
+            return Some(events | ALL_CLASSES);
         }
-        let known = CLASSES.iter().chain(&TRAILING_LETTERS).find(|(known, _)| *known == letter);
+        let known = CLASS_LETTERS.iter().chain(&TRAILING_LETTERS).find(|(known, _)| *known == letter);
         known.map(|(_, event)| events | *event)
     })
 }
 
 /// Formats the classes as CONFIG GET does. As in Redis, `n` is omitted when `A` is present.
-pub fn letters(events: EventClass) -> String {
+pub fn to_letters(events: EventClass) -> String {
     let mut letters = String::new();
     let shown = |(_, event): &&(char, EventClass)| events.contains(*event);
-    if events.contains(ALL) {
+    if events.contains(ALL_CLASSES) {
         letters.push('A');
     } else {
-        letters.extend(CLASSES.iter().filter(shown).map(|(letter, _)| letter));
+        letters.extend(CLASS_LETTERS.iter().filter(shown).map(|(letter, _)| letter));
     }
     letters.extend(TRAILING_LETTERS.iter().filter(shown).map(|(letter, _)| letter));
     letters
@@ -97,11 +97,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn event_letters_are_formatted_in_redis_order() {
+    fn notification_flags_are_formatted_in_redis_order() {
         for (given, shown) in
             [("", ""), ("KEA", "AKE"), ("nmdteKExzhsl$g", "AKEm"), ("Kn$", "$nK"), ("mEx", "xEm")]
         {
-            assert_eq!(letters(from_letters(given).unwrap()), shown);
+            assert_eq!(to_letters(from_letters(given).unwrap()), shown);
         }
         assert_eq!(from_letters("Kq"), None);
     }

@@ -63,7 +63,7 @@ impl OutputLimits {
     }
 
     /// Formats all limits as CONFIG GET does.
-    pub fn text(&self) -> String {
+    pub fn to_config_string(&self) -> String {
         let classes = [("normal", self.normal), ("slave", self.replica), ("pubsub", self.pubsub)];
         let parts = classes.map(|(name, limit)| {
             format!("{name} {} {} {}", limit.hard_bytes, limit.soft_bytes, limit.soft_seconds)
@@ -77,9 +77,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changing_one_class_keeps_the_other_limits() {
+    fn changing_one_client_class_keeps_the_other_output_limits() {
         let limits = OutputLimits::default().updated_from("Replica 1mb 2kb 3").unwrap();
-        assert_eq!(limits.text(), "normal 0 0 0 slave 1048576 2048 3 pubsub 33554432 8388608 60");
+        assert_eq!(limits.to_config_string(), "normal 0 0 0 slave 1048576 2048 3 pubsub 33554432 8388608 60");
         assert_eq!(limits.updated_from(""), Ok(limits));
         for wrong in ["normal 1 2", "master 1 2 3", "normal a 2 3", "normal 1 2 -3"] {
             assert!(limits.updated_from(wrong).is_err(), "{wrong}");

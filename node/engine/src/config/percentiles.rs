@@ -30,7 +30,7 @@ impl Percentiles {
     }
 
     /// Formats the numbers, separated by spaces.
-    pub fn text(&self) -> String {
+    pub fn to_config_string(&self) -> String {
         self.0.iter().map(f64::to_string).collect::<Vec<_>>().join(" ")
     }
 }
@@ -41,8 +41,8 @@ mod tests {
 
     #[test]
     fn percentiles_must_be_between_0_and_100() {
-        assert_eq!(Percentiles::parse("99.999 1e1 0").unwrap().text(), "99.999 10 0");
-        assert_eq!(Percentiles::parse("").unwrap().text(), "");
+        assert_eq!(Percentiles::parse("99.999 1e1 0").unwrap().to_config_string(), "99.999 10 0");
+        assert_eq!(Percentiles::parse("").unwrap().to_config_string(), "");
         for wrong in ["101", "-1", "abc", "nan"] {
             assert!(Percentiles::parse(wrong).is_err(), "{wrong}");
         }

@@ -4,8 +4,8 @@ use std::fmt;
 
 /// Bounds of the window over which the nodes of a host stagger their saves. The window is a quarter of the
 /// save point's interval.
-const SPREAD_MIN_S: f64 = 5.0;
-const SPREAD_MAX_S: f64 = 60.0;
+const STAGGER_WINDOW_MIN_S: f64 = 5.0;
+const STAGGER_WINDOW_MAX_S: f64 = 60.0;
 
 /// The value of the `save` setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl SavePoint {
     /// Returns the interval in seconds for a node with the given stagger fraction (0 to 1) on its host.
     fn staggered_seconds(&self, stagger: f64) -> f64 {
         let seconds = self.seconds as f64;
-        seconds + stagger * (seconds / 4.0).clamp(SPREAD_MIN_S, SPREAD_MAX_S).min(seconds)
+        seconds + stagger * (seconds / 4.0).clamp(STAGGER_WINDOW_MIN_S, STAGGER_WINDOW_MAX_S).min(seconds)
     }
 }
 
@@ -48,7 +48,7 @@ impl SavePoints {
 
     /// Returns whether any save point is reached. `stagger` is the node's stagger fraction on its host, 0 for a
     /// single node. Without it, nodes with a similar write load would all save at once.
-    pub fn are_reached(&self, elapsed_us: u64, changes: u64, stagger: f64) -> bool {
+    pub fn is_any_reached(&self, elapsed_us: u64, changes: u64, stagger: f64) -> bool {
         let seconds = elapsed_us as f64 / 1e6;
         self.0.iter().any(|point| seconds > point.staggered_seconds(stagger) && changes >= point.changes)
     }
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn save_point_needs_both_elapsed_time_and_changes() {
         let points = SavePoints::parse("900 1 60 100").unwrap();
-        let are_reached = |seconds: u64, changes| points.are_reached(seconds * 1_000_000, changes, 0.0);
+        let are_reached = |seconds: u64, changes| points.is_any_reached(seconds * 1_000_000, changes, 0.0);
         assert!(!are_reached(60, 100) && !are_reached(61, 99));
         assert!(are_reached(61, 100) && are_reached(901, 1));
         assert!(!are_reached(901, 0));
@@ -92,8 +92,8 @@ mod tests {
             [("60 1", 0.5, 67_500), ("3600 1", 0.5, 3_630_000), ("1 1", 0.5, 1_500)]
         {
             let points = SavePoints::parse(point).unwrap();
-            assert!(!points.are_reached(milliseconds * 1_000, 1, stagger), "{point}");
-            assert!(points.are_reached(milliseconds * 1_000 + 1, 1, stagger), "{point}");
+            assert!(!points.is_any_reached(milliseconds * 1_000, 1, stagger), "{point}");
+            assert!(points.is_any_reached(milliseconds * 1_000 + 1, 1, stagger), "{point}");
         }
     }
 }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Advice, fadvise};
 
-use super::{FileOptions, OpenMode, PageCache};
-use crate::rdb::{Finisher, Piece};
+use super::{FileOptions, OpenMode, PageCachePolicy};
+use crate::rdb::{OutputFinisher, Piece};
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -18,7 +18,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 pub(super) struct OutputFile {
     pub path: PathBuf,
     /// For an RDB file, the stage that compresses strings and computes the checksum.
-    finisher: Option<Finisher>,
+    finisher: Option<OutputFinisher>,
     buffered: BufferedFile,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct OutputFile {
 struct BufferedFile {
     file: File,
     sync_every_bytes: Option<u64>,
-    cache: PageCache,
+    cache: PageCachePolicy,
     buffer: Vec<u8>,
     /// Bytes passed to the kernel since the file was opened, and since the last sync.
     written_bytes: u64,
@@ -52,7 +52,7 @@ impl OutputFile {
             written_bytes: 0,
             unsynced_bytes: 0,
         };
-        let finisher = options.rdb.map(|rdb| Finisher::new(rdb.compress, rdb.checksum));
+        let finisher = options.rdb.map(|rdb| OutputFinisher::new(rdb.compress, rdb.checksum));
         Ok(Self { path: options.path, finisher, buffered })
     }
 
@@ -75,7 +75,7 @@ impl OutputFile {
     /// # Errors
     /// Returns any I/O error. Some of the pieces may have been written.
     pub fn write_pieces(&mut self, pieces: &[Piece]) -> io::Result<()> {
-        let finisher = self.finisher.get_or_insert_with(|| Finisher::new(false, false));
+        let finisher = self.finisher.get_or_insert_with(|| OutputFinisher::new(false, false));
         pieces.iter().try_for_each(|piece| finisher.write_piece(piece, &mut self.buffered))
     }
 
@@ -101,7 +101,7 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns the name of the failed operation together with its I/O error.
-    pub fn publish(mut self, to: &Path) -> Result<u64, (&'static str, io::Error)> {
+    pub fn sync_and_rename(mut self, to: &Path) -> Result<u64, (&'static str, io::Error)> {
         if let Some(finisher) = &self.finisher {
             let checksum = finisher.checksum_bytes();
             self.buffered.write_all(&checksum).map_err(|error| ("write", error))?;
@@ -139,7 +139,7 @@ impl BufferedFile {
             | libc::SYNC_FILE_RANGE_WRITE
             | libc::SYNC_FILE_RANGE_WAIT_AFTER;
         sync_range(&self.file, before, start, wait)?;
-        if self.cache == PageCache::Release
+        if self.cache == PageCachePolicy::Release
             && let Some(written) = NonZeroU64::new(start)
         {
             // Start at offset 0, because large pages can straddle range boundaries. This is only a hint, so

@@ -31,36 +31,36 @@ struct HeldLock {
 
 /// The error returned when another node holds the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DirectoryLocked(PathBuf);
+pub struct DirectoryLockedError(PathBuf);
 
 impl FileLocks {
     /// Acquires the exclusive lock for the RDB file.
     ///
     /// # Errors
     /// Fails if another node holds the lock.
-    pub fn lock_rdb(&mut self, config: &Config) -> Result<(), DirectoryLocked> {
+    pub fn lock_rdb(&mut self, config: &Config) -> Result<(), DirectoryLockedError> {
         let name = &config.dbfilename;
-        self.held(config.directory(), (name != "dump.rdb").then(|| format!("{name}.lock")))
+        self.acquire(config.directory(), (name != "dump.rdb").then(|| format!("{name}.lock")))
     }
 
     /// Acquires the exclusive lock for the AOF.
     ///
     /// # Errors
     /// Fails if another node holds the lock.
-    pub fn lock_aof(&mut self, config: &Config) -> Result<(), DirectoryLocked> {
+    pub fn lock_aof(&mut self, config: &Config) -> Result<(), DirectoryLockedError> {
         let (folder, prefix) = (config.aof.dir_name.as_str(), config.aof.prefix.as_str());
         let is_default = (folder, prefix) == ("appendonlydir", "appendonly.aof");
-        self.held(config.directory(), (!is_default).then(|| format!("{folder}-{prefix}.lock")))
+        self.acquire(config.directory(), (!is_default).then(|| format!("{folder}-{prefix}.lock")))
     }
 
-    fn held(&mut self, directory: &Path, name: Option<String>) -> Result<(), DirectoryLocked> {
+    fn acquire(&mut self, directory: &Path, name: Option<String>) -> Result<(), DirectoryLockedError> {
         if self.0.iter().any(|held| held.name == name) {
             return Ok(());
         }
         let lock = match lock(directory, name.as_deref()) {
             Ok(lock) => Some(lock),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(DirectoryLocked(directory.to_owned()));
+                return Err(DirectoryLockedError(directory.to_owned()));
             }
             // The missing directory is reported later, when a file in it is opened.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -99,13 +99,13 @@ fn lock(directory: &Path, name: Option<&str>) -> io::Result<File> {
     Ok(file)
 }
 
-impl fmt::Display for DirectoryLocked {
+impl fmt::Display for DirectoryLockedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "another node runs in {}: each needs a directory of its own", self.0.display())
     }
 }
 
-impl std::error::Error for DirectoryLocked {}
+impl std::error::Error for DirectoryLockedError {}
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! Writes files on a background thread, so that clients never wait for the disk.
 //!
-//! [`Disk`] is the data thread's handle. It submits [`Job`]s, which run in order, and receives [`Report`]s.
+//! [`Disk`] is the data thread's handle. It submits [`Job`]s, which run in order, and receives [`JobReport`]s.
 //! Each report signals a [`Waker`] that is registered in the reactor's epoll instance. The queue is
 //! unbounded: the producer must apply backpressure based on [`Disk::pending_bytes`].
 //!
@@ -21,7 +21,7 @@ use std::thread::JoinHandle;
 use crate::rdb::Piece;
 
 pub use file::sync_directory;
-pub use lock::{DirectoryLocked, FileLocks};
+pub use lock::{DirectoryLockedError, FileLocks};
 pub use waker::Waker;
 
 /// Identifies a file. IDs are never reused.
@@ -48,7 +48,7 @@ pub struct RdbOptions {
 
 /// Whether written data should stay in the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PageCache {
+pub enum PageCachePolicy {
     /// Keep it, because the file will be read soon, for example at the next startup.
     Keep,
     /// Drop it, because caching would use as much memory as the dataset for no benefit. Reusing a few pages
@@ -66,12 +66,12 @@ pub struct FileOptions {
     /// Start writeback after every so many bytes, so that the final fsync is short.
     pub sync_every_bytes: Option<u64>,
     /// Whether ranges stay in the page cache after that writeback.
-    pub cache: PageCache,
+    pub cache: PageCachePolicy,
 }
 
 /// The payload of a write job.
 #[derive(Debug)]
-pub enum Data {
+pub enum WritePayload {
     Bytes(Arc<Vec<u8>>),
     /// Encoded pieces of an RDB file.
     Pieces(Vec<Piece>),
@@ -81,7 +81,7 @@ pub enum Data {
 #[derive(Debug)]
 pub enum Job {
     Open(FileId, FileOptions),
-    Write(FileId, Data),
+    Write(FileId, WritePayload),
     /// Make all written data durable. The number is echoed in [`Outcome::Synced`].
     Sync(FileId, u64),
     /// Write the checksum if this is an RDB file, then fsync, close and durably rename the file to this path.
@@ -96,7 +96,7 @@ pub enum Job {
 
 /// The result of a job.
 #[derive(Debug)]
-pub struct Report {
+pub struct JobReport {
     pub file: FileId,
     pub outcome: Outcome,
 }
@@ -139,7 +139,7 @@ pub struct Disk {
 #[derive(Debug)]
 struct ThreadHandle {
     jobs: Sender<Job>,
-    reports: Receiver<Report>,
+    reports: Receiver<JobReport>,
     thread: JoinHandle<()>,
 }
 
@@ -151,7 +151,7 @@ impl Disk {
     }
 
     /// Allocates a new file ID.
-    pub fn next_file(&mut self) -> FileId {
+    pub fn next_file_id(&mut self) -> FileId {
         self.last_id += 1;
         FileId(self.last_id)
     }
@@ -178,12 +178,12 @@ impl Disk {
     }
 
     /// Returns the reports received since the last call.
-    pub fn reports(&mut self) -> Vec<Report> {
+    pub fn take_reports(&mut self) -> Vec<JobReport> {
         self.running.iter().flat_map(|running| running.reports.try_iter()).collect()
     }
 
     /// Blocks until the next report. Returns `None` if no job was ever submitted.
-    pub fn wait(&mut self) -> Option<Report> {
+    pub fn wait(&mut self) -> Option<JobReport> {
         self.running.as_ref()?.reports.recv().ok()
     }
 }
@@ -213,7 +213,7 @@ impl Drop for Disk {
     }
 }
 
-impl Data {
+impl WritePayload {
     /// Returns the amount of memory that the payload occupies.
     pub fn allocated_bytes(&self) -> usize {
         match self {

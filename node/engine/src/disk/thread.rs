@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 
 use super::file::OutputFile;
-use super::{Data, DiskError, FileId, FileOptions, Job, Outcome, Report, Waker};
+use super::{DiskError, FileId, FileOptions, Job, JobReport, Outcome, Waker, WritePayload};
 
 /// Added to the data thread's nice value, which gives this thread a third of its scheduling weight.
-const NICENESS: i32 = 5;
+const NICE_INCREMENT: i32 = 5;
 
 /// While at most this many bytes are queued, the thread yields after each write. On a shared core, a request
 /// would otherwise wait milliseconds for the time slice to end. With a larger queue, the thread keeps
 /// running.
-const YIELDING_BYTES_MAX: u64 = 17 << 20;
+const YIELD_QUEUE_BYTES_MAX: u64 = 17 << 20;
 
 /// A producer that paused for backpressure is woken when the queue drops below this size.
 const LOW_WATER_BYTES: u64 = 2 << 20;
@@ -24,7 +24,7 @@ const LOW_WATER_BYTES: u64 = 2 << 20;
 /// The state of the disk thread.
 pub(super) struct Worker {
     jobs: Receiver<Job>,
-    reports: Sender<Report>,
+    reports: Sender<JobReport>,
     waker: Option<Arc<Waker>>,
     pending_bytes: Arc<AtomicU64>,
     /// The open files. For a file that has failed, only the path is kept.
@@ -34,7 +34,7 @@ pub(super) struct Worker {
 impl Worker {
     pub fn new(
         jobs: Receiver<Job>,
-        reports: Sender<Report>,
+        reports: Sender<JobReport>,
         waker: Option<Arc<Waker>>,
         pending_bytes: Arc<AtomicU64>,
     ) -> Self {
@@ -45,13 +45,13 @@ impl Worker {
     pub fn run(mut self) {
         // Give the data thread priority when no core is free. This is optional and may be denied, so errors
         // are ignored.
-        let _ = rustix::process::nice(NICENESS);
+        let _ = rustix::process::nice(NICE_INCREMENT);
         while let Ok(job) = self.jobs.recv() {
-            self.perform(job);
+            self.run_job(job);
         }
     }
 
-    fn perform(&mut self, job: Job) {
+    fn run_job(&mut self, job: Job) {
         match job {
             Job::Open(file, options) => self.open(file, options),
             Job::Write(file, data) => self.write(file, data),
@@ -60,7 +60,7 @@ impl Worker {
                     self.report(file, Outcome::Synced(number));
                 }
             }
-            Job::Publish(file, to) => self.publish(file, &to),
+            Job::Publish(file, to) => self.sync_and_rename(file, &to),
             Job::Close(file) => {
                 self.with_open_file(file, "write", OutputFile::flush);
                 self.files.remove(&file);
@@ -79,24 +79,24 @@ impl Worker {
     fn open(&mut self, file: FileId, options: FileOptions) {
         let path = options.path.clone();
         let opened = OutputFile::open(options).map_err(|error| {
-            self.fail(file, "open", path.clone(), error);
+            self.report_failure(file, "open", path.clone(), error);
             path
         });
         self.files.insert(file, opened);
     }
 
-    fn write(&mut self, file: FileId, data: Data) {
+    fn write(&mut self, file: FileId, data: WritePayload) {
         let bytes = data.allocated_bytes() as u64;
         self.with_open_file(file, "write", |output| match &data {
-            Data::Bytes(bytes) => output.write_bytes(bytes),
-            Data::Pieces(pieces) => output.write_pieces(pieces),
+            WritePayload::Bytes(bytes) => output.write_bytes(bytes),
+            WritePayload::Pieces(pieces) => output.write_pieces(pieces),
         });
         drop(data);
         let before = self.pending_bytes.fetch_sub(bytes, Ordering::Relaxed);
         if before >= LOW_WATER_BYTES && before - bytes < LOW_WATER_BYTES {
             self.wake();
         }
-        if before <= YIELDING_BYTES_MAX {
+        if before <= YIELD_QUEUE_BYTES_MAX {
             std::thread::yield_now();
         }
     }
@@ -112,19 +112,19 @@ impl Worker {
         let Err(error) = run(output) else { return true };
         let path = output.path.clone();
         self.files.insert(file, Err(path.clone()));
-        self.fail(file, action, path, error);
+        self.report_failure(file, action, path, error);
         false
     }
 
-    fn publish(&mut self, file: FileId, to: &Path) {
+    fn sync_and_rename(&mut self, file: FileId, to: &Path) {
         match self.files.remove(&file) {
             Some(Ok(output)) => {
                 let path = output.path.clone();
-                match output.publish(to) {
+                match output.sync_and_rename(to) {
                     Ok(bytes) => self.report(file, Outcome::Published(bytes)),
                     Err((action, error)) => {
                         self.files.insert(file, Err(path.clone()));
-                        self.fail(file, action, path, error);
+                        self.report_failure(file, action, path, error);
                     }
                 }
             }
@@ -138,17 +138,17 @@ impl Worker {
         match std::fs::remove_file(&path) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => self.fail(file, "remove", path, error),
+            Err(error) => self.report_failure(file, "remove", path, error),
         }
     }
 
-    fn fail(&self, file: FileId, action: &'static str, path: PathBuf, error: io::Error) {
+    fn report_failure(&self, file: FileId, action: &'static str, path: PathBuf, error: io::Error) {
         self.report(file, Outcome::Failed(DiskError { action, path, error }));
     }
 
     fn report(&self, file: FileId, outcome: Outcome) {
         // The receiver is gone if the node is shutting down.
-        let _ = self.reports.send(Report { file, outcome });
+        let _ = self.reports.send(JobReport { file, outcome });
         self.wake();
     }
 

@@ -2,7 +2,7 @@
 
 use crate::clients::{Client, Session};
 use crate::command_table::{CommandError, Flags};
-use crate::evict::weigh_new_collection;
+use crate::evict::record_new_collection_size;
 use crate::memory_limit;
 use crate::resp::{Args, Parser, Reply, SHARED_BYTES_MIN};
 use crate::server::Core;
@@ -23,7 +23,11 @@ pub(super) fn evict_if_needed(
     flags: Flags,
 ) -> Result<(), CommandError> {
     if is_over_limit(core) {
-        core.server.clients.buffers.count_request(session, reply, Parser::index_bytes_max(args.len()));
+        core.server.clients.buffers.update_command_buffers(
+            session,
+            reply,
+            Parser::arg_index_bytes_max(args.len()),
+        );
         evict(core, reply, flags)?;
     }
     Ok(())
@@ -34,7 +38,7 @@ pub(super) fn evict_if_needed(
 #[inline]
 pub fn evict_for_input(core: &mut Core, client: &mut Client) {
     if is_over_limit(core) {
-        core.server.clients.buffers.count(client);
+        core.server.clients.buffers.update_client(client);
         if client.is_sending_data() {
             core.server.pressure.end_read_overhead();
         }
@@ -47,18 +51,18 @@ pub fn evict_for_input(core: &mut Core, client: &mut Client) {
 
 #[inline]
 fn is_over_limit(core: &mut Core) -> bool {
-    weigh_new_collection(&mut core.keyspace);
+    record_new_collection_size(&mut core.keyspace);
     memory_limit::is_exceeded(&core.keyspace, &core.server) && !core.server.loading.is_active()
 }
 
 /// Evicts keys, unless the excess is in client buffers. `reply` belongs to the running client.
 #[cold]
 fn evict(core: &mut Core, reply: &Reply, flags: Flags) -> Result<(), CommandError> {
-    if core.server.clients.buffers.may_have_orphans() {
+    if core.server.clients.buffers.may_have_reply_only_values() {
         let charged_bytes = memory_limit::charged_bytes(&core.keyspace, &core.server);
         let worthwhile_bytes = SHARED_BYTES_MIN.max(core.server.clients.len() * SEARCH_COST_BYTES);
         if charged_bytes.saturating_sub(core.server.config.maxmemory) >= worthwhile_bytes as u64 {
-            core.server.clients.measure_orphans(Some(reply));
+            core.server.clients.measure_reply_only_values(Some(reply));
         }
     }
     if !memory_limit::is_exceeded(&core.keyspace, &core.server) {

@@ -18,22 +18,22 @@ pub(super) fn writes_held_keys(
     args: Args<'_>,
     first_key: Option<FirstKey>,
 ) -> bool {
-    let mut held = is_held(core, session.db, spec, args, first_key);
+    let mut held = has_held_key(core, session.db, spec, args, first_key);
     if spec.name == "exec"
         && let Some(transaction) = &session.transaction
     {
         for command in transaction.commands() {
             let args = transaction.args(command);
-            held |= is_held(core, session.db, command.entry.spec, args, command.first_key);
+            held |= has_held_key(core, session.db, command.entry.spec, args, command.first_key);
         }
     }
     if held {
-        core.server.snapshots.wait(session.key);
+        core.server.snapshots.add_waiter(session.key);
     }
     held
 }
 
-fn is_held(
+fn has_held_key(
     core: &mut Core,
     db: usize,
     spec: &CommandSpec,
@@ -62,7 +62,7 @@ fn is_held(
         if flags.contains(KeyFlags::RO) {
             return;
         }
-        held |= server.migrations.holds(db, &key);
+        held |= server.migrations.is_key_locked(db, &key);
         // A value that is deleted or overwritten is moved to the snapshot, so the command need not wait.
         if keyspace.has_snapshot() && !flags.intersects(KeyFlags::OW | KeyFlags::RM) {
             held |= keyspace.conflicts_with_snapshot(db, &key);

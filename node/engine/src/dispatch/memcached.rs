@@ -3,24 +3,24 @@
 use base64ct::{Base64, Encoding};
 
 use super::memcached_login::{is_login, log_in};
-use super::prepared::Prepared;
+use super::prepared::PreparedRequest;
 use super::reject;
 use super::{Invocation, ReplyStart, check_and_run, finish, run_slow_path};
-use crate::clients::{Listing, Session, SessionFlags, Waiting};
+use crate::clients::{KeyListingState, Session, SessionFlags, WaitReason};
 use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::Outcome;
 use crate::commands::call::Call;
 use crate::commands::memcached::{Kind, Verb, find};
 use crate::keyspace::ValueType;
-use crate::resp::{Args, Reply, TOO_LARGE};
+use crate::resp::{Args, Reply, TOO_LARGE_ERROR};
 use crate::server::Core;
 use crate::server::clients::AclRequest;
 
 /// Looks up a request's command, hashes its first key, and prefetches the key's table.
 #[inline]
-pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
-    let verb = find(args.get(0)).filter(|verb| verb.accepts(args.len()));
-    let entry = verb.map(|verb| verb.entry(args));
+pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
+    let verb = find(args.get(0)).filter(|verb| verb.accepts_arg_count(args.len()));
+    let entry = verb.map(|verb| verb.equivalent_command(args));
     let has_key = |verb: &&Verb| match verb.kind {
         Kind::SingleKey | Kind::MultiKey => true,
         Kind::Meta => !has_base64_key(args, verb),
@@ -31,7 +31,7 @@ pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prep
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index: 1, slot: key.slot, hash: key.hash }
     });
-    Prepared { entry, first_key, is_truncated: false }
+    PreparedRequest { entry, first_key, is_truncated: false }
 }
 
 /// Returns whether a meta command's key is base64-encoded.
@@ -47,7 +47,7 @@ pub fn run_memcached(
     session: &mut Session,
     reply: &mut Reply,
     args: Args<'_>,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
 ) -> Outcome {
     let verb = find(args.get(0));
     let is_silence_an_answer = verb.is_some_and(|verb| verb.kind == Kind::Meta);
@@ -62,11 +62,14 @@ pub fn run_memcached(
             Some(verb) => match verb.kind {
                 Kind::TouchedKeys => run_for_each_key(core, session, reply, args, verb),
                 // The key is base64-encoded; otherwise it would have been hashed already.
-                Kind::Meta if prepared.first_key.is_none() => run_decoded(core, session, reply, args, verb),
+                Kind::Meta if prepared.first_key.is_none() => {
+                    run_with_base64_key(core, session, reply, args, verb)
+                }
                 _ => {
                     let extra_args = args.skip(if verb.kind == Kind::Meta { 1 } else { verb.args_len });
-                    let entry = prepared.entry.unwrap_or_else(|| verb.entry(args));
-                    let invocation = invocation(verb, entry, args.first(verb.args_len), prepared.first_key);
+                    let entry = prepared.entry.unwrap_or_else(|| verb.equivalent_command(args));
+                    let invocation =
+                        build_invocation(verb, entry, args.first_n(verb.args_len), prepared.first_key);
                     run(core, session, reply, verb, invocation, extra_args)
                 }
             },
@@ -88,11 +91,11 @@ fn continue_listing(session: &mut Session) -> Outcome {
     session.listing = session
         .listing
         .filter(|listing| listing.has_advanced)
-        .map(|listing| Listing { has_advanced: false, ..listing });
+        .map(|listing| KeyListingState { has_advanced: false, ..listing });
     if session.listing.is_none() {
         return Outcome::Done;
     }
-    session.waiting = Waiting::Output;
+    session.waiting = WaitReason::Output;
     Outcome::Postponed
 }
 
@@ -102,7 +105,9 @@ fn continue_listing(session: &mut Session) -> Outcome {
 fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
     let ends_with_noreply = || args.get(args.len() - 1) == b"noreply";
     match verb {
-        Some(verb) => args.len() > verb.noreply_from && ends_with_noreply() && verb.accepts(args.len()),
+        Some(verb) => {
+            args.len() > verb.noreply_from && ends_with_noreply() && verb.accepts_arg_count(args.len())
+        }
         // The parser has replaced the name of a malformed storage command with the error message.
         None => args.get(0).contains(&b' ') && ends_with_noreply(),
     }
@@ -110,7 +115,7 @@ fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
 
 /// Builds the dispatcher's request. `args` are the arguments of the equivalent Redis command.
 #[inline]
-pub(super) fn invocation<'a>(
+pub(super) fn build_invocation<'a>(
     verb: &Verb,
     entry: Entry,
     args: Args<'a>,
@@ -131,7 +136,7 @@ pub(super) fn run(
 ) -> Outcome {
     let run = |call: &mut Call<'_>| verb.run(call, extra_args);
     if session.flags.intersects(SessionFlags::SLOW_PATH) {
-        if let Err(error) = permit_other_commands(core, session, reply, verb, invocation.args, extra_args) {
+        if let Err(error) = check_extra_permissions(core, session, reply, verb, invocation.args, extra_args) {
             reject::reject(
                 core,
                 session,
@@ -150,7 +155,7 @@ pub(super) fn run(
 
 /// Checks the user's permissions for a request that does the work of several Redis commands.
 #[inline(never)]
-fn permit_other_commands(
+fn check_extra_permissions(
     core: &mut Core,
     session: &Session,
     reply: &Reply,
@@ -170,7 +175,7 @@ fn decoded_key(args: Args<'_>) -> Option<Vec<u8>> {
 
 /// Runs a request whose key is base64-encoded.
 #[cold]
-fn run_decoded(
+fn run_with_base64_key(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
@@ -181,7 +186,7 @@ fn run_decoded(
         return reject_unknown(core, reply, b"error decoding key");
     };
     let decoded = args.with_key(key, verb.args_len);
-    let invocation = invocation(verb, verb.entry(args), args.with_args(&decoded), None);
+    let invocation = build_invocation(verb, verb.equivalent_command(args), args.with_args(&decoded), None);
     run(core, session, reply, verb, invocation, args.skip(1))
 }
 
@@ -197,9 +202,9 @@ fn run_for_each_key(
     let begin = reply.mark();
     for index in 2..args.len() {
         let (mark, errors) = (reply.mark(), core.server.stats.errors);
-        let one = args.name_with(index);
-        let invocation = invocation(verb, verb.entry(args), args.with_args(&one), None);
-        let outcome = run(core, session, reply, verb, invocation, args.skip(1).first(1));
+        let one = args.name_and_arg(index);
+        let invocation = build_invocation(verb, verb.equivalent_command(args), args.with_args(&one), None);
+        let outcome = run(core, session, reply, verb, invocation, args.skip(1).first_n(1));
         if outcome == Outcome::Postponed {
             reply.truncate(begin);
             return outcome;
@@ -247,16 +252,17 @@ pub(super) fn reject_oversized(
     {
         let removal = find(b"delete").unwrap_or(verb);
         let extra_args = args.with_key(key, 2);
-        let invocation = invocation(removal, removal.entry(args), args.with_args(&extra_args), None);
+        let invocation =
+            build_invocation(removal, removal.equivalent_command(args), args.with_args(&extra_args), None);
         let counted = core.server.stats.memcached.deletes;
-        if run(core, session, reply, removal, invocation, args.first(0)) == Outcome::Postponed {
+        if run(core, session, reply, removal, invocation, args.first_n(0)) == Outcome::Postponed {
             return Outcome::Postponed;
         }
         core.server.stats.memcached.deletes = counted;
         reply.truncate(mark);
     }
     core.server.stats.memcached.too_large += 1;
-    let error = CommandError::from_static(TOO_LARGE);
+    let error = CommandError::from_static(TOO_LARGE_ERROR);
     core.server.stats.count_error(error.code());
     reply.error_bytes(error.as_bytes());
     Outcome::Done

@@ -1,8 +1,8 @@
 //! Dispatches memcached binary requests, which pass the same checks as their text equivalents.
 
-use super::memcached::{invocation, reject_oversized, run};
+use super::memcached::{build_invocation, reject_oversized, run};
 use super::memcached_login::authenticate;
-use super::prepared::Prepared;
+use super::prepared::PreparedRequest;
 use super::{ReplyStart, finish};
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, FirstKey};
@@ -15,7 +15,7 @@ use crate::server::Core;
 
 /// Looks up a request's command, hashes its key, and prefetches the key's table.
 #[inline]
-pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
+pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
     let operation = Header::read(args.get(0)).and_then(|header| header.operation);
     let verb = operation.filter(|_| has_body(args)).and_then(command).map(|command| &command.verb);
     let first_key = verb.filter(|verb| verb.kind == Kind::SingleKey).map(|_| {
@@ -23,7 +23,7 @@ pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) 
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index: 1, slot: key.slot, hash: key.hash }
     });
-    Prepared { entry: verb.map(|verb| verb.entry(args)), first_key, is_truncated: false }
+    PreparedRequest { entry: verb.map(|verb| verb.equivalent_command(args)), first_key, is_truncated: false }
 }
 
 /// Returns whether the parser accepted the header and read the body.
@@ -39,7 +39,7 @@ pub fn run_memcached_binary(
     session: &mut Session,
     reply: &mut Reply,
     args: Args<'_>,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
 ) -> Outcome {
     let header = Header::read(args.get(0)).unwrap_or_default();
     reply.request = header.id;
@@ -55,7 +55,7 @@ pub fn run_memcached_binary(
         if prepared.is_truncated {
             reject_oversized(core, session, reply, named, verb)
         } else {
-            let invocation = invocation(verb, entry, named.first(verb.args_len), prepared.first_key);
+            let invocation = build_invocation(verb, entry, named.first_n(verb.args_len), prepared.first_key);
             run(core, session, reply, verb, invocation, args)
         }
     } else if header.operation.is_some() {
@@ -90,7 +90,7 @@ fn log_in(
             })
         }
         (b"PLAIN", ..) if args.get(2).is_empty() && header.operation == Some(Operation::SaslAuth) => {
-            Response::of(Status::AuthContinue).write(reply);
+            Response::from_status(Status::AuthContinue).write(reply);
             Outcome::Done
         }
         _ => reject(core, reply, Status::AuthFailure),
@@ -107,7 +107,7 @@ fn disconnect(
     needs_login: bool,
 ) -> Outcome {
     session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
-    match header.fault() {
+    match header.validation_error() {
         Some(HeaderError::Magic) => Outcome::Done,
         Some(HeaderError::Lengths) => reject(core, reply, Status::UnknownCommand),
         Some(HeaderError::Arguments) if !needs_login || is_allowed_before_login(header) => {
@@ -126,6 +126,6 @@ fn reject(core: &mut Core, reply: &mut Reply, status: Status) -> Outcome {
         CommandError::from_static("ERROR")
     };
     core.server.stats.count_error(error.code());
-    Response::of(status).write(reply);
+    Response::from_status(status).write(reply);
     Outcome::Done
 }

@@ -15,7 +15,9 @@ use crate::server::Core;
 /// existing user name, or `login` with any two words.
 #[cold]
 pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
-    let Some((name, password)) = credentials(args).filter(|_| args.get(0) == b"set") else { return false };
+    let Some((name, password)) = parse_credentials(args).filter(|_| args.get(0) == b"set") else {
+        return false;
+    };
     let users = &core.server.access.users;
     let is_word = |text: &[u8]| !text.is_empty() && !text.iter().any(u8::is_ascii_whitespace);
     let is_name =
@@ -37,7 +39,7 @@ pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, 
         reply.error_bytes(CommandError::NO_AUTH.as_bytes());
         return Outcome::Done;
     }
-    let Some(credentials) = credentials(args) else {
+    let Some(credentials) = parse_credentials(args) else {
         reply.error("CLIENT_ERROR bad authentication token format");
         return Outcome::Done;
     };
@@ -55,7 +57,7 @@ pub(super) fn authenticate(
     let auth_args: [Arg; 3] = [b"AUTH", name, password].map(|word| Arg::from(word.to_vec()));
     let Some(entry) = registry().find(b"auth") else { return Outcome::Done };
     let invocation =
-        Invocation { args: Args::owned(&auth_args), entry, first_key: None, flags: entry.spec.flags };
+        Invocation { args: Args::from_owned(&auth_args), entry, first_key: None, flags: entry.spec.flags };
     check_and_run::<false>(core, session, reply, invocation, |call| {
         let mark = call.reply.mark();
         handler(entry.id)(call)?;
@@ -66,7 +68,7 @@ pub(super) fn authenticate(
 }
 
 /// Splits the value of a `set` into user name and password.
-fn credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
+fn parse_credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
     let value = args.get(2);
     let space = memchr::memchr(b' ', value)?;
     Some((&value[..space], &value[space + 1..]))

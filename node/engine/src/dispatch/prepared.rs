@@ -8,14 +8,14 @@ use crate::server::Core;
 
 /// The data computed before a request runs: its command table entry and the slot and hash of its first key.
 #[derive(Clone, Copy, Debug)]
-pub struct Prepared {
+pub struct PreparedRequest {
     pub(super) entry: Option<Entry>,
     pub(super) first_key: Option<FirstKey>,
     /// The request is larger than the memory limit, so the parser has discarded the excess.
     pub(super) is_truncated: bool,
 }
 
-impl Prepared {
+impl PreparedRequest {
     /// Sets whether the request was truncated.
     #[inline]
     pub fn with_truncated(self, is_truncated: bool) -> Self {
@@ -27,21 +27,21 @@ impl Prepared {
 ///
 /// Pipelined requests are prepared in batches so that their cache misses overlap.
 #[inline(always)]
-pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
-    let entry = core.server.command(session, args.get(0));
+pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
+    let entry = core.server.lookup_command(session, args.get(0));
     let first_key = entry.and_then(|entry| entry.spec.first_key_index).filter(|index| *index < args.len());
     let first_key = first_key.map(|index| {
         let key = core.keyspace.hash_key(args.get(index));
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index, slot: key.slot, hash: key.hash }
     });
-    Prepared { entry, first_key, is_truncated: false }
+    PreparedRequest { entry, first_key, is_truncated: false }
 }
 
 /// Prefetches the key's hash table cells. This is the second stage, run once the prefetch of [`prepare`] has
 /// had time to complete.
 #[inline(always)]
-pub fn prefetch_cells(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
+pub fn prefetch_cells(core: &Core, session: &Session, args: Args<'_>, prepared: &PreparedRequest) {
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
         core.keyspace.database(session.db).prefetch(&HashedKey { bytes: args.get(index), slot, hash });
     }
@@ -49,7 +49,7 @@ pub fn prefetch_cells(core: &Core, session: &Session, args: Args<'_>, prepared: 
 
 /// Prefetches the key's entry, or the space for a new entry. This is the third stage.
 #[inline(always)]
-pub fn prefetch_entry(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
+pub fn prefetch_entry(core: &Core, session: &Session, args: Args<'_>, prepared: &PreparedRequest) {
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
         let key = HashedKey { bytes: args.get(index), slot, hash };
         let database = core.keyspace.database(session.db);

@@ -4,7 +4,7 @@ use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::{Outcome, resolve_subcommand};
 use crate::ownership::cluster_slot;
-use crate::resp::{Args, Reply, until_nul};
+use crate::resp::{Args, Reply, truncate_at_nul};
 use crate::server::Core;
 
 /// Rejects a command without running it. `id` is its command table id, if it is known.
@@ -21,7 +21,7 @@ pub(super) fn reject(
 ) {
     if name == "exec" {
         core.server.discard_transaction(session);
-        error = error.aborting_transaction();
+        error = error.into_execabort();
     } else if session.flags.contains(SessionFlags::MULTI) {
         core.server.transaction(session).abort();
     }
@@ -29,7 +29,7 @@ pub(super) fn reject(
     // data.
     session.revealed_offset = 0;
     if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
-        core.server.reveal(session, None);
+        core.server.add_reply_dependency(session, None);
     }
     core.server.stats.count_error(error.code());
     if let Some(id) = id {
@@ -81,7 +81,7 @@ pub(super) fn reject_oversized(
             &core.keyspace,
             session,
             entry.spec,
-            args.first(key.index + 1),
+            args.first_n(key.index + 1),
             first_key,
         )
     {
@@ -118,13 +118,13 @@ pub(super) fn redirect(
 const QUOTED_BYTES_MAX: usize = 128;
 
 /// Truncates an argument for an error message, at its first NUL or at `bytes_max`.
-pub(super) fn quoted(arg: &[u8], bytes_max: usize) -> &[u8] {
-    let arg = until_nul(arg);
+pub(super) fn truncate_for_error(arg: &[u8], bytes_max: usize) -> &[u8] {
+    let arg = truncate_at_nul(arg);
     &arg[..arg.len().min(bytes_max)]
 }
 
 #[cold]
-pub(super) fn unknown_command(args: Args<'_>) -> CommandError {
+pub(super) fn unknown_command_error(args: Args<'_>) -> CommandError {
     let mut list: Vec<u8> = Vec::new();
     for arg in args.iter_from(1) {
         if list.len() >= QUOTED_BYTES_MAX {
@@ -132,11 +132,11 @@ pub(super) fn unknown_command(args: Args<'_>) -> CommandError {
         }
         let remaining = QUOTED_BYTES_MAX - list.len();
         list.push(b'\'');
-        list.extend_from_slice(quoted(arg, remaining));
+        list.extend_from_slice(truncate_for_error(arg, remaining));
         list.extend_from_slice(b"' ");
     }
     let mut text = b"ERR unknown command '".to_vec();
-    text.extend_from_slice(quoted(args.get(0), QUOTED_BYTES_MAX));
+    text.extend_from_slice(truncate_for_error(args.get(0), QUOTED_BYTES_MAX));
     text.extend_from_slice(b"', with args beginning with: ");
     text.extend(list);
     CommandError::new(text)

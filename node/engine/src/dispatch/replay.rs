@@ -1,7 +1,7 @@
 //! Replays commands from the AOF. They were already checked when they first ran.
 
 use super::resolve::resolve_and_check_arity;
-use crate::clients::{Session, Waiting};
+use crate::clients::{Session, WaitReason};
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
 use crate::commands::handler;
@@ -19,7 +19,7 @@ pub fn replay(
     reply: &mut Reply,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
-    let entry = resolve_and_check_arity(core.server.stored_command(args.get(0)), args)?;
+    let entry = resolve_and_check_arity(core.server.lookup_stored_command(args.get(0)), args)?;
     let Core { keyspace, server, .. } = core;
     let now = server.now;
     let mark = reply.mark();
@@ -40,10 +40,10 @@ pub fn replay(
     };
     let result = handler(entry.id)(&mut call);
     reply.truncate(mark);
-    if session.waiting == Waiting::Keys {
+    if session.waiting == WaitReason::Keys {
         server.blocking.unblock(&mut server.changes, session);
     }
-    session.waiting = Waiting::No;
+    session.waiting = WaitReason::No;
     server.dispatch_changes(keyspace);
     result
 }

@@ -1,6 +1,6 @@
 //! Resolves a request to its command table entry and validates its arity.
 
-use super::reject::unknown_command;
+use super::reject::unknown_command_error;
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, Entry, Flags};
 use crate::commands::resolve_subcommand;
@@ -8,7 +8,7 @@ use crate::resp::Args;
 use crate::server::Core;
 
 /// The flags of commands that read or write keys.
-const KEYSPACE: Flags = Flags::READONLY.union(Flags::WRITE).union(Flags::MAY_REPLICATE);
+const KEYSPACE_FLAGS: Flags = Flags::READONLY.union(Flags::WRITE).union(Flags::MAY_REPLICATE);
 
 /// Resolves the command, and checks its arity and that this client may send it.
 #[inline(always)]
@@ -20,7 +20,7 @@ pub(super) fn resolve(
 ) -> Result<Entry, CommandError> {
     core.server.check_authenticated(session, entry)?;
     let entry = resolve_and_check_arity(entry, args)?;
-    if session.flags.contains(SessionFlags::MONITOR) && entry.spec.flags.intersects(KEYSPACE) {
+    if session.flags.contains(SessionFlags::MONITOR) && entry.spec.flags.intersects(KEYSPACE_FLAGS) {
         return Err(CommandError::from_static("ERR Replica can't interact with the keyspace"));
     }
     Ok(entry)
@@ -30,7 +30,7 @@ pub(super) fn resolve(
 #[inline(always)]
 pub(super) fn resolve_and_check_arity(entry: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
     let Some(first) = entry else {
-        return Err(unknown_command(args));
+        return Err(unknown_command_error(args));
     };
     let entry = resolve_subcommand(first, args)
         .ok_or_else(|| CommandError::unknown_subcommand(first.spec.name, args.get(1)))?;

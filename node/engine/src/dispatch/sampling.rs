@@ -1,6 +1,6 @@
 //! Counts the keys of sampled requests for hot-key detection.
 
-use super::prepared::Prepared;
+use super::prepared::PreparedRequest;
 use super::resolve::resolve_and_check_arity;
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{FirstKey, Flags, KeyFlags, for_each_key};
@@ -12,7 +12,13 @@ use crate::server::Core;
 
 /// Counts the keys that a sampled request is about to access. The sample represents `weight` requests.
 #[cold]
-pub fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, weight: f64) {
+pub fn count_keys(
+    core: &mut Core,
+    session: &Session,
+    args: Args<'_>,
+    prepared: &PreparedRequest,
+    weight: f64,
+) {
     let Ok(entry) = resolve_and_check_arity(prepared.entry, args) else { return };
     let mut keys: Vec<(AccessType, usize)> = Vec::new();
     let found = for_each_key(entry.spec, args, |flags, index| {
@@ -24,7 +30,7 @@ pub fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: 
         }
     });
     if found.is_ok() {
-        count(core, session, args, prepared, &keys, weight);
+        record_key_accesses(core, session, args, prepared, &keys, weight);
     }
 }
 
@@ -34,21 +40,21 @@ pub fn count_memcached_keys(
     core: &mut Core,
     session: &Session,
     args: Args<'_>,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
     weight: f64,
 ) {
     let (Some(entry), Some(_)) = (prepared.entry, prepared.first_key) else { return };
     let end = if find(args.get(0)).is_some_and(|verb| verb.kind == Kind::MultiKey) { args.len() } else { 2 };
     let key_use = if entry.spec.flags.contains(Flags::WRITE) { AccessType::Write } else { AccessType::Read };
     let keys: Vec<(AccessType, usize)> = (1..end).map(|index| (key_use, index)).collect();
-    count(core, session, args, prepared, &keys, weight);
+    record_key_accesses(core, session, args, prepared, &keys, weight);
 }
 
-fn count(
+fn record_key_accesses(
     core: &mut Core,
     session: &Session,
     args: Args<'_>,
-    prepared: &Prepared,
+    prepared: &PreparedRequest,
     keys: &[(AccessType, usize)],
     weight: f64,
 ) {
@@ -74,7 +80,7 @@ fn count(
             // The request will be redirected to another node.
             continue;
         }
-        server.hot_keys.count(session.db, key.bytes, key_use, weight, server.now.monotonic_us);
+        server.hot_keys.record_access(session.db, key.bytes, key_use, weight, server.now.monotonic_us);
         if key_use == AccessType::Write
             && let Some(entry) = keyspace.database(session.db).find(&key)
         {

@@ -2,7 +2,7 @@
 
 use super::eviction::evict_if_needed;
 use super::reject::reject;
-use crate::clients::{Session, SessionFlags, Waiting};
+use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::{Outcome, execute};
 use crate::keyspace::ExpiryMode;
@@ -24,12 +24,12 @@ pub(super) fn run_from_source(
     let slot = first_key.map(|key| key.slot);
     if core.server.scripts.is_busy() {
         // A running script must not see the data change.
-        core.server.snapshots.wait(session.key);
-        session.waiting = Waiting::Snapshot;
+        core.server.snapshots.add_waiter(session.key);
+        session.waiting = WaitReason::Snapshot;
         return Outcome::Postponed;
     }
     if core.server.pauses.is_active() && core.server.is_paused_for(spec.flags, slot) {
-        session.waiting = Waiting::Pause;
+        session.waiting = WaitReason::Pause;
         return Outcome::Postponed;
     }
     let permitted = check_importing(core, session, slot)
@@ -56,7 +56,7 @@ pub(super) fn run_from_source(
         *count = before;
     }
     if outcome == Outcome::Done && spec.name != "cluster|importlink" {
-        if server.stats.command(entry.id).failed == failures || is_optional(spec.name) {
+        if server.stats.command(entry.id).failed == failures || is_failure_tolerated(spec.name) {
             reply.truncate(mark);
         } else {
             session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
@@ -68,7 +68,7 @@ pub(super) fn run_from_source(
 /// Checks that `slot` is being imported over this connection.
 fn check_importing(core: &Core, session: &Session, slot: Option<SlotIndex>) -> Result<(), CommandError> {
     match slot {
-        Some(slot) if !core.server.imports.is_from(session.key, slot) => {
+        Some(slot) if !core.server.imports.is_importing_from(session.key, slot) => {
             Err(CommandError::new(format!("ERR slot {} is not being imported", slot.get())))
         }
         _ => Ok(()),
@@ -77,6 +77,6 @@ fn check_importing(core: &Core, session: &Session, slot: Option<SlotIndex>) -> R
 
 /// Returns whether the command may fail without aborting the migration. This node may already have a function
 /// library, or can do without it.
-fn is_optional(name: &str) -> bool {
+fn is_failure_tolerated(name: &str) -> bool {
     name == "function|load"
 }

@@ -75,7 +75,7 @@ impl Engine {
     }
 
     fn continue_export(&mut self) -> Result<(), EngineError> {
-        self.core.export_turn(true);
+        self.core.advance_export(true);
         self.reactor.waker().wake();
         Ok(self.reactor.run_post_batch(&mut self.core)?)
     }

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use super::{Engine, EngineError};
 use crate::clock::Now;
-use crate::loading::{AofStart, RdbFile};
+use crate::loading::{AofStartupJob, RdbFile};
 use crate::rdb::read::LoadOptions;
-use crate::server::{Job, LoadCause, LoadError, Progress};
+use crate::server::{Job, LoadError, LoadErrorCause, Progress};
 
 impl Engine {
     /// Starts loading an RDB file. Loading continues in later calls to [`Engine::turn`], and clients get
@@ -31,9 +31,9 @@ impl Engine {
     /// The manifest is corrupt, a file listed in it is missing, or the engine is closed.
     pub fn load_aof(&mut self, dump: Option<&Path>) -> Result<(), EngineError> {
         let config = &self.core.server.config;
-        let job = AofStart::open(config, true, dump).map_err(|error| LoadError {
+        let job = AofStartupJob::open(config, true, dump).map_err(|error| LoadError {
             path: config.directory().join(&config.aof.dir_name),
-            cause: LoadCause::Aof(error),
+            cause: LoadErrorCause::Aof(error),
         })?;
         self.load(Box::new(job))
     }
@@ -46,7 +46,7 @@ impl Engine {
         self.ensure_open()?;
         let now = Now::read();
         self.core.server.loading.begin(job, now);
-        Ok(self.reactor.tick_soon()?)
+        Ok(self.reactor.schedule_early_tick()?)
     }
 
     /// Returns whether data is being loaded.

@@ -6,12 +6,12 @@ use std::os::fd::BorrowedFd;
 use rustix::net::{SocketAddrUnix, getsockname};
 
 use super::{Engine, EngineError};
-use crate::reactor::plain_clients_len;
+use crate::reactor::count_plain_clients;
 
 impl Engine {
     /// Marks this node as a cluster member: the cluster map decides what it owns, even though it does not use
     /// hash slots.
-    pub fn join_charter(&mut self) {
+    pub fn mark_cluster_member(&mut self) {
         self.core.server.is_member = true;
         self.core.server.config.tls.is_member = true;
     }
@@ -26,7 +26,7 @@ impl Engine {
         if let Some(path) = local.as_ref().and_then(SocketAddrUnix::path_bytes) {
             self.core.server.plain_unix_socket = String::from_utf8_lossy(path).into_owned();
         }
-        self.reactor.hold_plain(socket.try_clone_to_owned()?, None);
+        self.reactor.add_plain_socket(socket.try_clone_to_owned()?, None);
         Ok(())
     }
 
@@ -48,7 +48,7 @@ impl Engine {
         if let Some(local) = local.and_then(|local| SocketAddr::try_from(local).ok()) {
             self.core.server.memcached_ports.push((local.port(), database));
         }
-        self.reactor.hold_plain(socket.try_clone_to_owned()?, Some(database));
+        self.reactor.add_plain_socket(socket.try_clone_to_owned()?, Some(database));
         Ok(())
     }
 
@@ -58,7 +58,7 @@ impl Engine {
     /// The sockets can't be polled, or the engine is closed.
     pub fn open_plain_port(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
-        self.reactor.accept_plain(true)?;
+        self.reactor.set_plain_accepting(true)?;
         self.core.server.serves_plain_port = true;
         Ok(())
     }
@@ -93,7 +93,7 @@ impl Engine {
     }
 
     /// Returns the number of clients connected through the plain port.
-    pub fn plain_clients_len(&self) -> usize {
-        plain_clients_len(&self.core)
+    pub fn plain_client_count(&self) -> usize {
+        count_plain_clients(&self.core)
     }
 }

@@ -4,7 +4,7 @@
 use std::os::fd::BorrowedFd;
 
 use super::{Engine, EngineError};
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::links::ClosedLink;
 use crate::pubsub::AnnouncementBatch;
 
@@ -39,8 +39,8 @@ impl Engine {
 
     /// Records that the bus connection was lost. New subscriptions wait a bounded time for a reconnect before
     /// they are confirmed.
-    pub fn bus_lost(&mut self) {
-        self.core.server.pubsub.announcements.bus_lost();
+    pub fn on_bus_lost(&mut self) {
+        self.core.server.pubsub.announcements.on_bus_lost();
     }
 
     /// Takes the next batch of subscription changes to announce, if any.
@@ -63,7 +63,7 @@ impl Engine {
         &mut self,
         node_id: &str,
         link: &str,
-        topic: Topic,
+        topic: SubscriptionKind,
         added: &[&[u8]],
         removed: &[&[u8]],
     ) {

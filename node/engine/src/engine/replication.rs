@@ -7,7 +7,7 @@ use crate::replication::{Handshake, ReplicationEvent};
 use crate::tls::Transport;
 
 impl Engine {
-    /// Makes this node a replica of the primary at this address. [`Engine::follow`] supplies the connection.
+    /// Makes this node a replica of the primary at this address. [`Engine::attach_primary_link`] supplies the connection.
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
@@ -36,7 +36,7 @@ impl Engine {
         let (socket, tls) = (fd.try_clone_to_owned()?, self.take_pending_tls(fd));
         self.abort_script();
         let transport = tls.map_or(Transport::Plaintext, |stream| Transport::Tls(Box::new(stream)));
-        Ok(self.reactor.follow(&mut self.core, socket, transport, handshake, received)?)
+        Ok(self.reactor.attach_primary_link(&mut self.core, socket, transport, handshake, received)?)
     }
 
     /// Records that the data is that of the primary in this version of the shard's cluster map entry.

@@ -3,10 +3,10 @@
 use super::{Engine, EngineError};
 use crate::clients::{ReplicaState, WritePause};
 use crate::clock::Now;
-use crate::disk::PageCache;
+use crate::disk::PageCachePolicy;
 use crate::replication::InSyncReplicas;
 use crate::server::Core;
-use crate::server::snapshots::{begin_as as begin_save_as, cancel};
+use crate::server::snapshots::{begin_bgsave_as as begin_save_as, cancel_snapshot};
 use crate::snapshot::Purpose;
 
 impl Engine {
@@ -27,7 +27,7 @@ impl Engine {
             server.shutdown_deadline_us = Some(Now::read().monotonic_us + remaining_ms * 1_000);
         }
         server.replication.acknowledgement_wanted = true;
-        if reason == WritePause::HANDOVER {
+        if reason == WritePause::SWITCHOVER {
             // Append the acknowledgement request now, so that it is the last entry in the stream.
             server.flush_stream();
         }
@@ -42,7 +42,7 @@ impl Engine {
     /// The engine is closed.
     pub fn resume_writes(&mut self, reason: WritePause) -> Result<(), EngineError> {
         self.ensure_open()?;
-        if reason != WritePause::HANDOVER {
+        if reason != WritePause::SWITCHOVER {
             self.core.server.replication.is_stream_ended = false;
             self.core.server.shutdown_deadline_us = None;
         }
@@ -97,10 +97,10 @@ impl Engine {
         self.abort_script();
         let Core { keyspace, server, .. } = &mut self.core;
         server.now = Now::read();
-        cancel(keyspace, server, Purpose::Save);
-        cancel(keyspace, server, Purpose::Rewrite);
+        cancel_snapshot(keyspace, server, Purpose::Save);
+        cancel_snapshot(keyspace, server, Purpose::Rewrite);
         let name = name.map_or_else(|| server.config.dbfilename.clone(), ToOwned::to_owned);
-        if let Err(error) = begin_save_as(keyspace, server, &name, PageCache::Keep) {
+        if let Err(error) = begin_save_as(keyspace, server, &name, PageCachePolicy::Keep) {
             self.resume_writes(WritePause::SHUTDOWN | WritePause::FINAL_SAVE)?;
             return Err(EngineError::Invalid(error.to_string()));
         }
@@ -121,7 +121,7 @@ impl Engine {
         self.abort_script();
         let Core { keyspace, server, .. } = &mut self.core;
         server.now = Now::read();
-        cancel(keyspace, server, Purpose::Save);
+        cancel_snapshot(keyspace, server, Purpose::Save);
         server.aof.rewrites.scheduled |= !server.aof.rewrites.is_running();
         self.reactor.waker().wake();
         Ok(())

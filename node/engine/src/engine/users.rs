@@ -11,7 +11,7 @@ impl Engine {
     /// The file is invalid. The error lists every problem, and the users are unchanged.
     pub fn load_users(&mut self, text: &[u8], path: &str) -> Result<(), EngineError> {
         let server = &mut self.core.server;
-        let users = Users::parse(text, path, server.acl_basis())
+        let users = Users::parse(text, path, server.acl_rule_context())
             .map_err(|errors| EngineError::Invalid(String::from_utf8_lossy(&errors).into_owned()))?;
         server.access.load_users(&mut server.clients, users, &server.config.requirepass);
         Ok(())

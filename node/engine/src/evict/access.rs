@@ -12,7 +12,7 @@ use super::policy::{AccessMetric, Policy};
 use super::queue_budget::QueueBudget;
 use super::s3fifo::S3Fifo;
 use super::tinylfu::TinyLfu;
-use super::weight::{new_weight, weight};
+use super::weight::{weight, weight_of_new_value};
 use crate::clock::Rng;
 use crate::keyspace::{EntryRef, HashedKey, NewValue};
 
@@ -159,19 +159,20 @@ impl AccessClock {
         };
         if evictable && is_enqueued {
             self.pending_collection = matches!(value, NewValue::Object(_)).then(|| QueuedKey::new(db, key));
-            let bytes = if self.pending_collection.is_some() { 0 } else { new_weight(key.bytes, value) };
+            let bytes =
+                if self.pending_collection.is_some() { 0 } else { weight_of_new_value(key.bytes, value) };
             self.admission_queue.record_added(bytes);
             self.admission_queue.push(db, key);
-            self.queue_budget.enqueue(bytes);
+            self.queue_budget.record_enqueue(bytes);
         } else {
-            self.queue_budget.bypass(new_weight(key.bytes, value));
+            self.queue_budget.record_bypass(weight_of_new_value(key.bytes, value));
         }
         bits
     }
 
     /// Whether the policy has a queue of new keys that is sized in bytes.
     #[inline]
-    fn weighs_keys(&self) -> bool {
+    fn tracks_key_sizes(&self) -> bool {
         matches!(self.tracked, AccessMetric::S3Fifo | AccessMetric::TinyLfu)
     }
 
@@ -179,7 +180,7 @@ impl AccessClock {
     fn is_queued(&self, entry: EntryRef<'_>) -> bool {
         let is_recent = if self.tracked == AccessMetric::S3Fifo {
             let position = self.s3fifo.position(entry.access_bits());
-            !position.is_main && !self.s3fifo.is_due(position)
+            !position.is_main && !self.s3fifo.is_at_small_queue_tail(position)
         } else {
             self.tinylfu.age(entry.access_bits()) < self.tinylfu.window_length()
         };
@@ -188,11 +189,11 @@ impl AccessClock {
 
     /// Returns the new access bits of a key whose value is overwritten with `value`.
     #[inline]
-    pub fn overwrite(&mut self, old: EntryRef<'_>, value: &NewValue<'_>) -> u32 {
-        if self.weighs_keys() {
-            let (before, after) = (weight(old), new_weight(old.key(), value));
+    pub fn bits_after_overwrite(&mut self, old: EntryRef<'_>, value: &NewValue<'_>) -> u32 {
+        if self.tracks_key_sizes() {
+            let (before, after) = (weight(old), weight_of_new_value(old.key(), value));
             if before.abs_diff(after) >= RESIZE_BYTES_MIN {
-                self.resize(old, before, after);
+                self.record_resize(old, before, after);
             }
         }
         self.touch_modified(old.access_bits())
@@ -201,10 +202,10 @@ impl AccessClock {
     /// Accounts for a key that was deleted or has expired.
     #[inline]
     pub fn record_removal(&mut self, entry: EntryRef<'_>) {
-        if self.weighs_keys() {
+        if self.tracks_key_sizes() {
             let bytes = weight(entry);
             if bytes >= RESIZE_BYTES_MIN {
-                self.resize(entry, bytes, 0);
+                self.record_resize(entry, bytes, 0);
             }
         }
     }
@@ -212,20 +213,20 @@ impl AccessClock {
     /// Accounts for a key that was evicted.
     #[inline]
     pub fn record_eviction(&mut self, entry: EntryRef<'_>) {
-        if self.weighs_keys() {
+        if self.tracks_key_sizes() {
             let bytes = weight(entry);
-            self.queue_budget.free(bytes);
+            self.queue_budget.record_eviction(bytes);
             self.admission_queue.record_freed(bytes);
         }
     }
 
     #[cold]
-    fn resize(&mut self, entry: EntryRef<'_>, before_bytes: u64, after_bytes: u64) {
+    fn record_resize(&mut self, entry: EntryRef<'_>, before_bytes: u64, after_bytes: u64) {
         let bytes = before_bytes.abs_diff(after_bytes);
         match (self.is_queued(entry), after_bytes > before_bytes) {
-            (true, true) => self.queue_budget.grow(bytes),
-            (true, false) => self.queue_budget.vacate(bytes),
-            (false, true) => self.queue_budget.bypass(bytes),
+            (true, true) => self.queue_budget.record_growth(bytes),
+            (true, false) => self.queue_budget.record_early_removal(bytes),
+            (false, true) => self.queue_budget.record_bypass(bytes),
             (false, false) => {}
         }
     }
@@ -252,7 +253,7 @@ impl AccessClock {
         let mut count = self.decayed_lfu_count(bits);
         let above_initial = u32::from(count.saturating_sub(LFU_COUNT_INITIAL));
         let probability = 1.0 / (f64::from(above_initial) * f64::from(self.log_factor) + 1.0);
-        if count < u8::MAX && self.rng.unit() < probability {
+        if count < u8::MAX && self.rng.next_f64() < probability {
             count += 1;
         }
         self.lfu_bits(count)
@@ -308,7 +309,7 @@ mod tests {
     use super::*;
     use crate::keyspace::KeyHasher;
 
-    fn lfu(log_factor: u32, decay_minutes: u32) -> AccessClock {
+    fn lfu_clock(log_factor: u32, decay_minutes: u32) -> AccessClock {
         let mut clock = AccessClock::new(1);
         clock.configure(Policy::AllKeysLfu, log_factor, decay_minutes);
         clock
@@ -326,7 +327,7 @@ mod tests {
 
     #[test]
     fn lfu_counter_grows_logarithmically() {
-        let mut clock = lfu(10, 1);
+        let mut clock = lfu_clock(10, 1);
         let mut bits =
             clock.initial_bits(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
         assert_eq!(clock.frequency(bits), 5);
@@ -345,7 +346,7 @@ mod tests {
 
     #[test]
     fn lfu_counter_decrements_once_per_decay_period() {
-        let mut clock = lfu(10, 2);
+        let mut clock = lfu_clock(10, 2);
         clock.set_time(65_530 * MINUTE_MS);
         let bits = clock.bits_with_frequency(10);
         clock.set_time(65_537 * MINUTE_MS);

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::sweep::Scope;
+use super::sweep::EvictionScope;
 use super::weight::weight;
 use crate::keyspace::{HashedKey, Keyspace, ORDER_BITS};
 use crate::slot::{SLOT_COUNT, SlotIndex};
@@ -16,11 +16,11 @@ const CHUNK_LEN: usize = 64;
 /// Overdue keys are retained up to `1 / DUE_PART` of the target length.
 const OVERDUE_DIVISOR: usize = 8;
 /// How many keys ahead the slot's table, its cells and the entry are prefetched. Each stage reads what the previous one loaded.
-const TABLE_AHEAD: usize = 9;
-const CELLS_AHEAD: usize = 6;
-const ENTRY_AHEAD: usize = 3;
+const TABLE_PREFETCH_DISTANCE: usize = 9;
+const CELLS_PREFETCH_DISTANCE: usize = 6;
+const ENTRY_PREFETCH_DISTANCE: usize = 3;
 /// Maximum number of queued keys tried per eviction. Many of them may have been deleted in the meantime.
-pub const TRIES_MAX: usize = 64;
+pub const ATTEMPTS_MAX: usize = 64;
 /// Capacity that the key buffer retains for reuse.
 const KEY_BUFFER_CAPACITY: usize = 256;
 
@@ -107,7 +107,7 @@ impl AdmissionQueue {
 
     /// Whether the oldest key is due to leave the queue.
     #[inline]
-    pub fn has_due(&self) -> bool {
+    pub fn has_due_key(&self) -> bool {
         self.target_len > 0 && self.len > self.target_len
     }
 
@@ -130,17 +130,17 @@ impl AdmissionQueue {
 /// Accounts for the size of a collection that the last command created. The collection was still empty when
 /// it was queued.
 #[inline]
-pub fn weigh_new_collection(keyspace: &mut Keyspace) {
+pub fn record_new_collection_size(keyspace: &mut Keyspace) {
     if let Some(newest) = keyspace.access_clock.pending_collection {
-        weigh(keyspace, newest);
+        record_collection_size(keyspace, newest);
     }
 }
 
 #[cold]
-fn weigh(keyspace: &mut Keyspace, newest: QueuedKey) {
+fn record_collection_size(keyspace: &mut Keyspace, newest: QueuedKey) {
     let HashedKey { slot, hash, .. } = newest.key();
     let bytes = keyspace.database(newest.db()).find_by_hash(slot, hash).map_or(0, weight);
-    keyspace.access_clock.queue_budget.grow(bytes);
+    keyspace.access_clock.queue_budget.record_growth(bytes);
     keyspace.access_clock.admission_queue.record_added(bytes);
     keyspace.access_clock.pending_collection = None;
 }
@@ -159,19 +159,19 @@ pub struct DequeuedKey<'a> {
 /// or is not evictable.
 pub fn pop_oldest<'a>(
     keyspace: &mut Keyspace,
-    scope: Scope,
+    scope: EvictionScope,
     name: &'a mut Vec<u8>,
 ) -> Option<DequeuedKey<'a>> {
     let oldest = keyspace.access_clock.admission_queue.pop()?;
     let clock = &keyspace.access_clock;
-    if let Some(upcoming) = clock.admission_queue.get(TABLE_AHEAD) {
+    if let Some(upcoming) = clock.admission_queue.get(TABLE_PREFETCH_DISTANCE) {
         keyspace.database(upcoming.db()).prefetch_table(upcoming.key().slot);
     }
-    if let Some(upcoming) = clock.admission_queue.get(CELLS_AHEAD) {
+    if let Some(upcoming) = clock.admission_queue.get(CELLS_PREFETCH_DISTANCE) {
         keyspace.database(upcoming.db()).prefetch(&upcoming.key());
         clock.prefetch(upcoming.key().hash);
     }
-    if let Some(upcoming) = clock.admission_queue.get(ENTRY_AHEAD) {
+    if let Some(upcoming) = clock.admission_queue.get(ENTRY_PREFETCH_DISTANCE) {
         let database = keyspace.database(upcoming.db());
         database.prefetch_entry(&upcoming.key());
         database.prefetch_insert(&upcoming.key());
@@ -196,7 +196,7 @@ mod tests {
     use crate::slot::SlotSet;
     use crate::testing::Node;
 
-    const ALL: Scope = Scope { volatile_only: false, samples: 5 };
+    const ALL_KEYS_SCOPE: EvictionScope = EvictionScope { volatile_only: false, samples: 5 };
 
     fn node_with_queue(length: u64) -> Node {
         let mut node = Node::standalone();
@@ -206,9 +206,9 @@ mod tests {
     }
 
     /// Pops all due keys and returns the database and name of each.
-    fn pop_due_keys(node: &mut Node, scope: Scope) -> Vec<String> {
+    fn pop_due_keys(node: &mut Node, scope: EvictionScope) -> Vec<String> {
         let (keyspace, mut name, mut names) = (&mut node.core.keyspace, Vec::new(), Vec::new());
-        while keyspace.access_clock.admission_queue.has_due() {
+        while keyspace.access_clock.admission_queue.has_due_key() {
             let dequeued = pop_oldest(keyspace, scope, &mut name);
             names.extend(
                 dequeued.map(|dequeued| format!("{} {}", dequeued.db, dequeued.key.bytes.escape_ascii())),
@@ -227,7 +227,7 @@ mod tests {
         }
         node.run("DEL 2");
         let expected = (0..100).filter(|index| *index != 2).map(|index| format!("{} {index}", index % 3));
-        assert_eq!(pop_due_keys(&mut node, ALL), expected.collect::<Vec<_>>());
+        assert_eq!(pop_due_keys(&mut node, ALL_KEYS_SCOPE), expected.collect::<Vec<_>>());
     }
 
     #[test]
@@ -240,18 +240,21 @@ mod tests {
         let mut hidden = SlotSet::default();
         hidden.insert(node.core.keyspace.hash_key(b"arriving").slot);
         node.core.keyspace.hide_slots(Some(&hidden));
-        assert_eq!(pop_due_keys(&mut node, Scope { volatile_only: true, ..ALL }), ["0 expiring"]);
+        assert_eq!(
+            pop_due_keys(&mut node, EvictionScope { volatile_only: true, ..ALL_KEYS_SCOPE }),
+            ["0 expiring"]
+        );
     }
 
     #[test]
-    fn unconsumed_queue_stays_bounded_and_drains_at_length_zero() {
+    fn unconsumed_queue_is_bounded_by_its_target_length() {
         let key = HashedKey { bytes: b"", slot: SlotIndex::new(7).unwrap(), hash: u64::MAX };
         let mut queue = AdmissionQueue::default();
         for (length, chunks_max) in [(0, 0), (8_000, 145), (800, 18), (0, 1)] {
             queue.set_target_len(length);
             (0..20_000).for_each(|_| queue.push(1_025, &key));
             assert!(queue.chunks.len() <= chunks_max, "{length}: {}", queue.chunks.len());
-            assert_eq!(queue.has_due(), length > 0);
+            assert_eq!(queue.has_due_key(), length > 0);
         }
         let queued = QueuedKey::new(1_025, &key);
         assert_eq!((queued.db(), queued.key().slot, queued.key().hash), (1, key.slot, HASH_MASK));

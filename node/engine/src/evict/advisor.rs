@@ -171,12 +171,12 @@ mod tests {
     use crate::evict::{Evictor, SampledEvictor};
     use crate::keyspace::{Keys, Keyspace, KeyspaceStats, NewExpiry, NewValue};
 
-    const KEYS: u64 = 100_000;
-    const REQUESTS: usize = 300_000;
+    const KEY_COUNT: u64 = 100_000;
+    const REQUEST_COUNT: usize = 300_000;
 
     /// Draws a key rank from a Zipf distribution with exponent 1.
     fn zipf(rng: &mut Rng) -> u64 {
-        ((KEYS as f64).powf(rng.unit()) - 1.0) as u64
+        ((KEY_COUNT as f64).powf(rng.next_f64()) - 1.0) as u64
     }
 
     /// Runs a cache-aside workload on a cache that holds `max_keys` keys. Returns the hit rate of the second half
@@ -192,13 +192,13 @@ mod tests {
         keyspace.access_clock.configure(policy, 10, 1);
         keyspace.effects.access_log.set_enabled(advisor.is_some());
         let mut half = KeyspaceStats::default();
-        for request in 0..REQUESTS {
+        for request in 0..REQUEST_COUNT {
             // 20,000 requests per second.
             let now_ms = request as u64 / 20;
             keyspace.access_clock.set_time(now_ms);
             let name = zipf(&mut rng).to_string();
             let mut keys = Keys::new(&mut keyspace, 0, 0, true);
-            let key = keys.key(name.as_bytes());
+            let key = keys.hash_key(name.as_bytes());
             if keys.read(&key).is_none() {
                 keys.set(&key, NewValue::Int(1), NewExpiry::None);
             }
@@ -221,7 +221,7 @@ mod tests {
                 };
                 advisor.replay(&keyspace.effects.access_log.take(usize::MAX), &conditions);
             }
-            if request == REQUESTS / 2 {
+            if request == REQUEST_COUNT / 2 {
                 half = keyspace.stats;
             }
         }
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn baseline_shadow_corrects_for_unpopular_sampled_keys() {
+    fn hit_rate_estimate_corrects_for_sampling_bias() {
         // No sampled key is requested twice, while the real cache has a hit rate of 40%.
         let (mut advisor, mut rng) = (Advisor::default(), Rng::from_seed(1));
         let (mut hits, mut misses) = (0, 0);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn estimate_is_close_to_measured_hit_rate_of_other_policy() {
+    fn hit_rate_estimate_for_another_policy_matches_its_measured_rate() {
         let mut advisor = Advisor::default();
         let (_, stats) = run_workload(Policy::AllKeysLru, 10_000, Some(&mut advisor));
         let estimates = advisor.estimates(stats.hits, stats.misses);

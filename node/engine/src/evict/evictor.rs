@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_budget_ranges_from_zero_to_unlimited_with_tenacity() {
+    fn eviction_time_budget_scales_with_tenacity() {
         assert_eq!(time_budget_us(0), Some(0));
         assert_eq!(time_budget_us(10), Some(500));
         assert_eq!(time_budget_us(11), Some(575));

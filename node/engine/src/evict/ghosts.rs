@@ -3,7 +3,7 @@
 use crate::keyspace::prefetch;
 
 /// Ghost entries per bucket. Together with the bucket's epoch, they fill one cache line.
-const WAYS: usize = 31;
+const ENTRIES_PER_BUCKET: usize = 31;
 /// The table is rebuilt when the requested size differs from the current size by more than `1 / MISFIT_PART`.
 const RESIZE_TOLERANCE_DIVISOR: usize = 4;
 const FREQUENCY_SHIFT: u32 = 12;
@@ -32,13 +32,13 @@ pub struct Ghost {
 #[repr(align(64))]
 struct Bucket {
     /// Each entry holds an access count and a 12-bit hash tag. Newest first; 0 marks an empty entry.
-    ghosts: [u16; WAYS],
+    ghosts: [u16; ENTRIES_PER_BUCKET],
     /// The epoch in which the bucket was last aged. Access counts are halved once per epoch.
     epoch: u16,
 }
 
 impl Bucket {
-    fn age(&mut self, epoch: u16) {
+    fn decay_frequencies(&mut self, epoch: u16) {
         let halvings = u32::from(epoch.wrapping_sub(self.epoch)).min(u32::from(FREQUENCY_MAX));
         self.epoch = epoch;
         if halvings > 0 {
@@ -52,7 +52,7 @@ impl Bucket {
 impl GhostQueue {
     /// Resizes the table to hold about `ghosts` entries.
     pub fn resize(&mut self, ghosts: u64) {
-        let wanted = usize::try_from(ghosts).unwrap_or(usize::MAX).div_ceil(WAYS).max(1);
+        let wanted = usize::try_from(ghosts).unwrap_or(usize::MAX).div_ceil(ENTRIES_PER_BUCKET).max(1);
         let current = self.buckets.len();
         if current > 0 && wanted.abs_diff(current) <= current / RESIZE_TOLERANCE_DIVISOR {
             return;
@@ -68,7 +68,7 @@ impl GhostQueue {
     /// Inserts a hash with its access count, capped at [`FREQUENCY_MAX`].
     pub fn insert(&mut self, hash: u64, frequency: u8, epoch: u16) {
         let Some((bucket, tag)) = self.bucket(hash, epoch) else { return };
-        bucket.ghosts.copy_within(..WAYS - 1, 1);
+        bucket.ghosts.copy_within(..ENTRIES_PER_BUCKET - 1, 1);
         bucket.ghosts[0] = tag | u16::from(frequency.min(FREQUENCY_MAX)) << FREQUENCY_SHIFT;
     }
 
@@ -83,29 +83,29 @@ impl GhostQueue {
         let index = bucket.ghosts.iter().position(|ghost| ghost & TAG_MASK == tag)?;
         let frequency = (bucket.ghosts[index] >> FREQUENCY_SHIFT) as u8;
         bucket.ghosts.copy_within(index + 1.., index);
-        bucket.ghosts[WAYS - 1] = 0;
+        bucket.ghosts[ENTRIES_PER_BUCKET - 1] = 0;
         Some(Ghost { frequency, evictions_since: (index * self.buckets.len()) as u64 })
     }
 
     /// Prefetches the bucket for `hash`.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
-        if let Some(bucket) = self.buckets.get(self.index(hash)) {
+        if let Some(bucket) = self.buckets.get(self.bucket_index(hash)) {
             prefetch(std::ptr::from_ref(bucket).cast());
         }
     }
 
     /// Returns the bucket index, taken from the upper half of the hash. The lowest bits form the tag.
     #[inline]
-    fn index(&self, hash: u64) -> usize {
+    fn bucket_index(&self, hash: u64) -> usize {
         (((hash >> 32) * self.buckets.len() as u64) >> 32) as usize
     }
 
     #[inline]
     fn bucket(&mut self, hash: u64, epoch: u16) -> Option<(&mut Bucket, u16)> {
-        let index = self.index(hash);
+        let index = self.bucket_index(hash);
         let bucket = self.buckets.get_mut(index)?;
-        bucket.age(epoch);
+        bucket.decay_frequencies(epoch);
         Some((bucket, (hash as u16 & TAG_MASK).max(1)))
     }
 }
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn recent_hashes_are_found_once_and_old_ones_are_dropped() {
+    fn ghost_queue_returns_recent_hashes_once_and_drops_old_ones() {
         let mut ghosts = GhostQueue::default();
         assert_eq!(ghosts.take(7, 0), None);
         ghosts.resize(10_000);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn recent_hashes_survive_a_resize() {
+    fn recent_ghost_entries_survive_a_resize() {
         let mut ghosts = GhostQueue::default();
         ghosts.resize(1_000);
         hashes(2, 500).for_each(|hash| ghosts.insert(hash, 0, 0));

@@ -9,10 +9,10 @@ use crate::keyspace::Effect;
 use crate::testing::Node;
 
 const POLICIES: [&str; 2] = ["allkeys-s3fifo", "allkeys-wtinylfu"];
-const SET: &str = "SET KEY VALUE";
+const SET_TEMPLATE: &str = "SET KEY VALUE";
 const LIMIT_BYTES: usize = 4_000_000;
-const LARGE: usize = 20_000;
-const SMALL: usize = 100;
+const LARGE_VALUE_BYTES: usize = 20_000;
+const SMALL_VALUE_BYTES: usize = 100;
 
 struct Cache {
     node: Node,
@@ -50,7 +50,7 @@ impl Cache {
             _ => arg.as_bytes(),
         });
         assert_ne!(self.node.run_binary(&args.collect::<Vec<_>>())[0], b'-');
-        super::weigh_new_collection(&mut self.node.core.keyspace);
+        super::record_new_collection_size(&mut self.node.core.keyspace);
         let size = self.bytes_of(key);
         self.used_bytes = self.used_bytes + size - self.sizes.insert(key.to_owned(), size).unwrap_or(0);
         while self.used_bytes > LIMIT_BYTES {
@@ -81,7 +81,7 @@ impl Cache {
         for key in (0..1_000).map(|index| format!("hot:{index}")) {
             if self.node.run(&format!("STRLEN {key}")) == ":0\r\n" {
                 misses += 1;
-                self.write(SET, &key, SMALL);
+                self.write(SET_TEMPLATE, &key, SMALL_VALUE_BYTES);
             }
         }
         misses
@@ -91,37 +91,37 @@ impl Cache {
 #[test]
 fn new_small_keys_survive_among_large_values() {
     for policy in POLICIES {
-        for command in [SET, "HSET KEY field VALUE", "RPUSH KEY VALUE"] {
+        for command in [SET_TEMPLATE, "HSET KEY field VALUE", "RPUSH KEY VALUE"] {
             let mut cache = Cache::new(policy);
-            cache.fill(command, "page", 300, LARGE);
-            cache.fill(SET, "session", 2_000, SMALL);
+            cache.fill(command, "page", 300, LARGE_VALUE_BYTES);
+            cache.fill(SET_TEMPLATE, "session", 2_000, SMALL_VALUE_BYTES);
             assert!(cache.count("session") >= 1_950, "{policy}, {command}: {}", cache.count("session"));
         }
     }
 }
 
 #[test]
-fn new_small_keys_survive_among_large_values_stored_under_another_policy() {
+fn new_small_keys_survive_among_large_values_after_a_policy_change() {
     for policy in POLICIES {
         let mut cache = Cache::new("allkeys-lru");
         cache.node.advance_ms(1_000);
-        cache.fill(SET, "page", 300, LARGE);
+        cache.fill(SET_TEMPLATE, "page", 300, LARGE_VALUE_BYTES);
         cache.set_policy(policy);
-        cache.fill(SET, "session", 2_000, SMALL);
+        cache.fill(SET_TEMPLATE, "session", 2_000, SMALL_VALUE_BYTES);
         assert!(cache.count("session") >= 1_950, "{policy}: {}", cache.count("session"));
     }
 }
 
 #[test]
-fn large_values_that_are_deleted_or_shrink_release_their_share_of_the_queue() {
+fn deleted_or_shrunk_values_release_their_queue_space() {
     for policy in POLICIES {
-        for command in ["DEL KEY", SET] {
+        for command in ["DEL KEY", SET_TEMPLATE] {
             let mut cache = Cache::new(policy);
-            cache.fill(SET, "page", 300, LARGE);
+            cache.fill(SET_TEMPLATE, "page", 300, LARGE_VALUE_BYTES);
             for index in 0..1_000 {
-                cache.write(SET, &format!("job:{index}"), LARGE);
+                cache.write(SET_TEMPLATE, &format!("job:{index}"), LARGE_VALUE_BYTES);
                 cache.write(command, &format!("job:{index}"), 1);
-                cache.write(SET, &format!("session:{index}"), SMALL);
+                cache.write(SET_TEMPLATE, &format!("session:{index}"), SMALL_VALUE_BYTES);
             }
             assert!(cache.count("session") >= 950, "{policy}, {command}: {}", cache.count("session"));
         }
@@ -132,11 +132,11 @@ fn large_values_that_are_deleted_or_shrink_release_their_share_of_the_queue() {
 fn unread_large_values_do_not_displace_hot_small_keys() {
     // Each value is large from the start, or is created small and then grows.
     let histories: [&[(&str, usize)]; 5] = [
-        &[(SET, LARGE)],
-        &[("HSET KEY field VALUE", LARGE)],
-        &[(SET, 1), (SET, LARGE)],
-        &[(SET, 1), ("APPEND KEY VALUE", LARGE)],
-        &[("RPUSH KEY VALUE", 1), ("RPUSH KEY VALUE", LARGE)],
+        &[(SET_TEMPLATE, LARGE_VALUE_BYTES)],
+        &[("HSET KEY field VALUE", LARGE_VALUE_BYTES)],
+        &[(SET_TEMPLATE, 1), (SET_TEMPLATE, LARGE_VALUE_BYTES)],
+        &[(SET_TEMPLATE, 1), ("APPEND KEY VALUE", LARGE_VALUE_BYTES)],
+        &[("RPUSH KEY VALUE", 1), ("RPUSH KEY VALUE", LARGE_VALUE_BYTES)],
     ];
     for policy in POLICIES {
         for history in histories {
@@ -160,9 +160,9 @@ fn unread_large_values_do_not_displace_hot_small_keys() {
 #[test]
 fn small_queue_holds_a_seventh_of_the_evictable_bytes() {
     let mut cache = Cache::new("volatile-s3fifo");
-    cache.fill(SET, "persistent", 100, LARGE);
-    cache.fill("SET KEY VALUE EX 1000", "page", 200, LARGE);
-    cache.fill("SET KEY VALUE EX 1000", "session", 6_000, SMALL);
+    cache.fill(SET_TEMPLATE, "persistent", 100, LARGE_VALUE_BYTES);
+    cache.fill("SET KEY VALUE EX 1000", "page", 200, LARGE_VALUE_BYTES);
+    cache.fill("SET KEY VALUE EX 1000", "session", 6_000, SMALL_VALUE_BYTES);
     let queue_bytes = cache.count("session") * cache.bytes_of("session:5999");
     assert!((LIMIT_BYTES / 18..LIMIT_BYTES / 10).contains(&queue_bytes), "{queue_bytes}");
 }

@@ -23,7 +23,7 @@ mod unevictable;
 mod weight;
 
 pub use access::{AccessClock, LFU_COUNT_INITIAL};
-pub use admission_queue::weigh_new_collection;
+pub use admission_queue::record_new_collection_size;
 pub use advisor::{Advisor, CacheConditions, Estimate};
 pub use evictor::{Evictor, NoCandidate, time_budget_us};
 pub use policy::{AccessMetric, Policy};

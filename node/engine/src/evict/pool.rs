@@ -4,7 +4,7 @@
 const POOL_SIZE: usize = 24;
 /// Once the pool has this many candidates, a key is added only if it outscores the worst one. Worse keys
 /// would mostly be displaced right away, and inserting a key costs more than scoring it.
-const SELECTIVE_THRESHOLD: usize = 12;
+const SCORE_FILTER_MIN_CANDIDATES: usize = 12;
 /// Capacity that a candidate's key buffer retains for reuse.
 const KEY_BUFFER_CAPACITY: usize = 256;
 
@@ -32,7 +32,7 @@ impl EvictionPool {
     /// Adds a key to the pool if its score is high enough. `address` is the address of its entry.
     #[inline]
     pub fn offer<'a>(&mut self, score: u64, db: usize, address: usize, key: impl FnOnce() -> &'a [u8]) {
-        if self.candidates.len() < SELECTIVE_THRESHOLD || score > self.candidates[0].score {
+        if self.candidates.len() < SCORE_FILTER_MIN_CANDIDATES || score > self.candidates[0].score {
             self.insert(score, db, address, key());
         }
     }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pool_retains_highest_scores_and_pops_them_in_descending_order() {
+    fn eviction_pool_pops_the_highest_scores_first() {
         let mut pool = EvictionPool::default();
         for index in 0..100u64 {
             let score = index * 37 % 100;

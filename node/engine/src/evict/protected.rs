@@ -21,7 +21,7 @@ impl ProtectedPatterns {
     /// separator, and the resulting pattern would protect nothing.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let args = split_args(text.as_bytes()).ok_or("Unbalanced quotes in configuration line")?;
-        if has_bare_comma(text) {
+        if has_unescaped_comma(text) {
             return Err(
                 "separate patterns with spaces, as in \"rq:* bull:*\"; to match a comma in a key, write \
                  [,]",
@@ -50,7 +50,7 @@ impl ProtectedPatterns {
 }
 
 /// Whether `text` contains a comma that is neither inside brackets nor escaped with a backslash.
-fn has_bare_comma(text: &str) -> bool {
+fn has_unescaped_comma(text: &str) -> bool {
     // After the last closing bracket, an opening bracket is a literal character.
     let tail_bytes = text.rsplit(']').next().map_or(0, str::len);
     let mut rest = text.chars();
@@ -94,7 +94,7 @@ mod tests {
         for text in ["bull:*,rq:*", "a, b", "[a],b", "[a,b", "[],b", "[a][b,c"] {
             assert!(ProtectedPatterns::parse(text).unwrap_err().starts_with("separate patterns"), "{text}");
         }
-        assert!(has_bare_comma(&format!("{},", "[".repeat(5_000_000))));
+        assert!(has_unescaped_comma(&format!("{},", "[".repeat(5_000_000))));
         for text in ["a[,]b", "a\\,b"] {
             assert!(ProtectedPatterns::parse(text).unwrap().matches(b"a,b"), "{text}");
         }

@@ -9,17 +9,17 @@
 use std::collections::VecDeque;
 
 /// Checkpoints taken per `maxmemory` bytes of new keys. This is also the number of checkpoints retained.
-const CHECKPOINTS: usize = 256;
+const CHECKPOINT_COUNT: usize = 256;
 /// Inserted and evicted bytes may differ by `maxmemory / TOLERANCE_PART`, plus one large value, before the
 /// difference counts as growth.
 const TOLERANCE_DIVISOR: u64 = 64;
-/// The allowance for a large value shrinks by one byte per `LARGEST_DECAY` bytes added or freed.
-const LARGEST_DECAY: u64 = 4;
+/// The allowance for a large value shrinks by one byte per `LARGE_VALUE_DECAY_DIVISOR` bytes added or freed.
+const LARGE_VALUE_DECAY_DIVISOR: u64 = 4;
 /// Deleted keys keep their position in the queue, so its length may exceed the number of keys in the cache,
 /// by at most this factor.
-const LENGTH_PER_KEY_MAX: u64 = 2;
+const QUEUE_ENTRIES_PER_KEY_MAX: u64 = 2;
 /// A computed length is reused until about `1 / REUSE_PART` of the queue has been replaced.
-const REUSE_DIVISOR: u64 = 256;
+const LENGTH_REFRESH_DIVISOR: u64 = 256;
 
 /// A result of [`QueueBudget::length`], and how long it may be reused.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,10 +65,10 @@ impl QueueBudget {
         if limit_bytes != self.limit_bytes {
             self.limit_bytes = limit_bytes;
             self.cached = CachedLength::default();
-            self.checkpoint();
+            self.add_checkpoint();
             if limit_bytes > 0 {
                 // Evictions caused by a lower limit are not growth.
-                self.bypass(before_bytes.saturating_sub(limit_bytes));
+                self.record_bypass(before_bytes.saturating_sub(limit_bytes));
             }
         }
     }
@@ -88,72 +88,72 @@ impl QueueBudget {
 
     /// Counts a key that enters the queue.
     #[inline]
-    pub fn enqueue(&mut self, bytes: u64) {
+    pub fn record_enqueue(&mut self, bytes: u64) {
         self.totals.keys += 1;
-        self.grow(bytes);
+        self.record_growth(bytes);
     }
 
     /// Counts the growth of a key in the queue.
     #[inline]
-    pub fn grow(&mut self, bytes: u64) {
-        self.advance(bytes);
-        self.bypass(bytes);
+    pub fn record_growth(&mut self, bytes: u64) {
+        self.add_queued_bytes(bytes);
+        self.record_bypass(bytes);
     }
 
     /// Counts bytes that are stored outside the queue.
     #[inline]
-    pub fn bypass(&mut self, bytes: u64) {
-        let tolerance = self.tolerance(bytes);
+    pub fn record_bypass(&mut self, bytes: u64) {
+        let tolerance = self.tolerance_bytes(bytes);
         self.balance_bytes = self.balance_bytes.saturating_sub_unsigned(bytes).max(-tolerance);
     }
 
     /// Counts bytes that leave the queue early because a queued key was deleted, expired or shrank.
-    pub fn vacate(&mut self, bytes: u64) {
+    pub fn record_early_removal(&mut self, bytes: u64) {
         self.vacant_bytes = (self.vacant_bytes + bytes).min(self.limit_bytes / 2);
-        self.free(bytes);
+        self.record_eviction(bytes);
     }
 
     /// Counts the bytes of an evicted key.
     #[inline]
-    pub fn free(&mut self, bytes: u64) {
-        let tolerance = self.tolerance(bytes);
+    pub fn record_eviction(&mut self, bytes: u64) {
+        let tolerance = self.tolerance_bytes(bytes);
         self.balance_bytes = self.balance_bytes.saturating_add_unsigned(bytes);
         if self.balance_bytes > tolerance {
-            self.advance(self.balance_bytes.abs_diff(tolerance));
+            self.add_queued_bytes(self.balance_bytes.abs_diff(tolerance));
             self.balance_bytes = tolerance;
         }
     }
 
     #[inline]
-    fn tolerance(&mut self, bytes: u64) -> i64 {
-        self.largest_bytes = bytes.max(self.largest_bytes.saturating_sub(bytes / LARGEST_DECAY));
+    fn tolerance_bytes(&mut self, bytes: u64) -> i64 {
+        self.largest_bytes = bytes.max(self.largest_bytes.saturating_sub(bytes / LARGE_VALUE_DECAY_DIVISOR));
         i64::try_from(self.largest_bytes.saturating_add(self.limit_bytes / TOLERANCE_DIVISOR))
             .unwrap_or(i64::MAX)
     }
 
     #[inline]
-    fn advance(&mut self, bytes: u64) {
+    fn add_queued_bytes(&mut self, bytes: u64) {
         let reused_bytes = bytes.min(self.vacant_bytes);
         self.vacant_bytes -= reused_bytes;
         self.totals.bytes += bytes - reused_bytes;
         if self.totals.bytes >= self.next_checkpoint_bytes {
-            self.checkpoint();
+            self.add_checkpoint();
         }
     }
 
     #[cold]
-    fn checkpoint(&mut self) {
+    fn add_checkpoint(&mut self) {
         if self.limit_bytes == 0 {
             self.next_checkpoint_bytes = u64::MAX;
             return;
         }
-        self.next_checkpoint_bytes = self.totals.bytes + self.limit_bytes.div_ceil(CHECKPOINTS as u64);
+        self.next_checkpoint_bytes = self.totals.bytes + self.limit_bytes.div_ceil(CHECKPOINT_COUNT as u64);
         if self.totals.keys == 0 {
             return;
         }
         if self.checkpoints.is_empty() {
             self.checkpoints.push_back(Totals::default());
-        } else if self.checkpoints.len() == CHECKPOINTS {
+        } else if self.checkpoints.len() == CHECKPOINT_COUNT {
             self.checkpoints.pop_front();
         }
         self.checkpoints.push_back(self.totals);
@@ -173,8 +173,8 @@ impl QueueBudget {
             return self.cached.keys;
         }
         let length = self.compute_length(share, keys, capacity_bytes);
-        let uses_left = length.min(keys) / REUSE_DIVISOR;
-        let bytes = self.totals.bytes + (capacity_bytes as f64 * share) as u64 / REUSE_DIVISOR;
+        let uses_left = length.min(keys) / LENGTH_REFRESH_DIVISOR;
+        let bytes = self.totals.bytes + (capacity_bytes as f64 * share) as u64 / LENGTH_REFRESH_DIVISOR;
         let valid_until = Totals { bytes, keys: self.totals.keys + uses_left };
         self.cached = CachedLength { keys: length, share, uses_left, valid_until };
         length
@@ -186,8 +186,8 @@ impl QueueBudget {
             return by_keys;
         }
         let start_bytes = self.totals.bytes.checked_sub((capacity_bytes as f64 * share) as u64);
-        match start_bytes.and_then(|bytes| self.keys_at(bytes)) {
-            Some(before) => (self.totals.keys - before).max(1).min(LENGTH_PER_KEY_MAX * keys),
+        match start_bytes.and_then(|bytes| self.key_count_at_bytes(bytes)) {
+            Some(before) => (self.totals.keys - before).max(1).min(QUEUE_ENTRIES_PER_KEY_MAX * keys),
             // Some keys predate the policy, and the newer ones do not fill the queue yet.
             None if self.totals.keys < keys => self.totals.keys.max(by_keys),
             // The keys have grown since they were counted.
@@ -198,7 +198,7 @@ impl QueueBudget {
     /// Returns the cumulative key count at the point where the cumulative size was `bytes`, interpolated
     /// between two checkpoints.
     #[inline]
-    fn keys_at(&mut self, bytes: u64) -> Option<u64> {
+    fn key_count_at_bytes(&mut self, bytes: u64) -> Option<u64> {
         while self.checkpoints.get(self.cursor)?.bytes > bytes {
             self.cursor = self.cursor.checked_sub(1)?;
         }
@@ -216,50 +216,50 @@ impl QueueBudget {
 mod tests {
     use super::*;
 
-    const LIMIT: u64 = 128_000_000;
+    const LIMIT_BYTES: u64 = 128_000_000;
 
     fn budget_with_limit() -> QueueBudget {
         let mut budget = QueueBudget::default();
-        budget.set_limit(LIMIT);
+        budget.set_limit(LIMIT_BYTES);
         budget
     }
 
     /// Adds keys to a full cache and returns the length of a 16 MB queue.
     fn length_after(budget: &mut QueueBudget, count: usize, bytes: u64) -> u64 {
         for _ in 0..count {
-            budget.enqueue(bytes);
-            budget.free(bytes);
+            budget.record_enqueue(bytes);
+            budget.record_eviction(bytes);
         }
-        budget.length(0.125, 1_000_000, LIMIT)
+        budget.length(0.125, 1_000_000, LIMIT_BYTES)
     }
 
     #[test]
-    fn queue_length_follows_the_size_of_the_newest_keys() {
+    fn queue_length_adapts_to_the_size_of_new_keys() {
         let mut budget = budget_with_limit();
         assert!(length_after(&mut budget, 200_000, 1_000).abs_diff(16_000) <= 1);
         assert_eq!(length_after(&mut budget, 20, 1_000_000), 16);
         assert_eq!(length_after(&mut budget, 50_000, 100), 50_011);
         assert_eq!(length_after(&mut budget, 1, 1 << 40), 1);
         assert!(length_after(&mut budget, 200_000, 100).abs_diff(160_000) <= 1);
-        assert!(budget.checkpoints.len() <= CHECKPOINTS);
+        assert!(budget.checkpoints.len() <= CHECKPOINT_COUNT);
     }
 
     #[test]
-    fn evictions_without_matching_insertions_count_as_growth() {
+    fn queue_shrinks_when_evicted_bytes_exceed_inserted_bytes() {
         let mut budget = budget_with_limit();
         for _ in 0..10_000 {
-            budget.enqueue(100);
-            budget.free(10_000);
+            budget.record_enqueue(100);
+            budget.record_eviction(10_000);
         }
-        assert!(budget.length(0.125, 1_000_000, LIMIT).abs_diff(1_600) <= 1);
+        assert!(budget.length(0.125, 1_000_000, LIMIT_BYTES).abs_diff(1_600) <= 1);
     }
 
     #[test]
-    fn evictions_after_lowering_the_limit_do_not_count_as_growth() {
+    fn evictions_caused_by_lowering_maxmemory_do_not_shrink_the_queue() {
         let mut budget = budget_with_limit();
         length_after(&mut budget, 200_000, 1_000);
-        budget.set_limit(LIMIT / 2);
-        (0..64_000).for_each(|_| budget.free(1_000));
-        assert!(budget.length(0.125, 64_000, LIMIT / 2).abs_diff(8_000) <= 1);
+        budget.set_limit(LIMIT_BYTES / 2);
+        (0..64_000).for_each(|_| budget.record_eviction(1_000));
+        assert!(budget.length(0.125, 64_000, LIMIT_BYTES / 2).abs_diff(8_000) <= 1);
     }
 }

@@ -26,13 +26,13 @@ const PROMOTION_THRESHOLD: u32 = 2;
 const SMALL_QUEUE_DIVISOR: u64 = 7;
 /// Maximum number of distinct stamps across a queue. The stamp range is several times larger, which makes
 /// wraparound safe.
-const RANKS_MAX: u64 = 1 << 19;
+const DISTINCT_STAMPS_MAX: u64 = 1 << 19;
 /// Clock units per stamp: the clocks are fixed-point numbers.
 const TICKS_PER_STAMP: u64 = 1 << 16;
 /// The small queue is reset if this many times its length is inserted without an eviction.
-const RESET_AFTER_LENGTHS: u64 = 5;
+const RESET_AFTER_QUEUE_LENGTHS: u64 = 5;
 /// Offset added to main queue stamps, so that keys that predate the main queue rank as older.
-const MAIN_START: u64 = 1 << 40;
+const MAIN_QUEUE_STAMP_OFFSET: u64 = 1 << 40;
 
 /// The queue that a key is in, and when it was enqueued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,11 +83,11 @@ impl S3Fifo {
         queue_budget: &mut QueueBudget,
     ) -> u64 {
         let small_keys = queue_budget.length(1.0 / SMALL_QUEUE_DIVISOR as f64, keys, capacity_bytes);
-        self.step = (TICKS_PER_STAMP * RANKS_MAX / keys.max(1)).clamp(1, TICKS_PER_STAMP);
+        self.step = (TICKS_PER_STAMP * DISTINCT_STAMPS_MAX / keys.max(1)).clamp(1, TICKS_PER_STAMP);
         self.small_length = (small_keys * self.step / TICKS_PER_STAMP).max(1);
         self.ghosts.resize(keys - keys / SMALL_QUEUE_DIVISOR);
         let now = self.small_clock / TICKS_PER_STAMP;
-        if now - self.last_evicted > RESET_AFTER_LENGTHS * self.small_length {
+        if now - self.last_evicted > RESET_AFTER_QUEUE_LENGTHS * self.small_length {
             self.small_start = now.saturating_sub(self.small_length);
         }
         self.last_evicted = now;
@@ -100,7 +100,7 @@ impl S3Fifo {
             return self.enqueue_main(0);
         }
         self.small_clock += if evictable { self.step } else { 0 };
-        stamp(self.small_clock)
+        stamp_bits(self.small_clock)
     }
 
     /// Returns the access bits for a new key with a known `frequency`; see [`S3Fifo::frequency`].
@@ -110,7 +110,7 @@ impl S3Fifo {
             return self.enqueue_main(accesses(MAIN_QUEUE_BIT));
         }
         self.small_clock += self.step;
-        stamp(self.small_clock) | accesses(0)
+        stamp_bits(self.small_clock) | accesses(0)
     }
 
     /// Returns the access bits after one more access.
@@ -135,14 +135,16 @@ impl S3Fifo {
         match now.checked_sub(age) {
             // The bits predate the queues, so another policy wrote them.
             None => QueuePosition { is_main: true, enqueued_at: 0 },
-            Some(enqueued_at) if is_main => QueuePosition { is_main, enqueued_at: MAIN_START + enqueued_at },
+            Some(enqueued_at) if is_main => {
+                QueuePosition { is_main, enqueued_at: MAIN_QUEUE_STAMP_OFFSET + enqueued_at }
+            }
             Some(enqueued_at) => QueuePosition { is_main: enqueued_at < self.small_start, enqueued_at },
         }
     }
 
     /// Whether a key at this position has reached the tail of the small queue.
     #[inline]
-    pub fn is_due(&self, position: QueuePosition) -> bool {
+    pub fn is_at_small_queue_tail(&self, position: QueuePosition) -> bool {
         !position.is_main && self.small_clock / TICKS_PER_STAMP - position.enqueued_at >= self.small_length
     }
 
@@ -173,12 +175,12 @@ impl S3Fifo {
 
     fn enqueue_main(&mut self, accesses: u32) -> u32 {
         self.main_clock += self.step;
-        stamp(self.main_clock) | MAIN_QUEUE_BIT | accesses
+        stamp_bits(self.main_clock) | MAIN_QUEUE_BIT | accesses
     }
 }
 
 #[inline]
-fn stamp(clock: u64) -> u32 {
+fn stamp_bits(clock: u64) -> u32 {
     (((clock / TICKS_PER_STAMP) & STAMP_MASK) as u32) << STAMP_SHIFT
 }
 
@@ -187,12 +189,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_accessed_twice_is_promoted_and_unaccessed_key_leaves_a_ghost() {
+    fn reused_key_is_promoted_and_unused_key_enters_the_ghost_queue() {
         let mut queues = S3Fifo::default();
         queues.prepare_eviction(5 * SMALL_QUEUE_DIVISOR, 0, &mut QueueBudget::default());
         let (mut used, unused) = (queues.admit(1, true), queues.admit(2, true));
         let _: Vec<u32> = (0..5).map(|hash| queues.admit(100 + hash, true)).collect();
-        assert!(queues.is_due(queues.position(unused)));
+        assert!(queues.is_at_small_queue_tail(queues.position(unused)));
         used = S3Fifo::touch(S3Fifo::touch(used));
         let moved = queues.try_reinsert(used).unwrap();
         assert!(queues.position(moved).is_main);
@@ -206,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn frequency_saturates_at_three_and_drops_by_one_per_reinsertion() {
+    fn frequency_is_capped_at_three_and_decremented_on_reinsertion() {
         let mut queues = S3Fifo::default();
         let mut bits = queues.admit_with_frequency(4);
         (0..5).for_each(|_| bits = S3Fifo::touch(bits));
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn queue_order_survives_stamp_wraparound_and_keyspace_growth() {
+    fn queue_order_survives_counter_wraparound_and_keyspace_growth() {
         let mut queues = S3Fifo::default();
         for keys in [1_000, 10_000_000] {
             queues.prepare_eviction(keys, 0, &mut QueueBudget::default());
@@ -226,12 +228,16 @@ mod tests {
             let _: Vec<u32> = (0..3 * keys / 10).map(|hash| queues.admit(hash << 32, true)).collect();
             let last = queues.admit(2, true);
             assert!(queues.position(first).enqueued_at < queues.position(last).enqueued_at, "{keys}");
-            assert!(queues.is_due(queues.position(first)) && !queues.is_due(queues.position(last)), "{keys}");
+            assert!(
+                queues.is_at_small_queue_tail(queues.position(first))
+                    && !queues.is_at_small_queue_tail(queues.position(last)),
+                "{keys}"
+            );
         }
     }
 
     #[test]
-    fn keys_from_another_policy_or_before_first_eviction_rank_as_old_main_keys() {
+    fn preexisting_keys_are_placed_in_the_main_queue() {
         let mut queues = S3Fifo::default();
         assert_eq!(queues.position(0xab_cdef), QueuePosition { is_main: true, enqueued_at: 0 });
         let keys: Vec<u32> = (0..1_000).map(|hash| queues.admit(hash, true)).collect();

@@ -1,14 +1,14 @@
 //! S3-FIFO victim selection: evicts from the tail of the small queue or the main queue.
 
-use super::admission_queue::{DequeuedKey, TRIES_MAX, pop_oldest};
+use super::admission_queue::{ATTEMPTS_MAX, DequeuedKey, pop_oldest};
 use super::evictor::NoCandidate;
 use super::pool::{Candidate, EvictionPool};
 use super::s3fifo::{QueuePosition, S3Fifo};
-use super::sweep::{Scope, Sweep};
+use super::sweep::{EvictionScope, Sweep};
 use crate::keyspace::Keyspace;
 
 /// Sampling rounds per eviction. The eviction fails if they find only protected keys.
-const ROUNDS_MAX: usize = 4;
+const SAMPLING_ROUNDS_MAX: usize = 4;
 /// The first round in which a key that has not reached the tail of the small queue may be evicted, if there
 /// is no other candidate.
 const FALLBACK_ROUND: usize = 1;
@@ -31,7 +31,7 @@ impl S3FifoEvictor {
     pub fn evict_one(
         &mut self,
         keyspace: &mut Keyspace,
-        scope: Scope,
+        scope: EvictionScope,
         capacity_bytes: u64,
     ) -> Result<(), NoCandidate> {
         let keys = scope.len(keyspace);
@@ -53,9 +53,9 @@ impl S3FifoEvictor {
 
     /// Evicts the first key that is due to leave the small queue and does not qualify for promotion. Returns
     /// false if there is none.
-    fn evict_from_small_queue(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
-        for _ in 0..TRIES_MAX {
-            if !keyspace.access_clock.admission_queue.has_due() {
+    fn evict_from_small_queue(&mut self, keyspace: &mut Keyspace, scope: EvictionScope) -> bool {
+        for _ in 0..ATTEMPTS_MAX {
+            if !keyspace.access_clock.admission_queue.has_due_key() {
                 break;
             }
             let Some(DequeuedKey { db, key, bits, .. }) = pop_oldest(keyspace, scope, &mut self.key_buffer)
@@ -78,15 +78,15 @@ impl S3FifoEvictor {
     }
 
     /// Evicts a sampled key: one from the tail of the main queue, or an overdue one from the small queue.
-    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
+    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: EvictionScope) -> Result<(), NoCandidate> {
         let mut reinsertions = 0;
-        for round in 0..ROUNDS_MAX {
-            if round > 0 || self.sweep.is_due() {
+        for round in 0..SAMPLING_ROUNDS_MAX {
+            if round > 0 || self.sweep.tick_and_check_batch_due() {
                 self.refill_pools(keyspace, scope);
             }
             // Even if all sampled keys of the main queue were reinserted, the queue may still hold other
             // victims.
-            let is_last = round + 1 == ROUNDS_MAX;
+            let is_last = round + 1 == SAMPLING_ROUNDS_MAX;
             let allow_not_due = is_last || (round >= FALLBACK_ROUND && self.main.best().is_none());
             while let Some(candidate) = self.next_candidate(&keyspace.access_clock.s3fifo, allow_not_due) {
                 let key = keyspace.hash_key(&candidate.key);
@@ -115,7 +115,7 @@ impl S3FifoEvictor {
     }
 
     /// Samples keys into the candidate pools of the two queues.
-    fn refill_pools(&mut self, keyspace: &Keyspace, scope: Scope) {
+    fn refill_pools(&mut self, keyspace: &Keyspace, scope: EvictionScope) {
         let Self { sweep, small, main, .. } = self;
         let s3fifo = &keyspace.access_clock.s3fifo;
         sweep.next_batch(keyspace, scope, |db, entry| {
@@ -131,7 +131,7 @@ impl S3FifoEvictor {
             .small
             .best()
             .map(|candidate| QueuePosition { is_main: false, enqueued_at: enqueue_stamp(candidate) });
-        if small.is_some_and(|position| s3fifo.is_due(position)) {
+        if small.is_some_and(|position| s3fifo.is_at_small_queue_tail(position)) {
             return self.small.pop_best();
         }
         if allow_not_due && self.main.best().is_none() { self.small.pop_best() } else { self.main.pop_best() }

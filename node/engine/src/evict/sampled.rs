@@ -7,15 +7,15 @@ use super::evictor::{Evictor, NoCandidate};
 use super::policy::{Policy, Ranking};
 use super::pool::EvictionPool;
 use super::s3fifo_evictor::S3FifoEvictor;
-use super::sweep::{Scope, Sweep};
+use super::sweep::{EvictionScope, Sweep};
 use super::tinylfu_evictor::TinyLfuEvictor;
 use crate::clock::Rng;
 use crate::keyspace::{EntryRef, Keyspace};
 
 /// Random draws per eviction. The eviction fails if they find only protected keys.
-const DRAWS_MAX: usize = 16;
+const RANDOM_DRAWS_MAX: usize = 16;
 /// Sampling rounds per eviction. The eviction fails if they find only protected keys.
-const ROUNDS_MAX: usize = 4;
+const SAMPLING_ROUNDS_MAX: usize = 4;
 /// Minimum keys sampled per eviction under S3-FIFO and W-TinyLFU. A higher `maxmemory-samples` overrides it.
 const QUEUE_SAMPLES_MIN: usize = 8;
 
@@ -58,8 +58,8 @@ impl Evictor for SampledEvictor {
     }
 
     fn evict_one(&mut self, keyspace: &mut Keyspace, rng: &mut Rng) -> Result<(), NoCandidate> {
-        let scope = Scope { volatile_only: self.policy.is_volatile_only(), samples: self.samples };
-        let wider_scope = Scope { samples: self.samples.max(QUEUE_SAMPLES_MIN), ..scope };
+        let scope = EvictionScope { volatile_only: self.policy.is_volatile_only(), samples: self.samples };
+        let wider_scope = EvictionScope { samples: self.samples.max(QUEUE_SAMPLES_MIN), ..scope };
         match self.policy.ranking().ok_or(NoCandidate)? {
             Ranking::Random => self.evict_random(keyspace, rng),
             Ranking::S3Fifo => {
@@ -76,17 +76,17 @@ impl Evictor for SampledEvictor {
 }
 
 impl SampledEvictor {
-    fn candidates_len(&self, keyspace: &Keyspace, db: usize) -> u64 {
+    fn candidate_count(&self, keyspace: &Keyspace, db: usize) -> u64 {
         let database = keyspace.database(db);
         if self.policy.is_volatile_only() { database.volatile_len() } else { database.len() }
     }
 
     fn evict_random(&mut self, keyspace: &mut Keyspace, rng: &mut Rng) -> Result<(), NoCandidate> {
         let counts: Vec<(usize, u64)> =
-            keyspace.database_numbers().map(|db| (db, self.candidates_len(keyspace, db))).collect();
+            keyspace.database_numbers().map(|db| (db, self.candidate_count(keyspace, db))).collect();
         let total: u64 = counts.iter().map(|(_, count)| count).sum();
-        for _ in 0..DRAWS_MAX {
-            let mut rank = rng.below(total);
+        for _ in 0..RANDOM_DRAWS_MAX {
+            let mut rank = rng.next_below(total);
             let has_rank = |(_, count): &&(usize, u64)| {
                 let is_here = rank < *count;
                 rank -= if is_here { 0 } else { *count };
@@ -107,14 +107,14 @@ impl SampledEvictor {
         &mut self,
         keyspace: &mut Keyspace,
         ranking: Ranking,
-        scope: Scope,
+        scope: EvictionScope,
     ) -> Result<(), NoCandidate> {
         if scope.len(keyspace) == 0 {
             return Err(NoCandidate);
         }
-        for round in 0..ROUNDS_MAX {
+        for round in 0..SAMPLING_ROUNDS_MAX {
             let Self { sweep, pool, .. } = self;
-            if round > 0 || sweep.is_due() {
+            if round > 0 || sweep.tick_and_check_batch_due() {
                 let clock = &keyspace.access_clock;
                 sweep.next_batch(keyspace, scope, |db, entry| {
                     pool.offer(score(entry, ranking, clock), db, entry.address(), || entry.key());

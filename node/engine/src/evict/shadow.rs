@@ -7,7 +7,7 @@ use super::policy::Policy;
 use super::sampled::SampledEvictor;
 use crate::clock::Rng;
 use crate::keyspace::{AccessEvent, AccessKind, Keyspace, NewExpiry, NewValue};
-use crate::memory::count_heap_bytes;
+use crate::memory::record_slab_bytes_change;
 
 /// Hash tag that puts all shadow keys in one slot, since there are few of them.
 const HASH_TAG: &[u8] = b"{s}";
@@ -61,7 +61,7 @@ impl ShadowCache {
         let before = self.keyspace.slab_bytes();
         let found = self.apply(access, keys);
         // Slab memory is counted per keyspace, and nothing queries this one, so count it as heap memory.
-        count_heap_bytes(before, self.keyspace.slab_bytes());
+        record_slab_bytes_change(before, self.keyspace.slab_bytes());
         found
     }
 
@@ -105,6 +105,6 @@ impl ShadowCache {
 
 impl Drop for ShadowCache {
     fn drop(&mut self) {
-        count_heap_bytes(self.keyspace.slab_bytes(), 0);
+        record_slab_bytes_change(self.keyspace.slab_bytes(), 0);
     }
 }

@@ -25,14 +25,14 @@ pub struct Sweep {
 
 /// The set of evictable keys and the sample size.
 #[derive(Clone, Copy, Debug)]
-pub struct Scope {
+pub struct EvictionScope {
     /// Only keys with a TTL are evictable.
     pub volatile_only: bool,
     /// Keys sampled per eviction.
     pub samples: usize,
 }
 
-impl Scope {
+impl EvictionScope {
     /// Returns the number of evictable keys.
     pub fn len(self, keyspace: &Keyspace) -> u64 {
         if self.volatile_only { keyspace.volatile_len() } else { keyspace.total_len() }
@@ -46,7 +46,7 @@ impl Scope {
 
 impl Sweep {
     /// Counts one eviction and returns whether it needs a new batch of samples.
-    pub fn is_due(&mut self) -> bool {
+    pub fn tick_and_check_batch_due(&mut self) -> bool {
         let is_due = self.remaining == 0;
         self.remaining = self.remaining.saturating_sub(1);
         is_due
@@ -57,10 +57,10 @@ impl Sweep {
     pub fn next_batch(
         &mut self,
         keyspace: &Keyspace,
-        scope: Scope,
+        scope: EvictionScope,
         mut visit: impl FnMut(usize, EntryRef<'_>),
     ) {
-        let has_protected = keyspace.has_protected();
+        let has_protected = keyspace.has_protected_patterns();
         let mut visit = |db, entry: EntryRef<'_>| {
             if !has_protected || !keyspace.is_protected(entry.key()) {
                 visit(db, entry);

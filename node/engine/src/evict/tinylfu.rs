@@ -22,7 +22,7 @@ const STAMP_MASK: u64 = 0xffff;
 
 /// Maximum number of distinct stamps across all keys. The stamp range is several times larger, which makes
 /// wraparound safe.
-const RANKS_MAX: u64 = 1 << 13;
+const DISTINCT_STAMPS_MAX: u64 = 1 << 13;
 /// Clock units per stamp: the clock is a fixed-point number.
 const TICKS_PER_STAMP: u64 = 1 << 24;
 /// A score holds the insertion stamp in its low 40 bits, then the size class, then the inverted frequency.
@@ -36,14 +36,14 @@ const GHOSTS_PER_8_KEYS: u64 = 15;
 const ACCESSES_PER_EPOCH: u64 = 20;
 /// The window is resized each time the number of requests reaches this multiple of the key count.
 const REQUESTS_PER_STEP: u64 = 2;
-const WINDOW_MIN: f64 = 0.01;
-const WINDOW_MAX: f64 = 0.8;
+const WINDOW_SHARE_MIN: f64 = 0.01;
+const WINDOW_SHARE_MAX: f64 = 0.8;
 /// The largest window that is tracked in a queue. A larger one would cost more than three bytes per key in
 /// the cache.
-const QUEUED_SHARE_MAX: f64 = 1.0 / 3.0;
+const QUEUED_WINDOW_SHARE_MAX: f64 = 1.0 / 3.0;
 /// Initial hill-climbing step, as a fraction of the cache. The step decays with each adjustment, and is reset
 /// when the hit rate changes by `STEP_RESTART_THRESHOLD` or more.
-const STEP: f64 = 0.0625;
+const INITIAL_CLIMB_STEP: f64 = 0.0625;
 const STEP_DECAY: f64 = 0.98;
 const STEP_RESTART_THRESHOLD: f64 = 0.05;
 
@@ -80,8 +80,14 @@ struct Window {
 
 impl Default for TinyLfu {
     fn default() -> Self {
-        let window =
-            Window { share: WINDOW_MIN, step: STEP, hits: 0, requests: 0, near_misses: 0, hit_rate: 0.0 };
+        let window = Window {
+            share: WINDOW_SHARE_MIN,
+            step: INITIAL_CLIMB_STEP,
+            hits: 0,
+            requests: 0,
+            near_misses: 0,
+            hit_rate: 0.0,
+        };
         Self {
             step: TICKS_PER_STAMP,
             clock: 0,
@@ -104,13 +110,16 @@ impl Window {
         let step = match change {
             // A window that is far too small gets no hits, even after growing by one step, so the hit rate
             // gives no gradient.
-            _ if self.near_misses > self.hits => STEP,
+            _ if self.near_misses > self.hits => INITIAL_CLIMB_STEP,
             0.0.. => self.step,
             _ => -self.step,
         };
-        self.share = (self.share + step).clamp(WINDOW_MIN, WINDOW_MAX);
-        self.step =
-            if change.abs() >= STEP_RESTART_THRESHOLD { STEP.copysign(step) } else { step * STEP_DECAY };
+        self.share = (self.share + step).clamp(WINDOW_SHARE_MIN, WINDOW_SHARE_MAX);
+        self.step = if change.abs() >= STEP_RESTART_THRESHOLD {
+            INITIAL_CLIMB_STEP.copysign(step)
+        } else {
+            step * STEP_DECAY
+        };
         (self.hit_rate, self.hits, self.requests, self.near_misses) = (hit_rate, 0, 0, 0);
     }
 }
@@ -125,14 +134,14 @@ impl TinyLfu {
     pub fn prepare_eviction(&mut self, keys: u64, capacity_bytes: u64, queue_budget: &mut QueueBudget) {
         self.keys = keys;
         self.window_keys = queue_budget.length(self.window.share, keys, capacity_bytes);
-        self.step = (TICKS_PER_STAMP * RANKS_MAX / keys.max(1)).clamp(1, TICKS_PER_STAMP);
+        self.step = (TICKS_PER_STAMP * DISTINCT_STAMPS_MAX / keys.max(1)).clamp(1, TICKS_PER_STAMP);
         self.ghosts.resize(keys * GHOSTS_PER_8_KEYS / 8);
     }
 
     /// Returns the access bits for a new key. An unevictable key does not take up a position in the window.
     pub fn admit(&mut self, hash: u64, evictable: bool) -> u32 {
         if !evictable {
-            return self.bits(1);
+            return self.new_key_bits(1);
         }
         self.window.requests += 1;
         if self.keys > 0 && self.window.requests >= REQUESTS_PER_STEP * self.keys {
@@ -153,7 +162,7 @@ impl TinyLfu {
     /// Returns the access bits for a new key with a known access count.
     pub fn admit_with_frequency(&mut self, accesses: u8) -> u32 {
         self.clock += self.step;
-        self.bits(accesses.min(FREQUENCY_MAX))
+        self.new_key_bits(accesses.min(FREQUENCY_MAX))
     }
 
     /// Returns the access bits after one more access.
@@ -166,7 +175,7 @@ impl TinyLfu {
             return bits;
         }
         self.accesses += 1;
-        bits & !((1 << STAMP_SHIFT) - 1) | self.with_epoch(count + 1)
+        bits & !((1 << STAMP_SHIFT) - 1) | self.pack_count_and_epoch(count + 1)
     }
 
     /// Returns a key's access count, halved for each epoch since it was last updated.
@@ -207,7 +216,7 @@ impl TinyLfu {
 
     /// Returns the number of keys in the window, or 0 if the window is too large to track in a queue.
     pub fn admission_queue_len(&self) -> u64 {
-        if self.window.share <= QUEUED_SHARE_MAX { self.window_keys } else { 0 }
+        if self.window.share <= QUEUED_WINDOW_SHARE_MAX { self.window_keys } else { 0 }
     }
 
     /// Records an evicted key in the ghost queue.
@@ -217,12 +226,13 @@ impl TinyLfu {
     }
 
     /// Returns the access bits for a key that is inserted now.
-    fn bits(&self, count: u8) -> u32 {
-        (((self.clock / TICKS_PER_STAMP) & STAMP_MASK) as u32) << STAMP_SHIFT | self.with_epoch(count)
+    fn new_key_bits(&self, count: u8) -> u32 {
+        (((self.clock / TICKS_PER_STAMP) & STAMP_MASK) as u32) << STAMP_SHIFT
+            | self.pack_count_and_epoch(count)
     }
 
     #[inline]
-    fn with_epoch(&self, count: u8) -> u32 {
+    fn pack_count_and_epoch(&self, count: u8) -> u32 {
         (u32::from(self.epoch) & EPOCH_MASK) << EPOCH_SHIFT | u32::from(count)
     }
 }
@@ -254,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn victims_are_ranked_by_lowest_frequency_then_largest_then_newest() {
+    fn victims_are_ranked_by_frequency_then_size_then_recency() {
         let mut tinylfu = TinyLfu::default();
         let (old, new) = (tinylfu.admit(1, true), tinylfu.admit(2, true));
         let used = tinylfu.touch(new);
@@ -287,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn window_grows_while_hit_rate_rises_and_reverses_when_it_falls() {
+    fn window_size_hill_climbs_on_the_hit_rate() {
         let mut window = TinyLfu::default().window;
         let mut shares = Vec::new();
         for hits in [10, 20, 30, 10, 20, 20] {
@@ -296,6 +306,6 @@ mod tests {
             shares.push(window.share);
         }
         assert!(shares[..3].is_sorted() && shares[3] < shares[2] && shares[4] < shares[3]);
-        assert!(shares.iter().all(|share| (WINDOW_MIN..=WINDOW_MAX).contains(share)));
+        assert!(shares.iter().all(|share| (WINDOW_SHARE_MIN..=WINDOW_SHARE_MAX).contains(share)));
     }
 }

@@ -1,15 +1,15 @@
 //! W-TinyLFU victim selection: evicts the least frequently used keys.
 
-use super::admission_queue::{DequeuedKey, TRIES_MAX, pop_oldest};
+use super::admission_queue::{ATTEMPTS_MAX, DequeuedKey, pop_oldest};
 use super::evictor::NoCandidate;
 use super::pool::EvictionPool;
-use super::sweep::{Scope, Sweep};
+use super::sweep::{EvictionScope, Sweep};
 use super::tinylfu::TinyLfu;
 use super::weight::weight;
 use crate::keyspace::Keyspace;
 
 /// Sampling rounds per eviction. The eviction fails if they find only protected keys.
-const ROUNDS_MAX: usize = 4;
+const SAMPLING_ROUNDS_MAX: usize = 4;
 /// The first round in which a key inside the window may be evicted, if there is no other candidate.
 const FALLBACK_ROUND: usize = 1;
 /// While all victims come from the window, the main cache is resampled after this many keys have left it,
@@ -37,7 +37,7 @@ impl TinyLfuEvictor {
     pub fn evict_one(
         &mut self,
         keyspace: &mut Keyspace,
-        scope: Scope,
+        scope: EvictionScope,
         capacity_bytes: u64,
     ) -> Result<(), NoCandidate> {
         let keys = scope.len(keyspace);
@@ -52,14 +52,14 @@ impl TinyLfuEvictor {
 
     /// Evicts the key that is leaving the window, unless a sampled key is a better victim. Returns false if
     /// nothing was evicted.
-    fn evict_from_window(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
+    fn evict_from_window(&mut self, keyspace: &mut Keyspace, scope: EvictionScope) -> bool {
         let has_fresh_candidates =
             self.dequeues_since_sample < DEQUEUES_PER_SAMPLE && self.pool.best().is_some();
-        if !has_fresh_candidates && keyspace.access_clock.admission_queue.has_due() {
+        if !has_fresh_candidates && keyspace.access_clock.admission_queue.has_due_key() {
             self.refill_pool(keyspace, scope, false);
         }
-        for _ in 0..TRIES_MAX {
-            if !keyspace.access_clock.admission_queue.has_due() {
+        for _ in 0..ATTEMPTS_MAX {
+            if !keyspace.access_clock.admission_queue.has_due_key() {
                 break;
             }
             self.dequeues_since_sample += 1;
@@ -84,7 +84,7 @@ impl TinyLfuEvictor {
     }
 
     /// Samples keys into the eviction pool. Keys inside the window are skipped unless `include_window` is set.
-    fn refill_pool(&mut self, keyspace: &Keyspace, scope: Scope, include_window: bool) {
+    fn refill_pool(&mut self, keyspace: &Keyspace, scope: EvictionScope, include_window: bool) {
         let Self { sweep, pool, .. } = self;
         let tinylfu = &keyspace.access_clock.tinylfu;
         let age_min = if include_window { 0 } else { tinylfu.window_length() };
@@ -99,9 +99,9 @@ impl TinyLfuEvictor {
     }
 
     /// Evicts the least frequently used of the sampled keys.
-    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
-        for round in 0..ROUNDS_MAX {
-            if round > 0 || self.sweep.is_due() {
+    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: EvictionScope) -> Result<(), NoCandidate> {
+        for round in 0..SAMPLING_ROUNDS_MAX {
+            if round > 0 || self.sweep.tick_and_check_batch_due() {
                 self.refill_pool(keyspace, scope, round >= FALLBACK_ROUND);
             }
             for _ in 0..RESAMPLES_MAX {
@@ -136,7 +136,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn key_leaving_the_window_is_admitted_only_if_more_frequent_than_the_victim() {
+    fn candidate_is_admitted_only_if_more_frequent_than_the_victim() {
         let mut node = Node::standalone();
         node.run("CONFIG SET maxmemory-policy allkeys-wtinylfu");
         let core = &mut node.core;

@@ -5,7 +5,7 @@ use crate::clock::Rng;
 use crate::keyspace::Keyspace;
 
 /// Keys sampled per database.
-const SAMPLES: usize = 64;
+const SAMPLES_PER_DATABASE: usize = 64;
 
 /// Estimates by sampling the total bytes of keys that are protected or, under a volatile policy, have no TTL.
 ///
@@ -13,7 +13,7 @@ const SAMPLES: usize = 64;
 /// count as thousands.
 pub fn unevictable_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> u64 {
     let volatile_only = policy.is_volatile_only();
-    if !volatile_only && !keyspace.has_protected() {
+    if !volatile_only && !keyspace.has_protected_patterns() {
         return 0;
     }
     let mut total_bytes = 0;
@@ -22,7 +22,7 @@ pub fn unevictable_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> 
             continue;
         }
         let (mut seen, mut sizes) = (0, Vec::new());
-        database.visit_from(rng.below(database.len()), SAMPLES, false, |entry| {
+        database.visit_from(rng.next_below(database.len()), SAMPLES_PER_DATABASE, false, |entry| {
             seen += 1;
             if keyspace.is_protected(entry.key()) || (volatile_only && entry.expiry_ms().is_none()) {
                 sizes.push(entry.memory_bytes() as u64);

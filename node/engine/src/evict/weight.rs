@@ -24,7 +24,7 @@ pub fn weight(entry: EntryRef<'_>) -> u64 {
 
 /// Returns the [`weight`] that `key` will have with `value`.
 #[inline]
-pub fn new_weight(key: &[u8], value: &NewValue<'_>) -> u64 {
+pub fn weight_of_new_value(key: &[u8], value: &NewValue<'_>) -> u64 {
     let value_bytes = match value {
         NewValue::Object(object) => object_bytes(object),
         _ => value.len_bytes() as u64,

@@ -20,7 +20,7 @@ use crate::replication::{Chunk, ZERO_COPY_BYTES_MIN};
 use crate::tls::TlsStream;
 
 /// Maximum number of pieces per `sendmsg` call.
-const PIECES_MAX: usize = 64;
+const PIECES_PER_SEND_MAX: usize = 64;
 /// The size of each read, which is also the maximum length of a reply.
 const REPLY_BYTES_MAX: usize = 4 << 10;
 /// A data thread that paused for backpressure is woken when the send queue drops to this size.
@@ -28,7 +28,7 @@ const LOW_WATER_BYTES: u64 = 2 << 20;
 
 /// State shared by the data thread and the link thread.
 #[derive(Debug)]
-struct Shared {
+struct SharedLinkState {
     /// Wakes the link thread.
     waker: Waker,
     /// True while the link thread is blocked in `poll`.
@@ -49,7 +49,7 @@ struct Shared {
 #[derive(Debug)]
 pub struct Link {
     pieces: Option<Sender<Chunk>>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedLinkState>,
     queued_bytes: u64,
     /// The length and end offset of each large piece that is not completely sent yet.
     large_pieces: VecDeque<(u64, u64)>,
@@ -70,7 +70,7 @@ impl Link {
         rustix::io::ioctl_fionbio(&socket, true)?;
         // Ignore errors: Unix sockets neither support nor need this option.
         let _ = net::sockopt::set_tcp_nodelay(&socket, true);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedLinkState {
             waker: Waker::new()?,
             is_sleeping: AtomicBool::new(false),
             written: AtomicU64::new(0),
@@ -115,7 +115,7 @@ impl Link {
     }
 
     /// Returns the number of queued bytes, excluding the largest piece, which cannot be split.
-    pub fn excess_bytes(&mut self) -> u64 {
+    pub fn unsent_bytes_except_largest(&mut self) -> u64 {
         let written = self.shared.written.load(Ordering::SeqCst);
         while self.large_pieces.front().is_some_and(|(_, end)| *end <= written) {
             self.large_pieces.pop_front();
@@ -136,7 +136,7 @@ impl Link {
 
     /// Returns true if the last mark must be resent because the target's replicas were lagging, and clears
     /// the flag.
-    pub fn take_unconfirmed(&self) -> bool {
+    pub fn take_mark_resend_flag(&self) -> bool {
         self.shared.is_unconfirmed.swap(false, Ordering::AcqRel)
     }
 
@@ -163,7 +163,7 @@ struct LinkThread {
     unsent_bytes: u64,
     /// Buffered bytes of an incomplete reply.
     input: Vec<u8>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedLinkState>,
     waker: Option<Arc<Waker>>,
 }
 
@@ -232,7 +232,7 @@ impl LinkThread {
             }
         }
         while !self.queue.is_empty() {
-            let pieces = self.queue.iter().take(PIECES_MAX).enumerate();
+            let pieces = self.queue.iter().take(PIECES_PER_SEND_MAX).enumerate();
             let slices: Vec<IoSlice<'_>> = pieces
                 .map(|(index, piece)| {
                     let skipped = if index == 0 { self.front_sent_bytes } else { 0 };
@@ -324,20 +324,20 @@ mod tests {
     use super::*;
 
     /// Blocks until the link thread signals the waker.
-    fn wait(waker: &Waker) {
+    fn wait_for_wakeup(waker: &Waker) {
         poll(&mut [PollFd::new(waker, PollFlags::IN)], None).unwrap();
         waker.reset();
     }
 
-    fn link(received: &[u8]) -> (Link, UnixStream, Arc<Waker>) {
+    fn open_test_link(received: &[u8]) -> (Link, UnixStream, Arc<Waker>) {
         let (local, peer) = UnixStream::pair().unwrap();
         let waker = Arc::new(Waker::new().unwrap());
         (Link::open(local.into(), None, received, Some(Arc::clone(&waker))).unwrap(), peer, waker)
     }
 
     #[test]
-    fn queued_pieces_are_sent_in_order_to_a_slow_reader() {
-        let (mut link, mut peer, waker) = link(b"");
+    fn queued_chunks_are_sent_in_order_to_a_slow_reader() {
+        let (mut link, mut peer, waker) = open_test_link(b"");
         let mut expected: Vec<u8> = Vec::new();
         for size in [1, 3_000_000, 70, 200_000] {
             let bytes = vec![size as u8; size];
@@ -348,7 +348,7 @@ mod tests {
         let mut received = vec![0; expected.len()];
         peer.read_exact(&mut received).unwrap();
         assert!(received == expected);
-        wait(&waker);
+        wait_for_wakeup(&waker);
         while link.unsent_bytes() > 0 {
             // The thread may update its counter after the test has already read the bytes.
             std::thread::yield_now();
@@ -358,24 +358,24 @@ mod tests {
     }
 
     #[test]
-    fn replies_acknowledge_marks_and_errors_end_the_link() {
-        let (link, mut peer, waker) = link(b":3");
+    fn target_replies_advance_the_acked_offset_or_fail_the_link() {
+        let (link, mut peer, waker) = open_test_link(b":3");
         peer.write_all(b"2\r\n").unwrap();
-        wait(&waker);
-        assert_eq!((link.acked_mark(), link.take_unconfirmed()), (32, false));
+        wait_for_wakeup(&waker);
+        assert_eq!((link.acked_mark(), link.take_mark_resend_flag()), (32, false));
         peer.write_all(b"-NOACK the write is confirmed by 0 of 1 replicas\r\n").unwrap();
-        wait(&waker);
-        assert_eq!((link.acked_mark(), link.take_unconfirmed(), link.error()), (32, true, None));
+        wait_for_wakeup(&waker);
+        assert_eq!((link.acked_mark(), link.take_mark_resend_flag(), link.error()), (32, true, None));
         peer.write_all(b"-OOM command not allowed\r\n").unwrap();
-        wait(&waker);
+        wait_for_wakeup(&waker);
         assert_eq!(link.error().unwrap(), "the target replied with an error: OOM command not allowed");
     }
 
     #[test]
     fn closed_connection_is_reported_as_an_error() {
-        let (link, peer, waker) = link(b"");
+        let (link, peer, waker) = open_test_link(b"");
         drop(peer);
-        wait(&waker);
+        wait_for_wakeup(&waker);
         assert_eq!(link.error().unwrap(), "the target has closed the connection");
     }
 }

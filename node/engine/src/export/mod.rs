@@ -1,7 +1,7 @@
 //! The source side of slot migration: sends all keys of some slots, and every later change to them, to the
 //! target node.
 //!
-//! A [`Walk`] serializes the keys as commands and a [`Tap`](crate::replication::Tap) copies changes from the
+//! A [`ExportWalk`] serializes the keys as commands and a [`Tap`](crate::replication::Tap) copies changes from the
 //! replication stream. Both write to one ordered queue, which a [`Link`] sends from a background thread. When
 //! the target has nearly caught up, writes to the slots are paused. The migration is complete once the target
 //! acknowledges the mark that follows the last write.
@@ -14,7 +14,7 @@ mod tests;
 mod walk;
 
 pub use link::Link;
-pub use walk::{Walk, WalkProgress};
+pub use walk::{ExportWalk, WalkProgress};
 
 use crate::evict::Policy;
 use crate::keyspace::Keyspace;
@@ -26,7 +26,7 @@ use crate::snapshot::Pacer;
 pub struct Export {
     slots: SlotSet,
     /// `None` once all keys have been sent.
-    walk: Option<Walk>,
+    walk: Option<ExportWalk>,
     /// The connection to the target. If it is `None`, the caller consumes the output.
     link: Option<Link>,
     /// True once sending has stopped. The final state can still be queried.
@@ -72,7 +72,7 @@ impl Export {
         let database = keyspace.database(0);
         let keys_total = slots.iter().map(|slot| database.slot_len(slot) as u64).sum();
         Self {
-            walk: Some(Walk::new(slots.clone(), policy)),
+            walk: Some(ExportWalk::new(slots.clone(), policy)),
             slots,
             link: None,
             is_closed: false,

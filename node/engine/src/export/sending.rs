@@ -1,6 +1,6 @@
 //! Serializes an export's keys and passes the output to the link thread.
 
-use super::{Export, Walk, WalkProgress};
+use super::{Export, ExportWalk, WalkProgress};
 use crate::config::OutputLimit;
 use crate::keyspace::{HashedKey, Keyspace};
 use crate::replication::{Chunk, Tap, write_command};
@@ -36,10 +36,10 @@ impl Export {
     /// Returns true if a slot is partially sent, so write commands must call [`Self::send_key_early`] for
     /// their keys.
     pub fn is_mid_slot(&self) -> bool {
-        self.walk.as_ref().is_some_and(Walk::is_mid_slot)
+        self.walk.as_ref().is_some_and(ExportWalk::is_mid_slot)
     }
 
-    /// Ensures that a key is sent to the target before a command uses it. See [`Walk::send_key_early`].
+    /// Ensures that a key is sent to the target before a command uses it. See [`ExportWalk::send_key_early`].
     pub fn send_key_early(
         &mut self,
         keyspace: &Keyspace,
@@ -92,7 +92,7 @@ impl Export {
         if is_acked {
             self.executed_bytes = self.mark_offset;
         }
-        let may_send_mark = link.take_unconfirmed() || is_acked;
+        let may_send_mark = link.take_mark_resend_flag() || is_acked;
         let interval_us = if self.walk.is_some() { MARK_INTERVAL_US } else { MARK_INTERVAL_AT_END_US };
         let is_due = is_paused || now_us.saturating_sub(self.mark_sent_us) >= interval_us;
         let is_acked_since_pause = !is_paused || self.acked_mark > self.marks_before_pause;
@@ -105,7 +105,7 @@ impl Export {
             link.send(Chunk::Bytes(mark));
         }
         // Apply the output buffer limit for replicas.
-        let queued_bytes = link.excess_bytes();
+        let queued_bytes = link.unsent_bytes_except_largest();
         let is_over_soft = limit.soft_bytes > 0 && queued_bytes > limit.soft_bytes;
         let since_us = is_over_soft.then(|| self.over_soft_limit_since_us.unwrap_or(now_us));
         self.over_soft_limit_since_us = since_us;

@@ -10,7 +10,7 @@ use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet, key_slot};
 use crate::testing::{TestClient, TestServer};
 
 /// Two nodes. The source owns the lower half of the slots and migrates the slot of `{moved}` to the target.
-struct Pair {
+struct NodePair {
     source: TestServer,
     target: TestServer,
 }
@@ -30,7 +30,7 @@ fn topology(own_shard: usize, is_moved: bool, is_importing: bool) -> Topology {
     Topology::new(&owners, endpoints, Some(own_shard), false, None).unwrap().with_imports(importing)
 }
 
-impl Pair {
+impl NodePair {
     fn new() -> Self {
         let (mut source, mut target) = (TestServer::cluster_member(0), TestServer::cluster_member(0));
         source.set_topology(topology(0, false, false));
@@ -40,7 +40,7 @@ impl Pair {
     }
 
     /// Opens an import link to the target.
-    fn link(&mut self, number: u64) -> TestClient {
+    fn open_import_link(&mut self, number: u64) -> TestClient {
         let mut wire = self.target.connect();
         wire.send_bytes(b"*3\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$6\r\nsecret\r\n");
         let reply = self.target.run(&mut wire, &format!("CLUSTER IMPORTLINK {number}"));
@@ -48,8 +48,8 @@ impl Pair {
         wire
     }
 
-    fn begin(&mut self) {
-        let socket = self.link(1).into_socket();
+    fn begin_export(&mut self) {
+        let socket = self.open_import_link(1).into_socket();
         let waker = self.source.waker();
         let Core { keyspace, server, .. } = &mut self.source.core;
         let link = Link::open(socket, None, b"", Some(waker)).unwrap();
@@ -61,8 +61,8 @@ impl Pair {
     /// Runs both nodes until the export's state satisfies `is_reached`.
     fn run_until(&mut self, is_reached: impl Fn(&ExportState) -> bool) -> ExportState {
         for _ in 0..1_000_000 {
-            self.source.turn();
-            self.target.turn();
+            self.source.run_until_idle();
+            self.target.run_until_idle();
             let state = self.source.core.server.export_state().expect("an export should be running");
             if is_reached(&state) {
                 return state;
@@ -72,15 +72,15 @@ impl Pair {
         panic!("the export is stuck at {:?}", self.source.core.server.export_state());
     }
 
-    fn pause(&mut self) {
+    fn pause_slots(&mut self) {
         let Core { keyspace, server, .. } = &mut self.source.core;
         server.pause_exported_slots(keyspace);
     }
 
-    fn end(&mut self) {
+    fn end_export(&mut self) {
         let Core { keyspace, server, .. } = &mut self.source.core;
         server.end_export(keyspace);
-        self.source.turn();
+        self.source.run_until_idle();
     }
 
     /// Applies a cluster map in which the target owns the slot.
@@ -91,18 +91,18 @@ impl Pair {
 }
 
 #[test]
-fn slot_migrates_with_concurrent_writes_and_redirects_paused_clients() {
-    let mut pair = Pair::new();
+fn slot_migrates_under_concurrent_writes() {
+    let mut pair = NodePair::new();
     let (mut client, mut other, mut target_client) =
         (pair.source.connect(), pair.source.connect(), pair.target.connect());
     for index in 0..2_000 {
         pair.source
             .run(&mut client, &format!("RPUSH {{moved}}{index} a b\nSET {{moved}}s{index} {index} EX 1000"));
     }
-    pair.begin();
+    pair.begin_export();
     for index in 0..500 {
         pair.source.run(&mut client, &format!("RPUSH {{moved}}{index} c\nDEL {{moved}}s{index}"));
-        pair.target.turn();
+        pair.target.run_until_idle();
     }
     // Keys that are being imported are invisible and not counted.
     let seen = pair
@@ -111,7 +111,7 @@ fn slot_migrates_with_concurrent_writes_and_redirects_paused_clients() {
     let redirect = format!("-MOVED {} source:1\r\n", moved_slot().get());
     assert_eq!(seen, format!(":0\r\n*2\r\n$1\r\n0\r\n*0\r\n$-1\r\n*0\r\n{redirect}"));
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
-    pair.pause();
+    pair.pause_slots();
     pair.run_until(|state| state.is_caught_up);
     // Only writes to the migrating slot are paused.
     assert_eq!(pair.source.run(&mut client, "SET {moved}new 1"), "");
@@ -120,9 +120,9 @@ fn slot_migrates_with_concurrent_writes_and_redirects_paused_clients() {
         ":3\r\n-MOVED 15495 target:2\r\n:0\r\n"
     );
     pair.transfer_ownership();
-    pair.source.turn();
+    pair.source.run_until_idle();
     assert_eq!(client.received(), format!("-MOVED {} target:2\r\n", moved_slot().get()));
-    pair.end();
+    pair.end_export();
     assert_eq!(pair.source.core.server.export_state(), None);
     let arrived = pair
         .target
@@ -132,28 +132,28 @@ fn slot_migrates_with_concurrent_writes_and_redirects_paused_clients() {
 
 #[test]
 fn paused_writes_resume_when_the_migration_is_cancelled() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let mut client = pair.source.connect();
-    pair.begin();
-    pair.pause();
+    pair.begin_export();
+    pair.pause_slots();
     pair.run_until(|state| state.is_caught_up);
     assert_eq!(pair.source.run(&mut client, "SET {moved} 1"), "");
-    pair.end();
+    pair.end_export();
     assert_eq!(client.received(), "+OK\r\n");
-    assert!(!pair.source.core.server.stream.is_wanted());
+    assert!(!pair.source.core.server.stream.is_enabled());
 }
 
 #[test]
 fn target_is_caught_up_only_after_enough_replicas_acknowledge() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let settings = &mut pair.target.core.server.config.replication;
     (settings.consistency, settings.ack_timeout_ms) = (Consistency::Acknowledged, 20);
     let Core { keyspace, server, .. } = &mut pair.target.core;
-    server.set_stream_wanted(keyspace, true);
+    server.set_stream_enabled(keyspace, true);
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved} 1");
-    pair.begin();
-    pair.pause();
+    pair.begin_export();
+    pair.pause_slots();
     let started = std::time::Instant::now();
     while started.elapsed().as_millis() < 100 {
         // The target has no replicas, so it replies `NOACK` and the mark is resent.
@@ -165,15 +165,15 @@ fn target_is_caught_up_only_after_enough_replicas_acknowledge() {
 
 #[test]
 fn target_waits_for_in_sync_replicas_even_in_eventual_mode() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let Core { keyspace, server, .. } = &mut pair.target.core;
     server.config.replication.ack_timeout_ms = 20;
-    server.set_stream_wanted(keyspace, true);
+    server.set_stream_enabled(keyspace, true);
     server.replication.in_sync.in_sync_set = Some(vec![vec![b'a'; 40]]);
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved} 1");
-    pair.begin();
-    pair.pause();
+    pair.begin_export();
+    pair.pause_slots();
     let started = std::time::Instant::now();
     while started.elapsed().as_millis() < 100 {
         assert!(!pair.run_until(|_| true).is_caught_up);
@@ -185,21 +185,21 @@ fn target_waits_for_in_sync_replicas_even_in_eventual_mode() {
 
 #[test]
 fn target_waits_for_replicas_that_connected_before_the_pause() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let Core { keyspace, server, .. } = &mut pair.target.core;
     server.config.replication.ack_timeout_ms = 20;
-    server.set_stream_wanted(keyspace, true);
+    server.set_stream_enabled(keyspace, true);
     server.replication.in_sync.in_sync_set = Some(Vec::new());
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved} 1");
-    pair.begin();
+    pair.begin_export();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     // A replica connects and joins the in-sync set shortly afterwards. It may lack the data that arrived
     // earlier.
     let mut replica = pair.target.connect();
     pair.target.run(&mut replica, &format!("REPLCONF pycluster-run {}", "a".repeat(40)));
     pair.target.run(&mut replica, "PSYNC ? -1");
-    pair.pause();
+    pair.pause_slots();
     for in_sync_set in [Vec::new(), vec![vec![b'a'; 40]]] {
         pair.target.core.server.replication.in_sync.in_sync_set = Some(in_sync_set);
         let started = std::time::Instant::now();
@@ -215,9 +215,9 @@ fn target_waits_for_replicas_that_connected_before_the_pause() {
 #[test]
 fn reads_of_migrating_slots_pause_only_in_acknowledged_mode() {
     for (consistency, is_paused) in [(Consistency::Acknowledged, true), (Consistency::Eventual, false)] {
-        let mut pair = Pair::new();
-        pair.begin();
-        pair.pause();
+        let mut pair = NodePair::new();
+        pair.begin_export();
+        pair.pause_slots();
         pair.source.core.server.config.replication.consistency = consistency;
         for (line, uses_slot) in [("GET {moved}", true), ("DBSIZE", true), ("GET {stays}", false)] {
             let mut client = pair.source.connect();
@@ -228,7 +228,7 @@ fn reads_of_migrating_slots_pause_only_in_acknowledged_mode() {
 
 #[test]
 fn function_libraries_migrate_unless_the_target_has_the_same_name() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let (mut client, mut target_client) = (pair.source.connect(), pair.target.connect());
     let library = |name: &str, value: u8| {
         let code =
@@ -237,17 +237,17 @@ fn function_libraries_migrate_unless_the_target_has_the_same_name() {
     };
     client.send_bytes([library("new", 1), library("known", 1)].concat().as_bytes());
     target_client.send_bytes(library("known", 2).as_bytes());
-    pair.source.turn();
-    pair.target.turn();
+    pair.source.run_until_idle();
+    pair.target.run_until_idle();
     target_client.received();
-    pair.begin();
+    pair.begin_export();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     assert_eq!(pair.target.run(&mut target_client, "FCALL new 0\nFCALL known 0"), ":1\r\n:2\r\n");
 }
 
 #[test]
-fn keys_of_foreign_slots_are_hidden_and_removed_without_notifications() {
-    let mut pair = Pair::new();
+fn keys_in_unowned_slots_are_hidden_and_silently_removed() {
+    let mut pair = NodePair::new();
     let host = &mut pair.source;
     let (mut client, mut listener, mut watcher) = (host.connect(), host.connect(), host.connect());
     host.run(&mut client, "CONFIG SET notify-keyspace-events KEA");
@@ -257,7 +257,7 @@ fn keys_of_foreign_slots_are_hidden_and_removed_without_notifications() {
     host.run(&mut watcher, "WATCH {moved}7");
     host.run(&mut listener, "PSUBSCRIBE *");
     let Core { keyspace, server, .. } = &mut host.core;
-    server.set_stream_wanted(keyspace, true);
+    server.set_stream_enabled(keyspace, true);
     pair.source.set_topology(topology(0, true, false));
     let host = &mut pair.source;
     assert_eq!(host.run(&mut client, "DBSIZE"), ":0\r\n");
@@ -267,7 +267,7 @@ fn keys_of_foreign_slots_are_hidden_and_removed_without_notifications() {
     let replicated = crate::testing::take_replicated(&mut host.core);
     assert!(replicated.starts_with("SELECT 0; UNLINK {moved}"), "{replicated}");
     assert_eq!(replicated.matches("{moved}").count(), 300);
-    host.turn();
+    host.run_until_idle();
     assert_eq!(listener.received(), "");
     // The slot returns to this node. A transaction that watched one of its keys must abort.
     host.set_topology(topology(0, false, false));
@@ -280,25 +280,25 @@ fn no_keys_are_removed_while_slot_ownership_is_unknown() {
     let mut client = host.connect();
     host.run(&mut client, "SET a v");
     host.serve_slots_below(0);
-    assert!(!host.core.remove_foreign_slice());
+    assert!(!host.core.remove_foreign_keys_step());
     assert_eq!(host.core.keyspace.total_len(), 1);
 }
 
 #[test]
 fn import_link_requires_internal_auth_and_an_importing_slot() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let mut client = pair.target.connect();
     let denial = pair.target.run(&mut client, "CLUSTER IMPORTLINK 1");
     assert_eq!(denial, "-NOPERM CLUSTER IMPORTLINK is for the cluster's own nodes\r\n");
-    let mut link = pair.link(1);
+    let mut link = pair.open_import_link(1);
     let other = key_slot(b"b");
     assert_eq!(
         pair.target.run(&mut link, "SET b 1"),
         format!("-ERR slot {} is not being imported\r\n<closed>", other.get())
     );
-    let mut link = pair.link(1);
+    let mut link = pair.open_import_link(1);
     pair.target.set_topology(topology(1, false, false));
-    pair.target.turn();
+    pair.target.run_until_idle();
     assert_eq!(link.received(), "<closed>");
     let mut late = pair.target.connect();
     late.send_bytes(b"*3\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$6\r\nsecret\r\n");
@@ -308,14 +308,14 @@ fn import_link_requires_internal_auth_and_an_importing_slot() {
 
 #[test]
 fn restarted_migration_clears_the_slot_on_the_target() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved}old 1\nSET {moved}kept 1");
     for number in 1..=2 {
-        pair.begin();
+        pair.begin_export();
         pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
         assert_eq!(pair.target.core.keyspace.database(0).slot_len(moved_slot()), 3 - number);
-        pair.end();
+        pair.end_export();
         pair.source.run(&mut client, "DEL {moved}old");
     }
 }
@@ -323,9 +323,9 @@ fn restarted_migration_clears_the_slot_on_the_target() {
 #[test]
 fn failed_export_reports_its_cause() {
     let error_after = |line: &str, is_at_target: bool| {
-        let mut pair = Pair::new();
+        let mut pair = NodePair::new();
         let (mut client, mut target_client) = (pair.source.connect(), pair.target.connect());
-        pair.begin();
+        pair.begin_export();
         pair.run_until(|state| state.bytes_behind == 0);
         if is_at_target {
             pair.target.run(&mut target_client, line);
@@ -334,8 +334,8 @@ fn failed_export_reports_its_cause() {
         }
         pair.source.run(&mut client, "SET {moved}a 1");
         let error = pair.run_until(|state| state.error.is_some()).error;
-        let is_idle = !pair.source.core.server.stream.is_wanted();
-        pair.end();
+        let is_idle = !pair.source.core.server.stream.is_enabled();
+        pair.end_export();
         assert!(is_idle && pair.source.core.server.export.is_none());
         error.unwrap()
     };
@@ -351,16 +351,16 @@ fn failed_export_reports_its_cause() {
 }
 
 #[test]
-fn write_to_a_large_value_waits_until_it_is_sent_without_blocking_others() {
-    let mut pair = Pair::new();
+fn write_to_a_large_value_in_transfer_blocks_only_the_writer() {
+    let mut pair = NodePair::new();
     let (mut client, mut other) = (pair.source.connect(), pair.source.connect());
     let members: Vec<String> = (0..200_000).map(|member| member.to_string()).collect();
     for chunk in members.chunks(5_000) {
         pair.source.run(&mut client, &format!("SADD {{moved}}large {}", chunk.join(" ")));
     }
-    pair.begin();
+    pair.begin_export();
     let Core { keyspace, server, .. } = &mut pair.source.core;
-    assert!(!server.write_exported(keyspace, 1_000));
+    assert!(!server.write_exported_keys(keyspace, 1_000));
     client.send("SADD {moved}large new");
     pair.source.step();
     let is_blocked =
@@ -379,14 +379,14 @@ fn write_to_a_large_value_waits_until_it_is_sent_without_blocking_others() {
 
 #[test]
 fn migrated_key_keeps_its_idle_time() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let (mut client, mut target_client) = (pair.source.connect(), pair.target.connect());
     pair.source.run(&mut client, "SET {moved}old 1");
     let clock = &mut pair.source.core.keyspace.access_clock;
     let access = clock.bits_with_idle_time(5_000);
     let key = pair.source.core.keyspace.hash_key(b"{moved}old");
     pair.source.core.keyspace.database_mut(0).find_mut(&key).unwrap().set_access_bits(access);
-    pair.begin();
+    pair.begin_export();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     pair.transfer_ownership();
     let idle = pair.target.run(&mut target_client, "OBJECT IDLETIME {moved}old");
@@ -396,11 +396,11 @@ fn migrated_key_keeps_its_idle_time() {
 
 #[test]
 fn imported_commands_do_not_count_as_processed_commands() {
-    let mut pair = Pair::new();
+    let mut pair = NodePair::new();
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved}a 1\nSET {moved}b 1");
     let processed = pair.target.core.server.stats.commands_processed;
-    pair.begin();
+    pair.begin_export();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     // AUTH and CLUSTER IMPORTLINK.
     assert_eq!(pair.target.core.server.stats.commands_processed, processed + 2);
@@ -409,13 +409,13 @@ fn imported_commands_do_not_count_as_processed_commands() {
 }
 
 #[test]
-fn value_larger_than_the_replica_output_limit_migrates() {
-    let mut pair = Pair::new();
+fn migration_transfers_values_above_the_replica_output_limit() {
+    let mut pair = NodePair::new();
     let mut client = pair.source.connect();
     let limits = &mut pair.source.core.server.config.output_limits;
     *limits = limits.updated_from("replica 1mb 0 0").unwrap();
     pair.source.run(&mut client, "SETRANGE {moved}large 5000000 x\nSET {moved}small x");
-    pair.begin();
+    pair.begin_export();
     let state =
         pair.run_until(|state| state.error.is_some() || state.keys_sent == 2 && state.bytes_behind == 0);
     assert_eq!(state.error, None);
@@ -424,7 +424,7 @@ fn value_larger_than_the_replica_output_limit_migrates() {
     while !rest.is_empty() {
         let sent = client.send_some(&rest);
         rest.drain(..sent);
-        pair.source.turn();
+        pair.source.run_until_idle();
     }
     let state = pair.run_until(|state| state.error.is_some() || state.bytes_behind == 0);
     assert_eq!(state.error, None);

@@ -1,7 +1,7 @@
 //! Iterates over the keys of migrating slots and serializes them as commands.
 //!
 //! This is not a point-in-time snapshot. Once the walk reaches a slot, changes to that slot's keys are
-//! forwarded too, and a key that a command is about to use is sent first ([`Walk::send_key_early`]). The
+//! forwarded too, and a key that a command is about to use is sent first ([`ExportWalk::send_key_early`]). The
 //! target therefore always holds each key as it was on the source at the last forwarded command. Slots that
 //! the walk has not reached add no overhead.
 
@@ -22,7 +22,7 @@ const SHARED_BYTES_MIN: usize = 16 << 10;
 
 /// The state of the iteration.
 #[derive(Debug)]
-pub struct Walk {
+pub struct ExportWalk {
     /// The slots that have not been started yet.
     remaining_slots: SlotSet,
     current: Option<CurrentSlot>,
@@ -70,13 +70,13 @@ impl CurrentSlot {
     }
 
     fn is_sent(&self, database: &Database, key: &HashedKey<'_>) -> bool {
-        let is_passed = self.cursor.is_none_or(|cursor| database.has_passed(cursor, key));
+        let is_passed = self.cursor.is_none_or(|cursor| database.has_scan_passed(cursor, key));
         (is_passed && !self.large.iter().any(|large| **large == *key.bytes))
             || self.sent_early.get(0, key).is_some()
     }
 
     /// Removes a key from the queue of large values.
-    fn dequeue_large(&mut self, key: &[u8]) {
+    fn dequeue_large_value(&mut self, key: &[u8]) {
         if self.large.front().is_some_and(|first| **first == *key) {
             self.is_first_started = false;
         }
@@ -84,7 +84,7 @@ impl CurrentSlot {
     }
 }
 
-impl Walk {
+impl ExportWalk {
     /// Creates a walk over `slots`. It also sends idle times or access frequencies if the eviction `policy`
     /// uses them.
     pub fn new(slots: SlotSet, policy: Policy) -> Self {
@@ -120,7 +120,7 @@ impl Walk {
             };
             if !current.large.is_empty() {
                 let bytes_left = end.saturating_sub(tap.total_bytes());
-                unblocks_clients |= self.write_large(keyspace, tap, bytes_left as usize);
+                unblocks_clients |= self.write_large_value(keyspace, tap, bytes_left as usize);
             } else if current.cursor.is_some() {
                 self.write_batch(keyspace, tap);
             } else {
@@ -151,7 +151,7 @@ impl Walk {
                 current.large.push_back(entry.key().into());
                 continue;
             }
-            write(&mut self.writer, tap, entry, current.is_modified);
+            write_key(&mut self.writer, tap, entry, current.is_modified);
             self.access_stats.record(entry, &keyspace.access_clock);
             self.keys_sent += 1;
         }
@@ -159,7 +159,7 @@ impl Walk {
     }
 
     /// Serializes more of the first large value. Returns true when it is complete.
-    fn write_large(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> bool {
+    fn write_large_value(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> bool {
         let Some(current) = &mut self.current else { return false };
         let Some(first) = current.large.front() else { return false };
         let key = keyspace.hash_key(first);
@@ -209,19 +209,19 @@ impl Walk {
         if let Some(entry) = database.find(key).filter(|_| !is_removed) {
             if !entry.is_large() {
                 // Use a new writer, because `self.writer` may be in the middle of a large value.
-                write(&mut KeyWriter::for_import(), tap, entry, true);
+                write_key(&mut KeyWriter::for_import(), tap, entry, true);
             } else if cannot_wait {
                 if current.large.front().is_none_or(|first| **first != *key.bytes) {
                     tap.write(&[b"UNLINK", key.bytes]);
                     KeyWriter::for_import().write(&mut tap.current, entry);
                 } else {
-                    self.write_large(keyspace, tap, usize::MAX);
+                    self.write_large_value(keyspace, tap, usize::MAX);
                     return true;
                 }
             } else {
                 let is_next = current.large.iter().take(2).any(|large| **large == *key.bytes);
                 if !is_next {
-                    current.dequeue_large(key.bytes);
+                    current.dequeue_large_value(key.bytes);
                     let insert_at = usize::from(current.is_first_started);
                     current.large.insert(insert_at, key.bytes.into());
                 }
@@ -229,7 +229,7 @@ impl Walk {
             }
             self.keys_sent += 1;
         }
-        current.dequeue_large(key.bytes);
+        current.dequeue_large_value(key.bytes);
         current.sent_early.get_or_insert(0, key, || ());
         true
     }
@@ -237,7 +237,7 @@ impl Walk {
 
 /// Serializes a complete key. If the target may already have it, a collection is deleted first, because the
 /// commands would add to the existing members.
-fn write(writer: &mut KeyWriter, tap: &mut Tap, entry: EntryRef<'_>, may_exist: bool) {
+fn write_key(writer: &mut KeyWriter, tap: &mut Tap, entry: EntryRef<'_>, may_exist: bool) {
     if entry.value_type() != ValueType::String {
         if may_exist {
             tap.write(&[b"UNLINK", entry.key()]);
@@ -249,7 +249,7 @@ fn write(writer: &mut KeyWriter, tap: &mut Tap, entry: EntryRef<'_>, may_exist: 
         write_array_header(&mut tap.current, if expiry.is_some() { 5 } else { 3 });
         [b"SET", entry.key()].into_iter().for_each(|arg| write_bulk(&mut tap.current, arg));
         tap.current.extend_from_slice(format!("${}\r\n", string.len()).as_bytes());
-        tap.share(string);
+        tap.write_shared(string);
         tap.current.extend_from_slice(b"\r\n");
         if let Some(expiry) = expiry {
             [b"PXAT", expiry.as_bytes()].into_iter().for_each(|arg| write_bulk(&mut tap.current, arg));

@@ -57,9 +57,9 @@ impl Shape {
             Self::Polygon(ref polygon) => return polygon.bounds(),
         };
         let Point { longitude, latitude } = center;
-        let delta = degrees(half_height / EARTH_RADIUS_M);
+        let delta = radians_to_degrees(half_height / EARTH_RADIUS_M);
         let longitude_span =
-            |latitude: f64| degrees(half_width / EARTH_RADIUS_M / latitude.to_radians().cos());
+            |latitude: f64| radians_to_degrees(half_width / EARTH_RADIUS_M / latitude.to_radians().cos());
         // The edge nearer to the pole spans more degrees of longitude.
         let delta_longitude =
             if latitude < 0.0 { longitude_span(latitude - delta) } else { longitude_span(latitude + delta) };
@@ -71,7 +71,7 @@ impl Shape {
 }
 
 /// Converts radians to degrees with the same division as the C code, so that the results are identical.
-pub(super) fn degrees(radians: f64) -> f64 {
+pub(super) fn radians_to_degrees(radians: f64) -> f64 {
     radians / (std::f64::consts::PI / 180.0)
 }
 
@@ -99,7 +99,7 @@ fn estimated_steps(radius_m: f64, latitude: f64) -> u32 {
 
 /// The order in which cells are searched: the middle one, then north, south, east and west, then the
 /// diagonals.
-const NEIGHBOURS: [(i32, i32); 9] =
+const NEIGHBOUR_OFFSETS: [(i32, i32); 9] =
     [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
 /// Returns the cells that cover `shape`, in the order in which Redis searches them. That determines the order
@@ -125,7 +125,7 @@ pub fn covering_cells(shape: &Shape, center: Point) -> Vec<Cell> {
                 || (x < 0 && inside.longitude.0 < bounds.longitude.0)
                 || (x > 0 && inside.longitude.1 > bounds.longitude.1))
     };
-    let needed = NEIGHBOURS.into_iter().filter(|offset| is_needed(*offset));
+    let needed = NEIGHBOUR_OFFSETS.into_iter().filter(|offset| is_needed(*offset));
     let mut cells: Vec<Cell> = needed.map(|(x, y)| middle.neighbour(x, y)).collect();
     // At low precision, opposite neighbours can be the same cell.
     cells.dedup();
@@ -154,7 +154,8 @@ mod tests {
             let Some(point) = Point::new(longitude, latitude) else { continue };
             if shape.distance_within(center, point).is_some() {
                 let score = point.score();
-                let found = cells.iter().any(|cell| cell.scores().0 <= score && score < cell.scores().1);
+                let found =
+                    cells.iter().any(|cell| cell.score_range().0 <= score && score < cell.score_range().1);
                 assert!(found, "{center:?} {radius_m} {point:?}");
             }
         }

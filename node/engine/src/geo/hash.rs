@@ -45,7 +45,7 @@ impl Cell {
             (fraction * f64::from(1u32 << steps)) as u32
         };
         let (x, y) = (grid_index(point.longitude, longitude_max), grid_index(point.latitude, latitude_max));
-        Self { bits: spread(x) << 1 | spread(y), steps }
+        Self { bits: spread_bits(x) << 1 | spread_bits(y), steps }
     }
 
     /// Returns the cell's bounding box.
@@ -56,8 +56,8 @@ impl Cell {
             (edge(f64::from(grid_index)), edge(f64::from(grid_index) + 1.0))
         };
         Bounds {
-            longitude: range(gather(self.bits >> 1), LONGITUDE_MAX),
-            latitude: range(gather(self.bits), LATITUDE_MAX),
+            longitude: range(compact_even_bits(self.bits >> 1), LONGITUDE_MAX),
+            latitude: range(compact_even_bits(self.bits), LATITUDE_MAX),
         }
     }
 
@@ -83,14 +83,14 @@ impl Cell {
     }
 
     /// Returns the half-open range of scores of the points in this cell.
-    pub fn scores(self) -> (f64, f64) {
+    pub fn score_range(self) -> (f64, f64) {
         let unused = 2 * (STEPS_MAX - self.steps);
         ((self.bits << unused) as f64, ((self.bits + 1) << unused) as f64)
     }
 }
 
 /// Moves bit `i` of `number` to bit `2 * i`, for interleaving.
-fn spread(number: u32) -> u64 {
+fn spread_bits(number: u32) -> u64 {
     let mut bits = u64::from(number);
     for (shift, mask) in [
         (16, 0x0000_ffff_0000_ffff),
@@ -104,8 +104,8 @@ fn spread(number: u32) -> u64 {
     bits
 }
 
-/// The inverse of `spread`: compacts the even-numbered bits.
-fn gather(number: u64) -> u32 {
+/// The inverse of `spread_bits`: compacts the even-numbered bits.
+fn compact_even_bits(number: u64) -> u32 {
     let mut bits = number & LATITUDE_BITS;
     for (shift, mask) in [
         (1, 0x3333_3333_3333_3333),
@@ -124,10 +124,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gather_is_the_inverse_of_spread() {
+    fn bit_interleaving_round_trips() {
         for number in [0, 1, 2, 0x1234_5678, u32::MAX] {
-            assert_eq!(gather(spread(number)), number);
-            assert_eq!(gather(spread(number) << 1 >> 1), number);
+            assert_eq!(compact_even_bits(spread_bits(number)), number);
+            assert_eq!(compact_even_bits(spread_bits(number) << 1 >> 1), number);
         }
     }
 

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn point_round_trips_through_its_score_and_has_the_expected_geohash() {
+    fn point_encodes_to_the_expected_score_and_geohash() {
         let palermo = Point::new(13.361389, 38.115556).unwrap();
         assert_eq!(palermo.score(), 3_479_099_956_230_698.0);
         assert_eq!(palermo.geohash(), "sqc8b49rny0");

@@ -1,7 +1,7 @@
 //! Polygons for geo searches. Edges are straight lines in the longitude-latitude plane.
 
 use super::Point;
-use super::area::degrees;
+use super::area::radians_to_degrees;
 use super::hash::Bounds;
 
 /// A polygon of at least three vertices, in boundary order. The last vertex connects to the first.
@@ -30,7 +30,10 @@ impl Polygon {
         }
         let count = self.vertices.len() as f64;
         let (x, y, z) = (x / count, y / count, z / count);
-        Point { longitude: degrees(y.atan2(x)), latitude: degrees(z.atan2((x * x + y * y).sqrt())) }
+        Point {
+            longitude: radians_to_degrees(y.atan2(x)),
+            latitude: radians_to_degrees(z.atan2((x * x + y * y).sqrt())),
+        }
     }
 
     /// Returns whether `point` is inside, by ray casting: a ray to the east must cross the boundary an odd

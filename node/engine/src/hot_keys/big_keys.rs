@@ -5,13 +5,13 @@ use crate::keyspace::Keyspace;
 
 /// Number of keys tracked. It exceeds the number ever reported, because a deleted key is not immediately
 /// replaced by the next biggest.
-const TRACKED_MAX: usize = 128;
+const TRACKED_KEYS_MAX: usize = 128;
 /// Maximum number of keys waiting to be measured. Further keys are left to the background scan.
-const PENDING_MAX: usize = 32;
+const PENDING_KEYS_MAX: usize = 32;
 /// Interval between measurements of all tracked keys.
 const MEASURE_INTERVAL_MS: u64 = 1_000;
 /// Keys scanned between two checks of the time budget.
-const KEYS_PER_CHECK: usize = 64;
+const KEYS_PER_TIME_CHECK: usize = 64;
 
 /// A key and its size in bytes, as reported by MEMORY USAGE.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl BigKeys {
         {
             tracked.bytes = bytes;
         } else {
-            if self.tracked.len() >= TRACKED_MAX {
+            if self.tracked.len() >= TRACKED_KEYS_MAX {
                 let smallest = (0..self.tracked.len()).min_by_key(|index| self.tracked[*index].bytes);
                 smallest.map(|index| self.tracked.swap_remove(index));
             }
@@ -78,12 +78,13 @@ impl BigKeys {
 
     fn update_threshold(&mut self) {
         let smallest = self.tracked.iter().map(|tracked| tracked.bytes).min();
-        self.threshold_bytes = smallest.filter(|_| self.tracked.len() >= TRACKED_MAX).unwrap_or_default();
+        self.threshold_bytes =
+            smallest.filter(|_| self.tracked.len() >= TRACKED_KEYS_MAX).unwrap_or_default();
     }
 
     /// Schedules a key of a large command to be measured after the command has run.
     pub fn schedule_measurement(&mut self, db: usize, name: &[u8]) {
-        if self.pending.len() < PENDING_MAX && name.len() <= NAME_BYTES_MAX {
+        if self.pending.len() < PENDING_KEYS_MAX && name.len() <= NAME_BYTES_MAX {
             self.pending.push(KeyName { db, name: name.to_vec() });
         }
     }
@@ -130,7 +131,7 @@ impl BigKeys {
                 self.scan = ScanState { completed_version: started_version, ..ScanState::default() };
                 return;
             }
-            let next = keyspace.database(db).scan(cursor, KEYS_PER_CHECK, |entry| {
+            let next = keyspace.database(db).scan(cursor, KEYS_PER_TIME_CHECK, |entry| {
                 self.offer(db, entry.key(), entry.memory_bytes() as u64);
             });
             (self.scan.db, self.scan.cursor) = if next == 0 { (db + 1, 0) } else { (db, next) };
@@ -165,7 +166,7 @@ mod tests {
     }
 
     /// Returns the names of the three biggest keys.
-    fn top(big: &BigKeys) -> Vec<String> {
+    fn biggest_key_names(big: &BigKeys) -> Vec<String> {
         let mut tracked = big.tracked().to_vec();
         tracked.sort_by_key(|tracked| std::cmp::Reverse(tracked.bytes));
         let name =
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn scan_finds_biggest_keys_and_pauses_until_keyspace_changes() {
+    fn big_key_scan_repeats_only_after_the_keyspace_changes() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
         let mut big = BigKeys::default();
         for number in 0..2_000 {
@@ -194,16 +195,16 @@ mod tests {
             set(&mut keyspace, db, name, bytes);
         }
         assert!(scan(&mut big, &keyspace) > 20);
-        assert_eq!(top(&big), ["1:other", "0:y", "0:x"]);
-        assert_eq!(big.tracked().len(), TRACKED_MAX);
+        assert_eq!(biggest_key_names(&big), ["1:other", "0:y", "0:x"]);
+        assert_eq!(big.tracked().len(), TRACKED_KEYS_MAX);
         assert_eq!(scan(&mut big, &keyspace), 0);
         set(&mut keyspace, 0, "k7", 20_000);
         assert!(scan(&mut big, &keyspace) > 20);
-        assert_eq!(top(&big), ["0:k7", "1:other", "0:y"]);
+        assert_eq!(biggest_key_names(&big), ["0:k7", "1:other", "0:y"]);
     }
 
     #[test]
-    fn measure_adds_pending_keys_updates_shrunk_keys_and_drops_deleted_keys() {
+    fn remeasuring_updates_the_list_of_biggest_keys() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let mut big = BigKeys::default();
         for (name, bytes) in [("a", 4_000), ("b", 2_000), ("c", 1_000)] {
@@ -212,11 +213,11 @@ mod tests {
         }
         big.schedule_measurement(0, b"missing");
         big.measure(&keyspace, 0);
-        assert_eq!(top(&big), ["0:a", "0:b", "0:c"]);
+        assert_eq!(biggest_key_names(&big), ["0:a", "0:b", "0:c"]);
         set(&mut keyspace, 0, "a", 1);
         let key = keyspace.hash_key(b"b");
         keyspace.database_mut(0).remove(&key);
         big.measure(&keyspace, 0);
-        assert_eq!(top(&big), ["0:c", "0:a"]);
+        assert_eq!(biggest_key_names(&big), ["0:c", "0:a"]);
     }
 }

@@ -28,10 +28,10 @@ const DROP_THRESHOLD: f64 = 0.05;
 const TICK_US: u64 = 100_000;
 /// Lower and upper bound on the keys sampled from one multi-key request. Each key adds about 0.5 us of
 /// latency.
-const KEYS_MIN: usize = 8;
-const KEYS_MAX: usize = 128;
+const SAMPLED_KEYS_MIN: usize = 8;
+const SAMPLED_KEYS_MAX: usize = 128;
 /// The budget of sampled keys grows by one per this many microseconds.
-const KEY_INTERVAL_US: u64 = 125;
+const KEY_BUDGET_REFILL_US: u64 = 125;
 
 /// The type of access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +78,14 @@ impl Default for HotKeys {
 
 impl HotKeys {
     /// Records a sampled access that represents `weight` accesses.
-    pub fn count(&mut self, db: usize, name: &[u8], access_type: AccessType, weight: f64, now_us: u64) {
+    pub fn record_access(
+        &mut self,
+        db: usize,
+        name: &[u8],
+        access_type: AccessType,
+        weight: f64,
+        now_us: u64,
+    ) {
         let summary = if access_type == AccessType::Read { &mut self.reads } else { &mut self.writes };
         summary.add(db, name, weight, now_us);
     }
@@ -86,11 +93,11 @@ impl HotKeys {
     /// Returns how many of a request's keys to sample. The rarer multi-key requests are, the more keys are
     /// sampled, because a few keys that represent a thousand would appear hot.
     pub fn keys_to_sample(&mut self, keys: usize, now_us: u64) -> usize {
-        if keys <= KEYS_MIN {
+        if keys <= SAMPLED_KEYS_MIN {
             return keys;
         }
         let elapsed_us = now_us.saturating_sub(std::mem::replace(&mut self.last_multi_key_sample_us, now_us));
-        keys.min(((elapsed_us / KEY_INTERVAL_US) as usize).clamp(KEYS_MIN, KEYS_MAX))
+        keys.min(((elapsed_us / KEY_BUDGET_REFILL_US) as usize).clamp(SAMPLED_KEYS_MIN, SAMPLED_KEYS_MAX))
     }
 
     /// Decays the counts, at most once per `TICK_US`. Returns false if it was too early and nothing was done.
@@ -119,7 +126,7 @@ impl HotKeys {
         let min_count = SAMPLES_MIN * self.sampler.weight();
         let reportable = summary.estimates().filter(|item| item.lower_bound >= min_count && filter(item.key));
         let mut found: Vec<(f64, &KeyName)> =
-            reportable.map(|item| (per_s(&item, now_us), item.key)).collect();
+            reportable.map(|item| (accesses_per_second(&item, now_us), item.key)).collect();
         found.sort_by(|(a, _), (b, _)| b.total_cmp(a));
         found.truncate(count_max);
         found.into_iter().map(|(_, key)| self.rates_of(key, now_us)).collect()
@@ -127,14 +134,14 @@ impl HotKeys {
 
     /// Returns a key's access rates, which are 0 if the key is not tracked.
     pub fn rates_of(&self, key: &KeyName, now_us: u64) -> KeyRates {
-        let rate = |summary: &TopK| summary.get(key).map_or(0.0, |item| per_s(&item, now_us));
+        let rate = |summary: &TopK| summary.get(key).map_or(0.0, |item| accesses_per_second(&item, now_us));
         KeyRates { key: key.clone(), reads_per_s: rate(&self.reads), writes_per_s: rate(&self.writes) }
     }
 }
 
 /// Converts a decayed count to accesses per second. For a newly tracked key this averages all its accesses;
 /// for an old one, the recent accesses dominate.
-fn per_s(item: &Estimate<'_>, now_us: u64) -> f64 {
+fn accesses_per_second(item: &Estimate<'_>, now_us: u64) -> f64 {
     let age_us = now_us.saturating_sub(item.since_us).max(AGE_US_MIN) as f64;
     item.lower_bound * 1e6 / (DECAY_TIME_US * (1.0 - (-age_us / DECAY_TIME_US).exp()))
 }
@@ -145,29 +152,29 @@ mod tests {
     use crate::clock::Rng;
 
     /// A simulated request load on a node.
-    struct Load {
+    struct SimulatedLoad {
         keys: HotKeys,
         rng: Rng,
         now_us: u64,
     }
 
-    impl Load {
+    impl SimulatedLoad {
         fn new() -> Self {
             Self { keys: HotKeys::default(), rng: Rng::from_seed(5), now_us: 0 }
         }
 
         /// Simulates `per_s` pipelined reads per second for `tenths` tenths of a second. `name` generates
         /// each key.
-        fn read(&mut self, tenths: u64, per_s: u64, mut name: impl FnMut(&mut Rng) -> String) {
-            const BATCH: usize = 16;
+        fn simulate_reads(&mut self, tenths: u64, per_s: u64, mut name: impl FnMut(&mut Rng) -> String) {
+            const BATCH_REQUESTS: usize = 16;
             for _ in 0..tenths {
-                for _ in 0..per_s / 10 / BATCH as u64 {
-                    if !self.keys.sampler.is_due(BATCH) {
+                for _ in 0..per_s / 10 / BATCH_REQUESTS as u64 {
+                    if !self.keys.sampler.is_due(BATCH_REQUESTS) {
                         continue;
                     }
-                    while let Some((_, weight)) = self.keys.sampler.next(BATCH) {
+                    while let Some((_, weight)) = self.keys.sampler.next(BATCH_REQUESTS) {
                         let name = name(&mut self.rng);
-                        self.keys.count(0, name.as_bytes(), AccessType::Read, weight, self.now_us);
+                        self.keys.record_access(0, name.as_bytes(), AccessType::Read, weight, self.now_us);
                     }
                 }
                 self.now_us += TICK_US;
@@ -175,7 +182,7 @@ mod tests {
             }
         }
 
-        fn top(&self) -> Vec<(String, f64)> {
+        fn hottest_keys(&self) -> Vec<(String, f64)> {
             let found = self.keys.hottest(AccessType::Read, 10, self.now_us, |_| true);
             found
                 .into_iter()
@@ -185,45 +192,55 @@ mod tests {
     }
 
     #[test]
-    fn rare_multi_key_requests_sample_more_keys_than_frequent_ones() {
+    fn keys_sampled_per_request_decrease_as_the_request_rate_rises() {
         let mut keys = HotKeys::default();
         assert_eq!(keys.keys_to_sample(100, 100_000), 100);
-        assert_eq!(keys.keys_to_sample(1_000, 200_000), KEYS_MAX);
+        assert_eq!(keys.keys_to_sample(1_000, 200_000), SAMPLED_KEYS_MAX);
         assert_eq!(keys.keys_to_sample(1_000, 210_000), 80);
-        assert_eq!(keys.keys_to_sample(1_000, 210_100), KEYS_MIN);
+        assert_eq!(keys.keys_to_sample(1_000, 210_100), SAMPLED_KEYS_MIN);
         assert_eq!(keys.keys_to_sample(3, 210_100), 3);
-        assert_eq!(keys.keys_to_sample(1_000_000, 9_000_000), KEYS_MAX);
+        assert_eq!(keys.keys_to_sample(1_000_000, 9_000_000), SAMPLED_KEYS_MAX);
     }
 
     /// Returns a generator that yields `hot` with probability `share`, and otherwise one of a million cold
     /// keys.
-    fn with_hot(share: f64, hot: &'static str) -> impl FnMut(&mut Rng) -> String {
-        move |rng| if rng.unit() < share { hot.to_owned() } else { format!("cold:{}", rng.below(1_000_000)) }
+    fn hot_key_generator(share: f64, hot: &'static str) -> impl FnMut(&mut Rng) -> String {
+        move |rng| {
+            if rng.next_f64() < share {
+                hot.to_owned()
+            } else {
+                format!("cold:{}", rng.next_below(1_000_000))
+            }
+        }
     }
 
     #[test]
-    fn key_with_ten_percent_of_requests_is_reported_within_a_second_then_decays() {
+    fn hot_key_is_detected_within_a_second_and_then_decays() {
         for per_s in [320, 32_000, 320_000] {
-            let mut load = Load::new();
-            load.read(30, per_s, with_hot(0.0, ""));
-            load.read(10, per_s, with_hot(0.1, "first"));
-            let (name, rate) = load.top().swap_remove(0);
+            let mut load = SimulatedLoad::new();
+            load.simulate_reads(30, per_s, hot_key_generator(0.0, ""));
+            load.simulate_reads(10, per_s, hot_key_generator(0.1, "first"));
+            let (name, rate) = load.hottest_keys().swap_remove(0);
             assert_eq!(name, "first", "at {per_s} requests/s");
             let expected = per_s as f64 / 10.0;
             assert!((0.5..1.6).contains(&(rate / expected)), "{rate} instead of {expected}");
-            load.read(30, per_s, with_hot(0.3, "second"));
-            assert_eq!(load.top()[0].0, "second", "at {per_s} requests/s");
-            load.read(400, per_s / 10, with_hot(0.0, ""));
-            assert!(load.top().iter().all(|(name, _)| name.starts_with("cold")), "{:?}", load.top());
+            load.simulate_reads(30, per_s, hot_key_generator(0.3, "second"));
+            assert_eq!(load.hottest_keys()[0].0, "second", "at {per_s} requests/s");
+            load.simulate_reads(400, per_s / 10, hot_key_generator(0.0, ""));
+            assert!(
+                load.hottest_keys().iter().all(|(name, _)| name.starts_with("cold")),
+                "{:?}",
+                load.hottest_keys()
+            );
         }
     }
 
     #[test]
     fn estimated_rates_are_close_to_exact_under_skewed_load() {
-        let mut load = Load::new();
+        let mut load = SimulatedLoad::new();
         // Each key is drawn half as often as the one before.
-        load.read(100, 100_000, |rng| format!("key:{}", (-rng.unit().max(1e-9).log2()) as u64));
-        let top = load.top();
+        load.simulate_reads(100, 100_000, |rng| format!("key:{}", (-rng.next_f64().max(1e-9).log2()) as u64));
+        let top = load.hottest_keys();
         for (index, (name, rate)) in top[..4].iter().enumerate() {
             let exact = 100_000.0 / f64::from(2 << index as u32);
             assert_eq!(*name, format!("key:{index}"));
@@ -233,9 +250,9 @@ mod tests {
 
     #[test]
     fn uniform_load_has_no_hot_keys() {
-        let mut load = Load::new();
-        load.read(50, 100_000, with_hot(0.0, ""));
-        assert!(load.top().iter().all(|(_, rate)| *rate < 1_000.0), "{:?}", load.top());
+        let mut load = SimulatedLoad::new();
+        load.simulate_reads(50, 100_000, hot_key_generator(0.0, ""));
+        assert!(load.hottest_keys().iter().all(|(_, rate)| *rate < 1_000.0), "{:?}", load.hottest_keys());
     }
 
     #[test]
@@ -244,7 +261,7 @@ mod tests {
         for (name, is, uses) in
             [("a", AccessType::Read, 10.0), ("a", AccessType::Write, 5.0), ("b", AccessType::Write, 20.0)]
         {
-            keys.count(0, name.as_bytes(), is, uses, 1_000_000);
+            keys.record_access(0, name.as_bytes(), is, uses, 1_000_000);
         }
         let reported = |access_type| -> Vec<_> {
             let found = keys.hottest(access_type, 10, 1_000_000, |_| true);

@@ -58,7 +58,7 @@ impl Sampler {
             (self.samples, self.interval) = (0, 2 * self.interval);
         }
         // Randomize the interval so that periodic request patterns are not missed.
-        let interval = 1 + self.rng.below(2 * self.interval - 1) as i64;
+        let interval = 1 + self.rng.next_below(2 * self.interval - 1) as i64;
         self.countdown += interval;
         self.intervals_sum += interval;
         Some((index, weight))
@@ -84,7 +84,7 @@ impl Sampler {
 
     /// Returns a random number below `bound`.
     pub fn random_below(&mut self, bound: usize) -> usize {
-        self.rng.below(bound as u64) as usize
+        self.rng.next_below(bound as u64) as usize
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn sample_weights_sum_to_request_count_and_sample_rate_is_bounded() {
+    fn sample_weights_sum_to_the_request_count() {
         let mut sampler = Sampler::default();
         assert_eq!(simulate_second(&mut sampler, 0, 100, 3), (300, 300.0));
         // The start of a burst is oversampled.

@@ -118,13 +118,13 @@ impl HotKeysSession {
     }
 
     /// Returns the CPU time that the process has used since the session started.
-    pub fn cpu(&self) -> CpuTimes {
+    pub fn cpu_times(&self) -> CpuTimes {
         let (now, before) = (CpuTimes::read(CpuScope::Process), self.cpu_before);
         CpuTimes { system_s: now.system_s - before.system_s, user_s: now.user_s - before.user_s }
     }
 
     /// Records a command, dividing its cost equally among its keys.
-    pub fn count(&mut self, command: &ExecutedCommand<'_>, rng: &mut Rng) {
+    pub fn record_command(&mut self, command: &ExecutedCommand<'_>, rng: &mut Rng) {
         let Some(keys) = u64::try_from(command.keys.len()).ok().filter(|keys| *keys > 0) else { return };
         let Metrics { cpu, net } = self.options.metrics;
         let is_selected = self
@@ -132,7 +132,7 @@ impl HotKeysSession {
             .slots
             .as_ref()
             .is_none_or(|slots| command.slot.is_some_and(|slot| slots.contains(slot)));
-        let is_sampled = rng.below(self.options.sample_ratio) == 0;
+        let is_sampled = rng.next_below(self.options.sample_ratio) == 0;
         self.time_us.add(command.duration_us, is_selected, is_sampled);
         self.bytes.add(command.bytes as f64, is_selected, is_sampled);
         if !is_selected || !is_sampled {
@@ -150,16 +150,16 @@ impl HotKeysSession {
     }
 
     /// Returns the keys with the highest CPU time in microseconds, in descending order.
-    pub fn by_time(&self) -> Vec<(&[u8], u64)> {
-        self.top(&self.by_time)
+    pub fn top_keys_by_cpu_time(&self) -> Vec<(&[u8], u64)> {
+        self.top_keys(&self.by_time)
     }
 
     /// Returns the keys with the most network bytes, in descending order.
-    pub fn by_bytes(&self) -> Vec<(&[u8], u64)> {
-        self.top(&self.by_bytes)
+    pub fn top_keys_by_net_bytes(&self) -> Vec<(&[u8], u64)> {
+        self.top_keys(&self.by_bytes)
     }
 
-    fn top<'a>(&self, summary: &'a TopK) -> Vec<(&'a [u8], u64)> {
+    fn top_keys<'a>(&self, summary: &'a TopK) -> Vec<(&'a [u8], u64)> {
         let mut found: Vec<_> = summary
             .estimates()
             .map(|estimate| (estimate.key.name.as_slice(), estimate.upper_bound as u64))

@@ -132,7 +132,7 @@ mod tests {
     fn count_skewed_keys(skew: f64, draws: usize) -> (TopK, HashMap<Vec<u8>, f64>) {
         let (mut summary, mut exact, mut rng) = (TopK::new(64), HashMap::new(), Rng::from_seed(3));
         for _ in 0..draws {
-            let number = (10_000.0 * rng.unit().powf(skew)) as u64;
+            let number = (10_000.0 * rng.next_f64().powf(skew)) as u64;
             let name = format!("key:{number}").into_bytes();
             summary.add(0, &name, 1.0, 0);
             *exact.entry(name).or_insert(0.0) += 1.0;
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn frequent_keys_are_tracked_and_bounds_contain_exact_counts() {
+    fn frequent_keys_are_counted_within_the_error_bounds() {
         let draws = 100_000;
         for skew in [1.0, 2.0, 6.0] {
             let (summary, exact) = count_skewed_keys(skew, draws);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_exact_below_capacity_and_separate_per_database() {
+    fn per_database_counts_are_exact_below_capacity() {
         let mut summary = TopK::new(3);
         for (db, name, amount) in [(0, "a", 2.0), (1, "a", 3.0), (0, "b", 1.0), (0, "a", 5.0)] {
             summary.add(db, name.as_bytes(), amount, 7);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn decayed_keys_are_dropped_and_oversized_keys_are_ignored() {
+    fn decayed_and_oversized_keys_are_not_tracked() {
         let mut summary = TopK::new(8);
         summary.add(0, b"busy", 100.0, 0);
         summary.add(0, b"idle", 1.0, 0);

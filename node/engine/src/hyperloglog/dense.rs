@@ -1,32 +1,32 @@
 //! The dense encoding: six bits per register, least significant bits first.
 
 use super::estimate::{Histogram, VALUE_COUNT};
-use super::{REGISTERS, Registers, VALUE_MAX};
+use super::{REGISTER_COUNT, Registers, VALUE_MAX};
 
 /// Size of the packed registers in bytes.
-pub(super) const BYTES: usize = REGISTERS * 6 / 8;
+pub(super) const PACKED_BYTES: usize = REGISTER_COUNT * 6 / 8;
 
 /// Four registers are packed into three bytes.
-const GROUP: usize = 4;
+const REGISTERS_PER_GROUP: usize = 4;
 
 fn bit_position(index: usize) -> (usize, u32) {
-    (index / GROUP * 3, (index % GROUP * 6) as u32)
+    (index / REGISTERS_PER_GROUP * 3, (index % REGISTERS_PER_GROUP * 6) as u32)
 }
 
-fn word(group: &[u8]) -> u32 {
+fn group_to_u32(group: &[u8]) -> u32 {
     u32::from_le_bytes([group[0], group[1], group[2], 0])
 }
 
-fn values(group: &[u8]) -> [u8; GROUP] {
-    let word = word(group);
+fn unpack_group(group: &[u8]) -> [u8; REGISTERS_PER_GROUP] {
+    let word = group_to_u32(group);
     [0, 6, 12, 18].map(|shift| (word >> shift) as u8 & VALUE_MAX)
 }
 
 /// Raises a register to `value` if that is higher than its current value. Returns whether it changed.
-pub(super) fn raise(registers: &mut [u8], index: usize, value: u8) -> bool {
+pub(super) fn raise_register(registers: &mut [u8], index: usize, value: u8) -> bool {
     let (start, shift) = bit_position(index);
     let group = &mut registers[start..start + 3];
-    let old = word(group);
+    let old = group_to_u32(group);
     let mask = u32::from(VALUE_MAX) << shift;
     let new = u32::from(value) << shift;
     if old & mask >= new {
@@ -40,9 +40,9 @@ pub(super) fn raise(registers: &mut [u8], index: usize, value: u8) -> bool {
 pub(super) fn histogram(registers: &[u8]) -> Histogram {
     // Adjacent registers often have the same value. Separate histograms avoid a data dependency between their
     // increments.
-    let mut counts: [Histogram; GROUP] = [[0; VALUE_COUNT]; GROUP];
+    let mut counts: [Histogram; REGISTERS_PER_GROUP] = [[0; VALUE_COUNT]; REGISTERS_PER_GROUP];
     for group in registers.chunks_exact(3) {
-        for (count, value) in counts.iter_mut().zip(values(group)) {
+        for (count, value) in counts.iter_mut().zip(unpack_group(group)) {
             count[usize::from(value)] += 1;
         }
     }
@@ -51,8 +51,8 @@ pub(super) fn histogram(registers: &[u8]) -> Histogram {
 
 /// Merges dense `registers` into `target`, taking the maximum of each register.
 pub(super) fn merge_into(target: &mut Registers, registers: &[u8]) {
-    for (target, group) in target.chunks_exact_mut(GROUP).zip(registers.chunks_exact(3)) {
-        for (target, value) in target.iter_mut().zip(values(group)) {
+    for (target, group) in target.chunks_exact_mut(REGISTERS_PER_GROUP).zip(registers.chunks_exact(3)) {
+        for (target, value) in target.iter_mut().zip(unpack_group(group)) {
             *target = value.max(*target);
         }
     }
@@ -60,8 +60,8 @@ pub(super) fn merge_into(target: &mut Registers, registers: &[u8]) {
 
 /// Packs registers into the dense encoding.
 pub(super) fn pack(registers: &Registers) -> Vec<u8> {
-    let mut packed = Vec::with_capacity(BYTES);
-    for group in registers.chunks_exact(GROUP) {
+    let mut packed = Vec::with_capacity(PACKED_BYTES);
+    for group in registers.chunks_exact(REGISTERS_PER_GROUP) {
         let word = group.iter().rev().fold(0u32, |word, value| word << 6 | u32::from(*value));
         packed.extend_from_slice(&word.to_le_bytes()[..3]);
     }

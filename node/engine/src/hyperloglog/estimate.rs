@@ -4,7 +4,7 @@
 //! which needs neither a small-range correction nor bias tables. The order of the floating-point operations
 //! affects the last digit.
 
-use super::{HASH_BITS, REGISTERS, VALUE_MAX};
+use super::{HASH_BITS, REGISTER_COUNT, VALUE_MAX};
 
 /// The number of registers with each value.
 pub(super) type Histogram = [u32; VALUE_COUNT];
@@ -17,7 +17,7 @@ const OVERFLOW_ESTIMATE: u64 = 1 << 63;
 
 /// Estimates the cardinality from a histogram of register values.
 pub(super) fn estimate(histogram: &Histogram) -> u64 {
-    let registers = REGISTERS as f64;
+    let registers = REGISTER_COUNT as f64;
     let fraction = |count: u32| f64::from(count) / registers;
     let saturated = HASH_BITS + 1;
     let mut sum = registers * tau((registers - f64::from(histogram[saturated])) / registers);

@@ -12,7 +12,7 @@ mod sparse;
 
 pub use self_test::self_test;
 
-const REGISTERS: usize = 1 << INDEX_BITS;
+const REGISTER_COUNT: usize = 1 << INDEX_BITS;
 /// Number of hash bits that select the register.
 const INDEX_BITS: usize = 14;
 /// Number of hash bits in which the run of zeros is counted.
@@ -26,8 +26,8 @@ const HEADER_BYTES: usize = 16;
 const ENCODING_OFFSET: usize = 4;
 const COUNT_OFFSET: usize = 8;
 /// The flag in the header's last byte that marks the cached cardinality as stale.
-const STALE: u8 = 0x80;
-const DENSE_BYTES: usize = HEADER_BYTES + dense::BYTES;
+const STALE_CACHE_FLAG: u8 = 0x80;
+const DENSE_BYTES: usize = HEADER_BYTES + dense::PACKED_BYTES;
 
 /// The encoding of the registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,10 +38,10 @@ pub enum Encoding {
 
 /// The register data is invalid for the encoding in the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Corrupt;
+pub struct CorruptHll;
 
 /// All registers, unpacked to one byte each.
-pub type Registers = [u8; REGISTERS];
+pub type Registers = [u8; REGISTER_COUNT];
 
 /// Returns the encoding of a HyperLogLog, or `None` if `bytes` is not one.
 pub fn encoding(bytes: &[u8]) -> Option<Encoding> {
@@ -58,7 +58,7 @@ pub fn encoding(bytes: &[u8]) -> Option<Encoding> {
 /// Returns an empty HyperLogLog.
 pub fn empty() -> Vec<u8> {
     let mut bytes = header(Encoding::Sparse);
-    bytes.extend(sparse::zeros());
+    bytes.extend(sparse::encode_all_zeros());
     bytes
 }
 
@@ -73,7 +73,7 @@ fn header(encoding: Encoding) -> Vec<u8> {
 pub fn cached_count(bytes: &[u8]) -> Option<u64> {
     let count =
         bytes[COUNT_OFFSET..HEADER_BYTES].try_into().expect("the cached cardinality is eight bytes long");
-    (bytes[HEADER_BYTES - 1] & STALE == 0).then(|| u64::from_le_bytes(count))
+    (bytes[HEADER_BYTES - 1] & STALE_CACHE_FLAG == 0).then(|| u64::from_le_bytes(count))
 }
 
 /// Caches the cardinality in the header.
@@ -83,11 +83,11 @@ pub fn set_cached_count(bytes: &mut [u8], count: u64) {
 
 /// Marks the cached cardinality as stale.
 pub fn invalidate_cached_count(bytes: &mut [u8]) {
-    bytes[HEADER_BYTES - 1] |= STALE;
+    bytes[HEADER_BYTES - 1] |= STALE_CACHE_FLAG;
 }
 
 /// Estimates the cardinality.
-pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
+pub fn count(bytes: &[u8]) -> Result<u64, CorruptHll> {
     let registers = &bytes[HEADER_BYTES..];
     let histogram = match bytes[ENCODING_OFFSET] {
         0 => dense::histogram(registers),
@@ -100,27 +100,32 @@ pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
 fn register_of(element: &[u8]) -> (usize, u8) {
     let hash = hash::murmur64a(element, SEED);
     let rest = hash >> INDEX_BITS | 1 << HASH_BITS;
-    (hash as usize % REGISTERS, rest.trailing_zeros() as u8 + 1)
+    (hash as usize % REGISTER_COUNT, rest.trailing_zeros() as u8 + 1)
 }
 
 /// Adds an element to a dense HyperLogLog. Returns whether a register changed.
 pub fn add_dense(bytes: &mut [u8], element: &[u8]) -> bool {
     let (index, value) = register_of(element);
-    dense::raise(&mut bytes[HEADER_BYTES..], index, value)
+    dense::raise_register(&mut bytes[HEADER_BYTES..], index, value)
 }
 
 /// Adds an element to a HyperLogLog in either encoding and returns whether a register changed. A sparse one
 /// is converted to dense if it would exceed `sparse_bytes_max`.
-pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_bytes_max: usize) -> Result<bool, Corrupt> {
+pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_bytes_max: usize) -> Result<bool, CorruptHll> {
     let (index, value) = register_of(element);
-    raise(bytes, index, value, sparse_bytes_max)
+    raise_register(bytes, index, value, sparse_bytes_max)
 }
 
-fn raise(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_bytes_max: usize) -> Result<bool, Corrupt> {
+fn raise_register(
+    bytes: &mut Vec<u8>,
+    index: usize,
+    value: u8,
+    sparse_bytes_max: usize,
+) -> Result<bool, CorruptHll> {
     if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
-        return Ok(dense::raise(&mut bytes[HEADER_BYTES..], index, value));
+        return Ok(dense::raise_register(&mut bytes[HEADER_BYTES..], index, value));
     }
-    match sparse::raise(bytes, HEADER_BYTES, index, value, sparse_bytes_max)? {
+    match sparse::raise_register(bytes, HEADER_BYTES, index, value, sparse_bytes_max)? {
         sparse::RaiseResult::Raised => {
             invalidate_cached_count(bytes);
             Ok(true)
@@ -128,13 +133,13 @@ fn raise(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_bytes_max: usize) 
         sparse::RaiseResult::Unchanged => Ok(false),
         sparse::RaiseResult::NeedsDense => {
             make_dense(bytes)?;
-            Ok(dense::raise(&mut bytes[HEADER_BYTES..], index, value))
+            Ok(dense::raise_register(&mut bytes[HEADER_BYTES..], index, value))
         }
     }
 }
 
 /// Unpacks all registers.
-pub fn registers(bytes: &[u8]) -> Result<Box<Registers>, Corrupt> {
+pub fn unpack_registers(bytes: &[u8]) -> Result<Box<Registers>, CorruptHll> {
     let mut union = Union::default();
     union.add(bytes)?;
     Ok(union.registers)
@@ -147,11 +152,11 @@ pub fn format_runs(bytes: &[u8]) -> String {
 }
 
 /// Converts a HyperLogLog to the dense encoding.
-pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupt> {
+pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), CorruptHll> {
     if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
         return Ok(());
     }
-    let mut registers = [0; REGISTERS];
+    let mut registers = [0; REGISTER_COUNT];
     sparse::merge_into(&mut registers, &bytes[HEADER_BYTES..])?;
     bytes.truncate(HEADER_BYTES);
     bytes[ENCODING_OFFSET] = Encoding::Dense as u8;
@@ -168,13 +173,13 @@ pub struct Union {
 
 impl Default for Union {
     fn default() -> Self {
-        Self { registers: Box::new([0; REGISTERS]), dense: false }
+        Self { registers: Box::new([0; REGISTER_COUNT]), dense: false }
     }
 }
 
 impl Union {
     /// Merges a HyperLogLog into the union.
-    pub fn add(&mut self, bytes: &[u8]) -> Result<(), Corrupt> {
+    pub fn add(&mut self, bytes: &[u8]) -> Result<(), CorruptHll> {
         let registers = &bytes[HEADER_BYTES..];
         if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
             self.dense = true;
@@ -194,7 +199,7 @@ impl Union {
     }
 
     /// Writes the union into `bytes`, which must be one of the inputs or an empty HyperLogLog.
-    pub fn write_to(&self, bytes: &mut Vec<u8>, sparse_bytes_max: usize) -> Result<(), Corrupt> {
+    pub fn write_to(&self, bytes: &mut Vec<u8>, sparse_bytes_max: usize) -> Result<(), CorruptHll> {
         if self.dense {
             make_dense(bytes)?;
             bytes.truncate(HEADER_BYTES);
@@ -202,7 +207,7 @@ impl Union {
         } else {
             // The sparse bytes depend on the order of updates, so use the same order as Redis.
             for (index, value) in self.registers.iter().enumerate().filter(|(_, value)| **value > 0) {
-                raise(bytes, index, *value, sparse_bytes_max)?;
+                raise_register(bytes, index, *value, sparse_bytes_max)?;
             }
         }
         invalidate_cached_count(bytes);
@@ -238,7 +243,7 @@ mod tests {
             assert_eq!(add(&mut dense, element.as_bytes(), 0), Ok(false));
         }
         assert_eq!((encoding(&sparse), encoding(&dense)), (Some(Encoding::Sparse), Some(Encoding::Dense)));
-        assert!(registers(&sparse) == registers(&dense));
+        assert!(unpack_registers(&sparse) == unpack_registers(&dense));
         assert_eq!(count(&sparse), count(&dense));
         let mut union = Union::default();
         union.add(&sparse).unwrap();
@@ -250,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn sparse_runs_with_the_wrong_register_total_are_corrupt() {
+    fn sparse_encoding_with_a_wrong_register_count_is_corrupt() {
         let valid = empty();
         for registers in [
             &[][..],
@@ -262,11 +267,11 @@ mod tests {
             &[0x00, 0x7f, 0xff],
         ] {
             let bytes = [&valid[..HEADER_BYTES], registers].concat();
-            assert_eq!(count(&bytes), Err(Corrupt), "{registers:x?}");
-            assert_eq!(Union::default().add(&bytes), Err(Corrupt), "{registers:x?}");
+            assert_eq!(count(&bytes), Err(CorruptHll), "{registers:x?}");
+            assert_eq!(Union::default().add(&bytes), Err(CorruptHll), "{registers:x?}");
         }
         let truncated = [&valid[..HEADER_BYTES], &[0x00]].concat();
-        assert_eq!(add(&mut truncated.clone(), b"x", 3_000), Err(Corrupt));
+        assert_eq!(add(&mut truncated.clone(), b"x", 3_000), Err(CorruptHll));
         let none: Vec<u8> = valid[..HEADER_BYTES - 1].to_vec();
         assert_eq!((encoding(&none), encoding(b"HYLLO"), encoding(&[0; 40])), (None, None, None));
     }

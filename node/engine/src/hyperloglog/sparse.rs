@@ -5,13 +5,13 @@
 //! even where a shorter encoding exists.
 
 use super::estimate::{Histogram, VALUE_COUNT};
-use super::{Corrupt, REGISTERS, Registers};
+use super::{CorruptHll, REGISTER_COUNT, Registers};
 
 /// The largest register value that the sparse encoding can hold.
 pub(super) const VALUE_MAX: u8 = 32;
 
-const ZEROS_MAX: usize = 64;
-const VALUES_MAX: usize = 4;
+const SHORT_ZERO_RUN_MAX: usize = 64;
+const VALUE_RUN_MAX: usize = 4;
 
 /// The number of runs that Redis scans to merge adjacent runs after an update.
 const MERGE_SCAN_RUNS: usize = 5;
@@ -29,7 +29,7 @@ struct Run {
 impl Run {
     /// Decodes the first run in `bytes`. Returns `None` if it is missing or truncated.
     #[inline]
-    fn first(bytes: &[u8]) -> Option<Self> {
+    fn decode_first(bytes: &[u8]) -> Option<Self> {
         let byte = *bytes.first()?;
         let low = usize::from(byte & 0x3f);
         Some(match byte >> 6 {
@@ -38,7 +38,7 @@ impl Run {
                 let next = usize::from(*bytes.get(1)?);
                 Self { value: 0, registers: (low << 8 | next) + 1, bytes: 2 }
             }
-            _ => Self { value: (byte >> 2 & 0x1f) + 1, registers: low % VALUES_MAX + 1, bytes: 1 },
+            _ => Self { value: (byte >> 2 & 0x1f) + 1, registers: low % VALUE_RUN_MAX + 1, bytes: 1 },
         })
     }
 
@@ -65,7 +65,7 @@ impl RunBuffer {
         let Some(length) = registers.checked_sub(1) else { return };
         if value > 0 {
             self.push(0x80 | (value - 1) << 2 | length as u8);
-        } else if registers <= ZEROS_MAX {
+        } else if registers <= SHORT_ZERO_RUN_MAX {
             self.push(length as u8);
         } else {
             self.push(0x40 | (length >> 8) as u8);
@@ -75,9 +75,9 @@ impl RunBuffer {
 }
 
 /// Returns the sparse encoding of all-zero registers.
-pub(super) fn zeros() -> Vec<u8> {
+pub(super) fn encode_all_zeros() -> Vec<u8> {
     let mut buffer = RunBuffer::default();
-    buffer.push_run(0, REGISTERS);
+    buffer.push_run(0, REGISTER_COUNT);
     buffer.bytes[..buffer.len].to_vec()
 }
 
@@ -92,17 +92,17 @@ pub(super) enum RaiseResult {
 
 /// Raises a register to `value` if that is higher than its current value. The sparse data begins at offset
 /// `start` of `bytes`, which must not grow beyond `bytes_max`.
-pub(super) fn raise(
+pub(super) fn raise_register(
     bytes: &mut Vec<u8>,
     start: usize,
     index: usize,
     value: u8,
     bytes_max: usize,
-) -> Result<RaiseResult, Corrupt> {
+) -> Result<RaiseResult, CorruptHll> {
     if value > VALUE_MAX {
         return Ok(RaiseResult::NeedsDense);
     }
-    let RunLocation { run, offset, previous_offset, first } = find(bytes, start, index)?;
+    let RunLocation { run, offset, previous_offset, first } = find_run(bytes, start, index)?;
     if run.value >= value {
         return Ok(RaiseResult::Unchanged);
     }
@@ -129,10 +129,10 @@ struct RunLocation {
 }
 
 #[inline]
-fn find(bytes: &[u8], start: usize, index: usize) -> Result<RunLocation, Corrupt> {
+fn find_run(bytes: &[u8], start: usize, index: usize) -> Result<RunLocation, CorruptHll> {
     let (mut offset, mut previous_offset, mut first) = (start, start, 0);
     loop {
-        let run = Run::first(&bytes[offset..]).ok_or(Corrupt)?;
+        let run = Run::decode_first(&bytes[offset..]).ok_or(CorruptHll)?;
         if index < first + run.registers {
             return Ok(RunLocation { run, offset, previous_offset, first });
         }
@@ -143,9 +143,9 @@ fn find(bytes: &[u8], start: usize, index: usize) -> Result<RunLocation, Corrupt
 /// Merges adjacent runs of equal value among the first few runs from offset `offset`.
 fn merge_adjacent_runs(bytes: &mut Vec<u8>, mut offset: usize) {
     for _ in 0..MERGE_SCAN_RUNS {
-        let Some(run) = bytes.get(offset..).and_then(Run::first) else { return };
-        let next = bytes.get(offset + 1..).and_then(Run::first).filter(|next| {
-            run.value > 0 && next.value == run.value && next.registers + run.registers <= VALUES_MAX
+        let Some(run) = bytes.get(offset..).and_then(Run::decode_first) else { return };
+        let next = bytes.get(offset + 1..).and_then(Run::decode_first).filter(|next| {
+            run.value > 0 && next.value == run.value && next.registers + run.registers <= VALUE_RUN_MAX
         });
         match next {
             Some(next) if run.is_single_byte() => {
@@ -160,14 +160,14 @@ fn merge_adjacent_runs(bytes: &mut Vec<u8>, mut offset: usize) {
 }
 
 /// Counts the registers with each value.
-pub(super) fn histogram(bytes: &[u8]) -> Result<Histogram, Corrupt> {
+pub(super) fn histogram(bytes: &[u8]) -> Result<Histogram, CorruptHll> {
     let mut histogram = [0; VALUE_COUNT];
     for_each_run(bytes, |run, _| histogram[usize::from(run.value)] += run.registers as u32)?;
     Ok(histogram)
 }
 
 /// Merges sparse `bytes` into `target`, taking the maximum of each register.
-pub(super) fn merge_into(target: &mut Registers, bytes: &[u8]) -> Result<(), Corrupt> {
+pub(super) fn merge_into(target: &mut Registers, bytes: &[u8]) -> Result<(), CorruptHll> {
     for_each_run(bytes, |run, first| {
         if run.value > 0 {
             for register in &mut target[first..first + run.registers] {
@@ -180,7 +180,7 @@ pub(super) fn merge_into(target: &mut Registers, bytes: &[u8]) -> Result<(), Cor
 /// Formats all complete runs as text.
 pub(super) fn format_runs(mut bytes: &[u8]) -> String {
     let mut parts = Vec::new();
-    while let Some(run) = Run::first(bytes) {
+    while let Some(run) = Run::decode_first(bytes) {
         parts.push(match run {
             Run { value: 0, registers, bytes: 1 } => format!("z:{registers}"),
             Run { value: 0, registers, .. } => format!("Z:{registers}"),
@@ -192,16 +192,16 @@ pub(super) fn format_runs(mut bytes: &[u8]) -> String {
 }
 
 /// Calls `visit` with each run and the index of its first register. Fails if the runs do not cover exactly
-/// `REGISTERS` registers.
-fn for_each_run(bytes: &[u8], mut visit: impl FnMut(Run, usize)) -> Result<(), Corrupt> {
+/// `REGISTER_COUNT` registers.
+fn for_each_run(bytes: &[u8], mut visit: impl FnMut(Run, usize)) -> Result<(), CorruptHll> {
     let (mut offset, mut first) = (0, 0);
     while offset < bytes.len() {
-        let run = Run::first(&bytes[offset..]).ok_or(Corrupt)?;
-        if first + run.registers > REGISTERS {
-            return Err(Corrupt);
+        let run = Run::decode_first(&bytes[offset..]).ok_or(CorruptHll)?;
+        if first + run.registers > REGISTER_COUNT {
+            return Err(CorruptHll);
         }
         visit(run, first);
         (offset, first) = (offset + run.bytes, first + run.registers);
     }
-    if first == REGISTERS { Ok(()) } else { Err(Corrupt) }
+    if first == REGISTER_COUNT { Ok(()) } else { Err(CorruptHll) }
 }

@@ -7,7 +7,7 @@ pub const KEYS_PER_SAMPLE: u64 = 128;
 /// Position of the hash bits used for sampling. Neither the tables nor the ghost queue use these bits.
 const SAMPLE_SHIFT: u32 = 13;
 /// A selector that matches no key.
-const DISABLED: u64 = u64::MAX;
+const DISABLED_SELECTOR: u64 = u64::MAX;
 /// Maximum number of buffered events. Further events are dropped.
 const EVENTS_MAX: usize = 8_192;
 
@@ -38,14 +38,14 @@ pub struct AccessEvent {
 /// A buffer of the events that have not been taken yet.
 #[derive(Debug)]
 pub struct AccessLog {
-    /// The value that a key's sampling bits must have, or `DISABLED` while logging is disabled.
+    /// The value that a key's sampling bits must have, or `DISABLED_SELECTOR` while logging is disabled.
     selector: u64,
     events: VecDeque<AccessEvent>,
 }
 
 impl Default for AccessLog {
     fn default() -> Self {
-        Self { selector: DISABLED, events: VecDeque::new() }
+        Self { selector: DISABLED_SELECTOR, events: VecDeque::new() }
     }
 }
 
@@ -55,7 +55,7 @@ impl AccessLog {
         if enabled == self.is_enabled() {
             return;
         }
-        self.selector = if enabled { 0 } else { DISABLED };
+        self.selector = if enabled { 0 } else { DISABLED_SELECTOR };
         if !enabled {
             self.events = VecDeque::new();
         }
@@ -78,14 +78,14 @@ impl AccessLog {
 
     /// Logs that a database was flushed.
     pub(super) fn log_flush(&mut self) {
-        if self.selector != DISABLED {
+        if self.selector != DISABLED_SELECTOR {
             self.push(AccessEvent { hash: 0, kind: AccessKind::Flushed, expires: false });
         }
     }
 
     /// Whether logging is enabled.
     pub fn is_enabled(&self) -> bool {
-        self.selector != DISABLED
+        self.selector != DISABLED_SELECTOR
     }
 
     /// Removes and returns up to `count` of the oldest events.

@@ -5,8 +5,8 @@ use std::ptr::NonNull;
 const POINTER_BITS: u32 = 48;
 const FLAG_MASK: u64 = 0b111;
 const POINTER_MASK: u64 = ((1 << POINTER_BITS) - 1) & !FLAG_MASK;
-const VOLATILE: u64 = 0b001;
-const OBJECT: u64 = 0b010;
+const FLAG_VOLATILE: u64 = 0b001;
+const FLAG_OBJECT: u64 = 0b010;
 
 /// Number of hash bits that define a table's order. The upper 24 select the segment, and the lower 16 are the
 /// cell's tag.
@@ -14,14 +14,14 @@ pub const ORDER_BITS: u32 = 40;
 
 /// Returns the sort key of a hash in a table: its upper 40 bits.
 #[inline]
-pub fn order_of(hash: u64) -> u64 {
+pub fn sort_key_of(hash: u64) -> u64 {
     hash >> (64 - ORDER_BITS)
 }
 
 /// Returns the tag of a hash: the lower 16 bits of its sort key.
 #[inline]
 pub fn tag_of(hash: u64) -> u16 {
-    order_of(hash) as u16
+    sort_key_of(hash) as u16
 }
 
 /// A tagged pointer to one record of a table, with a flag for whether the record has a TTL. Cells are ordered
@@ -38,7 +38,7 @@ impl Cell {
         // Linux returns addresses of at most 47 bits on x86-64 and 48 bits on AArch64, unless larger ones are
         // requested.
         debug_assert_eq!(address & !POINTER_MASK, 0, "record address is misaligned or wider than 48 bits");
-        Self(u64::from(tag_of(hash)) << POINTER_BITS | address | (u64::from(volatile) * VOLATILE))
+        Self(u64::from(tag_of(hash)) << POINTER_BITS | address | (u64::from(volatile) * FLAG_VOLATILE))
     }
 
     /// Returns the address of the record.
@@ -59,25 +59,25 @@ impl Cell {
     /// Whether the record has a TTL.
     #[inline]
     pub fn is_volatile(self) -> bool {
-        self.0 & VOLATILE != 0
+        self.0 & FLAG_VOLATILE != 0
     }
 
     /// Returns this cell with the volatile flag set or cleared.
     #[inline]
     pub fn with_volatile(self, volatile: bool) -> Self {
-        Self(self.0 & !VOLATILE | (u64::from(volatile) * VOLATILE))
+        Self(self.0 & !FLAG_VOLATILE | (u64::from(volatile) * FLAG_VOLATILE))
     }
 
     /// Whether the record is a keyspace entry whose value is an `Object`, which has allocations of its own.
     #[inline]
     pub fn has_object(self) -> bool {
-        self.0 & OBJECT != 0
+        self.0 & FLAG_OBJECT != 0
     }
 
     /// Returns this cell with the object flag set or cleared.
     #[inline]
     pub fn with_object(self, object: bool) -> Self {
-        Self(self.0 & !OBJECT | (u64::from(object) * OBJECT))
+        Self(self.0 & !FLAG_OBJECT | (u64::from(object) * FLAG_OBJECT))
     }
 
     #[inline]
@@ -85,7 +85,7 @@ impl Cell {
         (self.0 >> POINTER_BITS) as u16
     }
 
-    /// Returns the raw bits, which sort by tag: they are at least `floor(tag)` if and only if the cell's tag
+    /// Returns the raw bits, which sort by tag: they are at least `min_with_tag(tag)` if and only if the cell's tag
     /// is at least `tag`.
     #[inline]
     pub fn bits(self) -> u64 {
@@ -94,7 +94,7 @@ impl Cell {
 
     /// Returns the lowest raw value of any cell with this tag.
     #[inline]
-    pub fn floor(tag: u16) -> u64 {
+    pub fn min_with_tag(tag: u16) -> u64 {
         u64::from(tag) << POINTER_BITS
     }
 }

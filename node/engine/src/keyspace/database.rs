@@ -120,12 +120,12 @@ impl Database {
     }
 
     /// Returns the hidden slots, if there are any.
-    pub(super) fn hidden(&self) -> Option<&SlotSet> {
+    pub(super) fn hidden_slots(&self) -> Option<&SlotSet> {
         self.hidden.as_ref()
     }
 
     /// Replaces the set of hidden slots. Their keys are excluded from iteration and from key counts.
-    pub(super) fn hide(&mut self, slots: Option<&SlotSet>) {
+    pub(super) fn set_hidden_slots(&mut self, slots: Option<&SlotSet>) {
         let slots = slots.filter(|slots| !slots.is_empty());
         if slots == self.hidden.as_ref() {
             return;
@@ -135,7 +135,7 @@ impl Database {
             if should_hide == self.is_hidden(slot) {
                 continue;
             }
-            let (count, none) = (counts(table), KeyCounts::default());
+            let (count, none) = (key_counts_of(table), KeyCounts::default());
             let (before, after) = if should_hide { (count, none) } else { (none, count) };
             self.groups[slot.index() / GROUP_SLOTS].adjust(before, after);
             self.total.adjust(before, after);
@@ -244,7 +244,7 @@ impl Database {
     }
 
     /// Like [`scan`](Self::scan), but includes hidden keys.
-    pub(super) fn scan_all<'a>(
+    pub(super) fn scan_including_hidden<'a>(
         &'a self,
         cursor: u64,
         count: usize,
@@ -255,7 +255,7 @@ impl Database {
 
     /// Whether a scan of the key's slot that has reached `cursor` has passed the position of `key`. The key
     /// need not exist.
-    pub fn has_passed(&self, cursor: u64, key: &HashedKey<'_>) -> bool {
+    pub fn has_scan_passed(&self, cursor: u64, key: &HashedKey<'_>) -> bool {
         self.tables.get(key.slot.index()).is_some_and(|table| table.scan_position(key) < cursor >> SLOT_BITS)
     }
 
@@ -330,7 +330,7 @@ impl Database {
     /// Returns a uniformly random key, or `None` if the database is empty.
     pub fn random(&self, rng: &mut Rng) -> Option<EntryRef<'_>> {
         let mut found = None;
-        self.walk(rng.below(self.total.keys), &mut 1, false, &mut |entry| found = Some(entry));
+        self.walk(rng.next_below(self.total.keys), &mut 1, false, &mut |entry| found = Some(entry));
         found
     }
 
@@ -346,7 +346,7 @@ impl Database {
         volatile_only: bool,
         visit: impl FnMut(EntryRef<'a>),
     ) {
-        self.visit_from(rng.below(self.total.get(volatile_only)), count, volatile_only, visit);
+        self.visit_from(rng.next_below(self.total.get(volatile_only)), count, volatile_only, visit);
     }
 
     /// Visits up to `count` keys in table order, starting at `rank` and wrapping around at the end. With
@@ -432,9 +432,9 @@ impl Database {
             return self.modify_hidden_table(slot, modify);
         }
         let table = &mut self.tables[slot.index()];
-        let before = counts(table);
+        let before = key_counts_of(table);
         let result = modify(table);
-        let after = counts(table);
+        let after = key_counts_of(table);
         self.groups[slot.index() / GROUP_SLOTS].adjust(before, after);
         self.total.adjust(before, after);
         result
@@ -455,9 +455,9 @@ impl Database {
     #[inline(never)]
     fn modify_hidden_table<R>(&mut self, slot: SlotIndex, modify: impl FnOnce(&mut EntryTable) -> R) -> R {
         let table = &mut self.tables[slot.index()];
-        let before = counts(table);
+        let before = key_counts_of(table);
         let result = modify(table);
-        let after = counts(table);
+        let after = key_counts_of(table);
         self.hidden_total.adjust(before, after);
         result
     }
@@ -471,6 +471,6 @@ impl Database {
 }
 
 #[inline]
-fn counts(table: &EntryTable) -> KeyCounts {
+fn key_counts_of(table: &EntryTable) -> KeyCounts {
     KeyCounts { keys: table.len() as u64, volatile: table.volatile_len() as u64 }
 }

@@ -67,8 +67,15 @@ impl DatabaseMut<'_> {
     }
 
     /// Like `set`, for a value derived from the current one. The memcached client flags are preserved.
-    pub fn set_modified(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
-        self.store(key, value, expiry, |old| old.map(|old| old.item().flags_only()).unwrap_or_default())
+    pub fn set_modified_value(
+        &mut self,
+        key: &HashedKey<'_>,
+        value: NewValue<'_>,
+        expiry: NewExpiry,
+    ) -> bool {
+        self.store(key, value, expiry, |old| {
+            old.map(|old| old.memcached_item().flags_only()).unwrap_or_default()
+        })
     }
 
     #[inline]
@@ -82,14 +89,15 @@ impl DatabaseMut<'_> {
         if !self.database.field_deadlines.is_empty() {
             self.unschedule_field_expiry(key);
         }
-        let has_volatile_fields = matches!(&value, NewValue::Object(object) if object.volatile_fields() > 0);
+        let has_volatile_fields =
+            matches!(&value, NewValue::Object(object) if object.volatile_field_count() > 0);
         if let NewExpiry::At(_) = expiry {
             self.record_ttl_set(key);
         }
         let Self { database, store, hasher, access_clock, index, .. } = self;
         let db = database.snapshot_db;
         let access = |old: Option<EntryRef<'_>>, value: &NewValue<'_>, expires| match old {
-            Some(old) => access_clock.overwrite(old, value),
+            Some(old) => access_clock.bits_after_overwrite(old, value),
             None => access_clock.initial_bits(*index, key, value, expires),
         };
         let is_new = database
@@ -119,8 +127,11 @@ impl DatabaseMut<'_> {
     /// Registers a hash that has fields with a TTL for active expiry.
     pub fn track_field_expiry(&mut self, key: &HashedKey<'_>) {
         self.record_ttl_set(key);
-        let queued =
-            self.find(key).and_then(EntryRef::object).and_then(Object::hash).map(HashObject::queued_ms);
+        let queued = self
+            .find(key)
+            .and_then(EntryRef::object)
+            .and_then(Object::as_hash)
+            .map(HashObject::scheduled_and_due_expiry_ms);
         if queued.is_some_and(|(queued_ms, due_ms)| queued_ms != due_ms) {
             self.schedule_field_expiry(key, None);
         }
@@ -136,8 +147,8 @@ impl DatabaseMut<'_> {
 
     /// Unschedules a hash from active expiry before its value is removed or replaced.
     fn unschedule_field_expiry(&mut self, key: &HashedKey<'_>) {
-        let hash = self.find(key).and_then(EntryRef::object).and_then(Object::hash);
-        if hash.is_some_and(|hash| hash.queued_ms().0 != NEVER_MS) {
+        let hash = self.find(key).and_then(EntryRef::object).and_then(Object::as_hash);
+        if hash.is_some_and(|hash| hash.scheduled_and_due_expiry_ms().0 != NEVER_MS) {
             self.schedule_field_expiry(key, Some(NEVER_MS));
         }
     }
@@ -232,7 +243,7 @@ impl DatabaseMut<'_> {
             return false;
         }
         if !entry.set_int(value) {
-            self.set_modified(key, NewValue::Int(value), NewExpiry::Keep);
+            self.set_modified_value(key, NewValue::Int(value), NewExpiry::Keep);
         }
         true
     }
@@ -293,9 +304,9 @@ impl DatabaseMut<'_> {
         }
         let edited = edit(&mut text);
         if text.len() > EMBEDDED_VALUE_BYTES_MAX {
-            self.set_modified(key, NewValue::Large(Arc::new(text)), NewExpiry::Keep);
+            self.set_modified_value(key, NewValue::Large(Arc::new(text)), NewExpiry::Keep);
         } else {
-            self.set_modified(key, NewValue::Raw(&text), NewExpiry::Keep);
+            self.set_modified_value(key, NewValue::Raw(&text), NewExpiry::Keep);
         }
         edited
     }
@@ -336,14 +347,14 @@ impl DatabaseMut<'_> {
             }
         }
         let Self { database, store, .. } = self;
-        database.modify_table(key.slot, |table| table.modify(key, |entry| entry.spliced(store, splice)))
+        database.modify_table(key.slot, |table| table.modify(key, |entry| entry.with_splice(store, splice)))
     }
 
     /// Sets the type-specific flag of a packed collection.
     #[inline]
-    pub fn set_flag(&mut self, key: &HashedKey<'_>, flag: bool) {
+    pub fn set_packed_flag(&mut self, key: &HashedKey<'_>, flag: bool) {
         if let Some(mut entry) = self.find_mut(key) {
-            entry.set_flag(flag);
+            entry.set_packed_flag(flag);
         }
     }
 
@@ -383,7 +394,8 @@ impl DatabaseMut<'_> {
         if !self.database.field_deadlines.is_empty() {
             self.unschedule_field_expiry(key);
         }
-        let has_volatile_fields = entry.get().object().is_some_and(|object| object.volatile_fields() > 0);
+        let has_volatile_fields =
+            entry.get().object().is_some_and(|object| object.volatile_field_count() > 0);
         let expiry_ms = entry.get().expiry_ms();
         if expiry_ms.is_some() {
             self.record_ttl_set(key);
@@ -406,7 +418,7 @@ impl DatabaseMut<'_> {
 pub(super) fn copy_entry(entry: EntryRef<'_>, store: &mut Store, hasher: &KeyHasher, key: &[u8]) -> EntryBox {
     let object = entry.object().map(|object| Box::new(object.duplicate(&mut store.slabs, hasher)));
     let draft = EntryBuilder::from_entry(entry, object, key, entry.expiry_ms());
-    EntryBox::build(store, draft.with_item(entry.item().without_cas()))
+    EntryBox::build(store, draft.with_item(entry.memcached_item().without_cas()))
 }
 
 /// Returns the capacity to allocate for a string of `length` bytes. A large string gets spare capacity
@@ -442,9 +454,9 @@ mod tests {
             let value = NewValue::Packed { value_type: ValueType::Hash, bytes: &model, flag: round == 1 };
             keyspace.database_mut(0).set(&key, value, expiry);
             for step in 0..2_000u32 {
-                let at = rng.below(model.len() as u64 + 1) as usize;
-                let remove = rng.below((model.len() - at).min(40) as u64 + 1) as usize;
-                let pieces: [&[u8]; 2] = [&step.to_le_bytes(), &[b'x'; 30][..rng.below(31) as usize]];
+                let at = rng.next_below(model.len() as u64 + 1) as usize;
+                let remove = rng.next_below((model.len() - at).min(40) as u64 + 1) as usize;
+                let pieces: [&[u8]; 2] = [&step.to_le_bytes(), &[b'x'; 30][..rng.next_below(31) as usize]];
                 assert!(keyspace.database_mut(0).splice(&key, Splice { at, remove, insert: &pieces }));
                 model.splice(at..at + remove, pieces.concat());
                 let entry = keyspace.database(0).find(&key).unwrap();
@@ -458,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn splice_and_object_mut_fail_on_missing_key() {
+    fn in_place_updates_fail_on_a_missing_key() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let key = keyspace.hash_key(b"none");
         assert!(!keyspace.database_mut(0).splice(&key, Splice { at: 0, remove: 0, insert: &[] }));

@@ -45,12 +45,12 @@ impl Databases {
     }
 
     /// Returns the numbers of the allocated databases in ascending order. Only these can contain keys.
-    pub fn numbers(&self) -> impl Iterator<Item = usize> + '_ {
+    pub fn allocated_numbers(&self) -> impl Iterator<Item = usize> + '_ {
         (0..self.preallocated).chain(self.indexes.keys().copied())
     }
 
     /// Returns the next allocated database after `number`, wrapping around to 0.
-    pub fn next_number(&self, number: usize) -> usize {
+    pub fn next_allocated_number(&self, number: usize) -> usize {
         let next = number + 1;
         if next < self.preallocated {
             return next;
@@ -87,7 +87,7 @@ impl Databases {
     fn create(&mut self, number: usize) -> usize {
         assert!(number < self.count, "database {number} is out of range (count: {})", self.count);
         let mut database = Database::new(number);
-        database.hide(self.all[0].hidden());
+        database.set_hidden_slots(self.all[0].hidden_slots());
         self.all.push(database);
         self.indexes.insert(number, self.all.len() - 1);
         self.all.len() - 1
@@ -130,23 +130,29 @@ mod tests {
         let mut databases = Databases::new(i32::MAX as usize);
         let first: Vec<usize> = (0..PREALLOCATED_MAX).collect();
         assert!(databases[2_000_000].is_empty());
-        assert_eq!(databases.numbers().collect::<Vec<_>>(), first);
-        assert_eq!(databases.next_number(15), 0);
+        assert_eq!(databases.allocated_numbers().collect::<Vec<_>>(), first);
+        assert_eq!(databases.next_allocated_number(15), 0);
         for number in [65_535, 300] {
             assert!(!databases.index_mut(number).is_hidden(SlotIndex::new(0).unwrap()));
         }
         databases.swap(0, 40);
-        assert_eq!(databases.numbers().collect::<Vec<_>>(), [&first[..], &[40, 300, 65_535]].concat());
         assert_eq!(
-            [14, 15, 40, 100, 65_535].map(|number| databases.next_number(number)),
+            databases.allocated_numbers().collect::<Vec<_>>(),
+            [&first[..], &[40, 300, 65_535]].concat()
+        );
+        assert_eq!(
+            [14, 15, 40, 100, 65_535].map(|number| databases.next_allocated_number(number)),
             [15, 40, 300, 300, 0]
         );
-        assert_eq!(databases.empty_like().numbers().count(), 19);
+        assert_eq!(databases.empty_like().allocated_numbers().count(), 19);
     }
 
     #[test]
     fn cluster_node_has_a_single_database() {
         let databases = Databases::new(1);
-        assert_eq!((databases.count(), databases.numbers().count(), databases.next_number(0)), (1, 1, 0));
+        assert_eq!(
+            (databases.count(), databases.allocated_numbers().count(), databases.next_allocated_number(0)),
+            (1, 1, 0)
+        );
     }
 }

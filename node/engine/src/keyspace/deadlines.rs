@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn due_slots_are_returned_in_slot_order() {
+    fn slots_with_expired_keys_are_returned_in_slot_order() {
         let mut deadlines = SlotDeadlines::default();
         assert_eq!((deadlines.earliest_ms(), deadlines.next_due(0, NEVER_MS - 1)), (NEVER_MS, None));
         for (index, expiry_ms) in [(5, 30), (130, 10), (5, 20), (5, 40), (16_383, 20)] {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn set_can_raise_the_lower_bound_of_a_slot() {
+    fn earliest_expiry_of_a_slot_can_be_moved_later() {
         let mut deadlines = SlotDeadlines::default();
         deadlines.set(slot(3), 10);
         assert_eq!(deadlines.earliest_ms(), NEVER_MS);

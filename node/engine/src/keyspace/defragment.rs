@@ -12,7 +12,7 @@ const BATCH_BYTES: usize = 64 << 10;
 const BATCH_SLOTS: usize = 256;
 /// Fragmentation that a round could not reclaim triggers another round only after it has grown by
 /// `1 / GROWTH_PART`.
-const GROWTH_DIVISOR: u64 = 8;
+const RETRY_GROWTH_DIVISOR: u64 = 8;
 
 /// Defragmentation counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,7 +69,7 @@ impl Keyspace {
         let reclaimable = unused - unreclaimed;
         reclaimable > ignored_bytes
             && reclaimable * 100 > used * percent_min
-            && reclaimable > unreclaimed / GROWTH_DIVISOR
+            && reclaimable > unreclaimed / RETRY_GROWTH_DIVISOR
     }
 
     /// Whether a defragmentation round is in progress.
@@ -113,7 +113,9 @@ impl Keyspace {
                 return false;
             }
             let is_done = match stage {
-                Stage::SelectSlabs => self.store.slabs.select_step() && shared_slabs().select_step(),
+                Stage::SelectSlabs => {
+                    self.store.slabs.drain_selection_step() && shared_slabs().drain_selection_step()
+                }
                 Stage::Move => self.move_batch(),
                 Stage::End => self.store.slabs.end_drain_step() && shared_slabs().end_drain_step(),
             };
@@ -167,8 +169,11 @@ impl Keyspace {
             from = 0;
         }
         let next = first + BATCH_SLOTS;
-        self.defragmentation.position =
-            if next < SLOT_COUNT as usize { (db, next, 0) } else { (self.databases.next_number(db), 0, 0) };
+        self.defragmentation.position = if next < SLOT_COUNT as usize {
+            (db, next, 0)
+        } else {
+            (self.databases.next_allocated_number(db), 0, 0)
+        };
         self.defragmentation.position == (0, 0, 0)
     }
 

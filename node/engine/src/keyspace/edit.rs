@@ -17,7 +17,7 @@ pub trait PackedCollection {
     /// Returns the packed bytes to store in the entry. `flag` returns the type-specific flag to store with
     /// them.
     fn bytes(&self) -> &[u8];
-    fn flag(&self) -> bool;
+    fn type_specific_flag(&self) -> bool;
 
     /// Whether the collection has no members.
     fn is_empty(&self) -> bool;
@@ -122,12 +122,13 @@ impl<'k, 'a, P: PackedCollection> CollectionEdit<'k, 'a, P> {
         let bytes = packed.bytes();
         match self.packed_bytes {
             None => {
-                let value = NewValue::Packed { value_type: P::VALUE_TYPE, bytes, flag: packed.flag() };
+                let value =
+                    NewValue::Packed { value_type: P::VALUE_TYPE, bytes, flag: packed.type_specific_flag() };
                 database.set(&self.key, value, NewExpiry::None);
             }
             Some(remove) => {
                 database.splice(&self.key, Splice { at: 0, remove, insert: &[bytes] });
-                database.set_flag(&self.key, packed.flag());
+                database.set_packed_flag(&self.key, packed.type_specific_flag());
             }
         }
         false

@@ -144,7 +144,7 @@ impl<'a> EntryRef<'a> {
 
     /// Returns the memcached item metadata, or the default if there is none.
     #[inline]
-    pub fn item(self) -> Item {
+    pub fn memcached_item(self) -> Item {
         let header = self.header();
         if !header.has_item() {
             return Item::default();

@@ -87,7 +87,7 @@ impl<'a> EntryBuilder<'a> {
                 && entry.encoding_name() == "raw"
                 && key != entry.key();
         Self::with_payload(header.value_type(), key, payload, expiry_ms, raw, header.access_bits())
-            .with_item(entry.item())
+            .with_item(entry.memcached_item())
     }
 
     #[inline]

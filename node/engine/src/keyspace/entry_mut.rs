@@ -80,7 +80,7 @@ impl EntryBox {
     /// Clears the CAS token of a value that moves to another database.
     pub fn clear_cas(&mut self) {
         if self.get().header().has_item() {
-            let item = self.get().item().without_cas();
+            let item = self.get().memcached_item().without_cas();
             // SAFETY: `self` owns a live entry, and `&mut self` rules out other references to it.
             unsafe { EntryMut::from_pointer(self.0) }.set_item(item);
         }
@@ -166,7 +166,7 @@ impl EntryBox {
         let entry = self.get();
         let object = self.take_object();
         // The CAS token is valid only for the old key.
-        let item = entry.item().without_cas();
+        let item = entry.memcached_item().without_cas();
         let builder = EntryBuilder::from_entry(entry, object, key, entry.expiry_ms()).with_item(item);
         let new = EntryBox::build(store, builder);
         self.dispose_without_object(store);
@@ -175,14 +175,14 @@ impl EntryBox {
 
     /// Returns a reallocated entry with `splice` applied to its packed value. The entry must already have
     /// been written to any snapshot in progress.
-    pub fn spliced(self, store: &mut Store, splice: Splice<'_>) -> EntryBox {
+    pub fn with_splice(self, store: &mut Store, splice: Splice<'_>) -> EntryBox {
         let entry = self.get();
         let Layout { value_start, value_bytes, .. } = entry.layout();
         let Splice { at, remove, insert } = splice;
         debug_assert!(entry.header().encoding() == Encoding::Bytes && at + remove <= value_bytes);
         debug_assert!(store.is_snapshotted(entry));
         let length = value_bytes - remove + splice.inserted_bytes();
-        let header = entry.header().with_value_length(packed_length(length));
+        let header = entry.header().with_value_length(packed_length_to_u16(length));
         let block = store.slabs.allocate(value_start + length);
         // SAFETY: the new block has `value_start + length` bytes, which is exactly the prefix up to `at`, the
         // inserted pieces and the old tail. `at + remove` is within the old value. The block is newly
@@ -241,7 +241,7 @@ impl EntryBox {
     }
 }
 
-fn packed_length(length: usize) -> u16 {
+fn packed_length_to_u16(length: usize) -> u16 {
     u16::try_from(length).expect("packed values are converted to objects well below 64 KiB")
 }
 
@@ -305,7 +305,7 @@ impl<'a> EntryMut<'a> {
     #[inline]
     pub fn set_fetched(&mut self) {
         if !self.0.is_fetched() {
-            self.set_header(self.0.header().as_fetched());
+            self.set_header(self.0.header().with_fetched_flag());
         }
     }
 
@@ -323,7 +323,7 @@ impl<'a> EntryMut<'a> {
     #[inline]
     pub(super) fn clear_cas(&mut self) {
         if self.0.header().has_item() {
-            self.set_item(self.0.item().flags_only());
+            self.set_item(self.0.memcached_item().flags_only());
         }
     }
 
@@ -382,7 +382,7 @@ impl<'a> EntryMut<'a> {
         {
             return false;
         }
-        self.set_header(header.with_value_length(packed_length(length)));
+        self.set_header(header.with_value_length(packed_length_to_u16(length)));
         // SAFETY: the size class is unchanged, so the block holds `length` value bytes, and `at + remove` is
         // within the old value. The tail is moved with an overlapping copy. The pieces cannot overlap the
         // entry, because `self` has exclusive access to it.
@@ -398,7 +398,7 @@ impl<'a> EntryMut<'a> {
     }
 
     /// Sets the type-specific flag of a packed value.
-    pub fn set_flag(&mut self, flag: bool) {
+    pub fn set_packed_flag(&mut self, flag: bool) {
         self.set_header(self.0.header().with_raw(flag));
     }
 

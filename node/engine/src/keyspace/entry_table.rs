@@ -18,7 +18,7 @@ use crate::collections::Object;
 
 /// Number of an entry's cache lines to prefetch. The hardware prefetcher detects longer sequential reads by
 /// itself.
-const ENTRY_LINES: usize = 3;
+const PREFETCH_CACHE_LINES: usize = 3;
 
 /// The keys of one slot. The table owns its entries but not their allocator, so every call must pass the same
 /// one. Dropping a non-empty table leaks its entries.
@@ -103,7 +103,7 @@ impl EntryTable {
         if let Some(cell) = cell {
             // The entry's size is unknown until it is loaded, so prefetch a fixed number of lines.
             let entry = cell.pointer().as_ptr();
-            (0..ENTRY_LINES).for_each(|line| prefetch(entry.wrapping_add(line * CACHE_LINE_BYTES)));
+            (0..PREFETCH_CACHE_LINES).for_each(|line| prefetch(entry.wrapping_add(line * CACHE_LINE_BYTES)));
         }
         cell.is_some()
     }

@@ -27,10 +27,10 @@ impl Keyspace {
         let (mut db, mut from) = self.expiry_position;
         // The starting database is visited twice: once from the resume position, and once more for the slots
         // before it.
-        let mut databases_left = self.databases.numbers().count() + 1;
+        let mut databases_left = self.databases.allocated_numbers().count() + 1;
         while databases_left > 0 {
             let Some(slot) = self.databases[db].next_due_slot(from, now_ms) else {
-                (db, from) = (self.databases.next_number(db), 0);
+                (db, from) = (self.databases.next_allocated_number(db), 0);
                 databases_left -= 1;
                 continue;
             };
@@ -86,7 +86,7 @@ mod tests {
         // A common hash tag puts all keys in one table, which is large enough for two levels of segment
         // splits.
         for index in 0..20_000 {
-            let expiry_ms = NOW_MS + rng.below(1_000) as i64;
+            let expiry_ms = NOW_MS + rng.next_below(1_000) as i64;
             set(&mut keyspace, 0, &format!("{{tag}}:{index}"), expiry_ms);
             deadlines.push(expiry_ms);
         }
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn interrupted_expire_step_is_resumed_by_the_next() {
+    fn interrupted_expiry_cycle_resumes_where_it_stopped() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
         for index in 0..500 {
             set(&mut keyspace, index % 2, &format!("{{tag{}}}:{index}", index % 5), NOW_MS);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_keys_expire_only_after_being_unhidden() {
+    fn hidden_keys_do_not_expire_until_they_are_visible() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let hidden: SlotSet = [keyspace.hash_key(b"hidden").slot].into_iter().collect();
         set(&mut keyspace, 0, "hidden", NOW_MS);

@@ -39,7 +39,7 @@ impl Keyspace {
                     return true;
                 }
             }
-            db = self.databases.next_number(db);
+            db = self.databases.next_allocated_number(db);
             if db == 0 {
                 break;
             }
@@ -101,7 +101,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn hash_is_scheduled_once_and_unscheduled_when_removed() {
+    fn hash_has_one_field_expiry_entry_until_it_is_removed() {
         let mut node = Node::standalone();
         for line in [
             "HSETEX removed PX 100000 FIELDS 1 f v",

@@ -19,7 +19,7 @@ impl Keyspace {
             let mut remaining =
                 self.databases[*db].local_expiries.range::<[u8], _>((after, Bound::Unbounded));
             let Some(key) = remaining.next().cloned() else {
-                let next = self.databases.next_number(*db);
+                let next = self.databases.next_allocated_number(*db);
                 self.local_expiry_position = (next, None);
                 if next == 0 {
                     return false;

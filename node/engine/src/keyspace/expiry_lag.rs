@@ -4,18 +4,18 @@ use std::fmt;
 
 /// Number of buckets. The first is for lags under 1 ms, each further one doubles in width, and the last is
 /// unbounded.
-const BUCKETS: usize = 26;
+const BUCKET_COUNT: usize = 26;
 
 /// Counts of expired keys by the milliseconds between their expiry time and their removal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LagHistogram([u64; BUCKETS]);
+pub struct LagHistogram([u64; BUCKET_COUNT]);
 
 impl LagHistogram {
     /// Records a key that was removed `lag_ms` after its expiry time.
     #[inline]
     pub(super) fn record(&mut self, lag_ms: i64) {
         let bucket = i64::BITS - lag_ms.max(0).leading_zeros();
-        self.0[(bucket as usize).min(BUCKETS - 1)] += 1;
+        self.0[(bucket as usize).min(BUCKET_COUNT - 1)] += 1;
     }
 
     /// Returns the lower bound in milliseconds and the count of each non-empty bucket.

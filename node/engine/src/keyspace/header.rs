@@ -91,7 +91,7 @@ impl Header {
         Self(self.0 & !FLAG_ITEM | (u64::from(present) * FLAG_ITEM))
     }
 
-    pub fn as_fetched(self) -> Self {
+    pub fn with_fetched_flag(self) -> Self {
         Self(self.0 | FLAG_FETCHED)
     }
 

@@ -8,11 +8,11 @@ const TICK_SHIFT: u32 = 20;
 const COUNT_MASK: u64 = (1 << 10) - 1;
 const PROCESS_MASK: u64 = ((1 << TICK_SHIFT) - 1) & !COUNT_MASK;
 /// Tokens below this limit are exact in a double, which is how some clients store them.
-const NARROW_END: u64 = 1 << 53;
+const DOUBLE_SAFE_CAS_LIMIT: u64 = 1 << 53;
 
 /// Name of the RDB auxiliary field that stores item metadata, and prefix of the ECHO argument that replicates
 /// it. Other servers skip the field and treat the ECHO as a no-op.
-pub const ITEM_FIELD: &str = "pycluster-item";
+pub const ITEM_AUX_FIELD: &str = "pycluster-item";
 
 /// Memcached metadata stored with a value. An entry with default metadata uses no space for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Item {
 
     /// Encodes the replication record that sets this metadata on `key`.
     pub fn encode_record(self, key: &[u8]) -> Vec<u8> {
-        let mut record = ITEM_FIELD.as_bytes().to_vec();
+        let mut record = ITEM_AUX_FIELD.as_bytes().to_vec();
         record.push(b' ');
         self.write_text(&mut record);
         record.push(b' ');
@@ -83,7 +83,7 @@ impl Item {
 
     /// Parses the output of [`Self::record`] into the metadata and its key.
     pub fn decode_record(record: &[u8]) -> Option<(Self, &[u8])> {
-        Self::parse_text(record.strip_prefix(ITEM_FIELD.as_bytes())?.strip_prefix(b" ")?)
+        Self::parse_text(record.strip_prefix(ITEM_AUX_FIELD.as_bytes())?.strip_prefix(b" ")?)
     }
 
     /// Returns a copy with a server-assigned CAS token, or with none if `cas` is 0.
@@ -132,7 +132,7 @@ pub struct CasGenerator {
 
 impl CasGenerator {
     /// A token that the server never assigns.
-    pub const NEVER_ASSIGNED: u64 = NARROW_END - 1;
+    pub const NEVER_ASSIGNED_TOKEN: u64 = DOUBLE_SAFE_CAS_LIMIT - 1;
 
     /// Creates a generator. `seed` should be random.
     pub fn new(seed: u64) -> Self {
@@ -142,16 +142,16 @@ impl CasGenerator {
     /// Returns a new CAS token.
     pub fn next(&mut self, now_ms: i64) -> u64 {
         let now_ms = now_ms.max(0) as u64;
-        let mut token = self.first_after(self.last_narrow, now_ms / 1_000);
-        if token >= Self::NEVER_ASSIGNED || token <= self.invalid_up_to {
-            token = self.first_after(self.last.max(NARROW_END), now_ms);
+        let mut token = self.first_token_after(self.last_narrow, now_ms / 1_000);
+        if token >= Self::NEVER_ASSIGNED_TOKEN || token <= self.invalid_up_to {
+            token = self.first_token_after(self.last.max(DOUBLE_SAFE_CAS_LIMIT), now_ms);
         }
         self.record(token);
         token
     }
 
     /// Returns this process's lowest token that is above `last` and not before `tick`.
-    fn first_after(&self, last: u64, tick: u64) -> u64 {
+    fn first_token_after(&self, last: u64, tick: u64) -> u64 {
         let first_in = |tick: u64| tick << TICK_SHIFT | self.process_bits;
         let next = last + 1;
         let is_own = next & PROCESS_MASK == self.process_bits && next & COUNT_MASK != 0;
@@ -162,7 +162,7 @@ impl CasGenerator {
 
     fn record(&mut self, token: u64) {
         self.last = self.last.max(token);
-        if token < NARROW_END {
+        if token < DOUBLE_SAFE_CAS_LIMIT {
             self.last_narrow = self.last_narrow.max(token);
         }
     }
@@ -180,7 +180,7 @@ impl CasGenerator {
     }
 
     /// Returns the highest invalidated token, or 0 if all tokens are valid.
-    pub fn invalid_up_to(&self) -> u64 {
+    pub fn highest_invalid_token(&self) -> u64 {
         self.invalid_up_to
     }
 
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cas_tokens_increase_despite_clock_rollback_or_a_node_that_was_ahead() {
+    fn cas_tokens_increase_despite_clock_rollback_or_skew() {
         let now_ms = 1_700_000_000_000;
         let (mut first, mut second) = (CasGenerator::new(7 << 10), CasGenerator::new(8 << 10));
         let times = [now_ms, now_ms, now_ms - 5_000, now_ms + 1];
@@ -218,13 +218,13 @@ mod tests {
     }
 
     #[test]
-    fn cas_tokens_stay_below_2_pow_53_and_legacy_tokens_stay_valid() {
+    fn new_cas_tokens_fit_in_53_bits_and_legacy_tokens_stay_valid() {
         let now_ms = 4_000_000_000_000;
         let mut clock = CasGenerator::new(u64::MAX);
         let wide = Item::default().with_cas((now_ms as u64) << TICK_SHIFT);
         clock.observe(wide);
         let narrow = Item::default().with_cas(clock.next(now_ms));
-        assert!((0..100_000).all(|_| clock.next(now_ms) < NARROW_END));
+        assert!((0..100_000).all(|_| clock.next(now_ms) < DOUBLE_SAFE_CAS_LIMIT));
         assert_eq!([wide, narrow].map(|item| clock.clear_invalid_cas(item)), [wide, narrow]);
         // Invalidating a wide token invalidates every narrow one.
         clock.invalidate_all();
@@ -233,17 +233,18 @@ mod tests {
     }
 
     #[test]
-    fn tokens_stay_unique_when_the_narrow_range_is_exhausted() {
+    fn cas_tokens_stay_unique_when_the_53_bit_range_is_exhausted() {
         let mut clock = CasGenerator::new(u64::MAX);
-        clock.observe(Item::default().with_cas(NARROW_END - 10));
+        clock.observe(Item::default().with_cas(DOUBLE_SAFE_CAS_LIMIT - 10));
         let tokens: Vec<u64> = (0..20).map(|_| clock.next(1_700_000_000_000)).collect();
         assert!(
-            tokens.is_sorted_by(|one, next| one < next) && !tokens.contains(&CasGenerator::NEVER_ASSIGNED)
+            tokens.is_sorted_by(|one, next| one < next)
+                && !tokens.contains(&CasGenerator::NEVER_ASSIGNED_TOKEN)
         );
     }
 
     #[test]
-    fn invalidation_clears_server_assigned_tokens_but_not_client_supplied_ones() {
+    fn invalidation_clears_only_server_assigned_cas_tokens() {
         let mut clock = CasGenerator::new(1);
         let before = Item::with_flags(3).with_cas(clock.next(5));
         clock.invalidate_all();

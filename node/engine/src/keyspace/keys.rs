@@ -45,13 +45,13 @@ impl<'a> Keys<'a> {
 
     /// Computes the slot and hash of a key.
     #[inline]
-    pub fn key<'k>(&self, bytes: &'k [u8]) -> HashedKey<'k> {
+    pub fn hash_key<'k>(&self, bytes: &'k [u8]) -> HashedKey<'k> {
         self.keyspace.hash_key(bytes)
     }
 
     /// Computes the hash of a key whose slot is already known.
     #[inline]
-    pub fn key_in_slot<'k>(&self, bytes: &'k [u8], slot: SlotIndex) -> HashedKey<'k> {
+    pub fn hash_key_in_slot<'k>(&self, bytes: &'k [u8], slot: SlotIndex) -> HashedKey<'k> {
         self.keyspace.hasher().hash_key_in_slot(bytes, slot)
     }
 
@@ -80,7 +80,7 @@ impl<'a> Keys<'a> {
 
     /// Like `read`, but also marks the value as fetched, which memcached clients can query.
     #[inline]
-    pub fn fetch(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
+    pub fn read_and_mark_fetched(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.lookup(key, LookupKind::Fetch)
     }
 
@@ -318,11 +318,11 @@ impl<'a> Keys<'a> {
 
     /// Returns a nearly uniformly random key, or `None` if none is found. Expired keys that are drawn are
     /// removed.
-    pub fn random(&mut self, rng: &mut Rng) -> Option<Vec<u8>> {
+    pub fn random_key(&mut self, rng: &mut Rng) -> Option<Vec<u8>> {
         for _ in 0..RANDOM_ATTEMPTS_MAX {
             let entry = self.database().random(rng)?;
             let bytes = entry.key().to_vec();
-            if !entry.is_expired(self.now_ms) || !self.handle_expired(&self.key(&bytes)) {
+            if !entry.is_expired(self.now_ms) || !self.handle_expired(&self.hash_key(&bytes)) {
                 return Some(bytes);
             }
         }

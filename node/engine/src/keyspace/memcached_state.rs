@@ -29,13 +29,13 @@ impl ScheduledFlushes {
 
     /// Returns a database whose flush is due.
     #[inline]
-    pub fn due(&self, now_ms: i64) -> Option<usize> {
+    pub fn next_due_database(&self, now_ms: i64) -> Option<usize> {
         self.0.iter().find(|(_, at_ms)| *at_ms <= now_ms).map(|(db, _)| *db)
     }
 }
 
 /// Encodes a delayed flush for the replication stream.
-pub fn flush_record(db: usize, at_ms: Option<i64>) -> Vec<u8> {
+pub fn encode_flush_record(db: usize, at_ms: Option<i64>) -> Vec<u8> {
     format!("{FLUSH_FIELD} {db} {}", at_ms.unwrap_or_default()).into_bytes()
 }
 
@@ -44,7 +44,7 @@ impl Keyspace {
     pub fn memcached_state_fields(&self) -> Vec<(&'static str, String)> {
         let flushes =
             self.scheduled_flushes.0.iter().map(|(db, at_ms)| (FLUSH_FIELD, format!("{db} {at_ms}")));
-        let invalid_up_to = self.cas_generator.invalid_up_to();
+        let invalid_up_to = self.cas_generator.highest_invalid_token();
         flushes.chain((invalid_up_to > 0).then(|| (INVALID_CAS_FIELD, invalid_up_to.to_string()))).collect()
     }
 

@@ -65,7 +65,7 @@ impl Keyspace {
 
     /// Whether any protection patterns are configured.
     #[inline]
-    pub fn has_protected(&self) -> bool {
+    pub fn has_protected_patterns(&self) -> bool {
         !self.protection.protected.is_empty()
     }
 
@@ -91,7 +91,7 @@ impl Keyspace {
         }
         // Search to the end, then wrap around to cover the keys before the starting position.
         for _ in 0..2 {
-            if self.search(volatile_only) {
+            if self.search_and_evict(volatile_only) {
                 return true;
             }
             self.protection.position = (0, 0);
@@ -116,7 +116,7 @@ impl Keyspace {
     }
 
     /// Evicts the next evictable key from the saved position onwards. Returns false if there is none.
-    fn search(&mut self, volatile_only: bool) -> bool {
+    fn search_and_evict(&mut self, volatile_only: bool) -> bool {
         let (first, mut cursor) = self.protection.position;
         let numbers: Vec<usize> = self.database_numbers().filter(|number| *number >= first).collect();
         for db in numbers {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn search_finds_few_evictable_keys_among_many_protected_ones() {
+    fn eviction_finds_rare_evictable_keys_among_protected_ones() {
         let mut keyspace = keyspace("job:*");
         for index in 0..5_000 {
             set(&mut keyspace, index % 3, &format!("job:{index}"), NewExpiry::None);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_added_after_a_fruitless_search_are_evicted_without_a_new_search() {
+    fn keys_added_after_a_failed_eviction_scan_are_evicted_without_a_rescan() {
         let mut keyspace = keyspace("job:*");
         (0..100).for_each(|index| set(&mut keyspace, 0, &format!("job:{index}"), NewExpiry::None));
         assert_eq!(evict_all(&mut keyspace, false), 0);

@@ -14,7 +14,7 @@ use crate::memory::SlabAllocator;
 /// A single-valued byte that provides a niche: a table node with any other value there is a directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-enum SegmentMark {
+enum SegmentNiche {
     Segment = 0,
 }
 
@@ -31,7 +31,7 @@ pub struct Segment {
         reason = "provides the niche that lets the compiler distinguish segments from directories without \
              extra space"
     )]
-    mark: SegmentMark,
+    mark: SegmentNiche,
 }
 
 const CELL_BYTES: usize = size_of::<Cell>();
@@ -45,7 +45,7 @@ impl Segment {
         count: 0,
         capacity: 0,
         volatile: 0,
-        mark: SegmentMark::Segment,
+        mark: SegmentNiche::Segment,
     };
 
     /// Creates a segment from cells that are sorted by tag.
@@ -96,7 +96,7 @@ impl Segment {
     #[inline]
     pub fn lower_bound(&self, tag: u16) -> usize {
         let cells = self.cells();
-        let floor = Cell::floor(tag);
+        let floor = Cell::min_with_tag(tag);
         let mut index = (usize::from(tag) * cells.len()) >> 16;
         while index > 0 && cells[index - 1].bits() >= floor {
             index -= 1;

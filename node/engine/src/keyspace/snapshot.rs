@@ -19,7 +19,7 @@ use super::entry_mut::{EntryBox, EntryMut};
 use super::entry_table::EntryTable;
 use super::store::Store;
 use crate::evict::{AccessClock, Policy};
-use crate::rdb::write::{Content, ValueWriter, write_database, write_key};
+use crate::rdb::write::{Content, ValueWriter, write_db_header, write_key};
 use crate::rdb::{Encoder, Piece};
 
 /// The key counts of a database at the start of the snapshot.
@@ -122,11 +122,11 @@ impl Store {
 
 impl Section {
     /// Writes a SELECTDB record unless `db` is already selected.
-    fn select(&mut self, db: usize, counts: &[DatabaseCounts]) {
+    fn write_select_db(&mut self, db: usize, counts: &[DatabaseCounts]) {
         if self.db != Some(db) {
             let found = counts.binary_search_by_key(&db, |entry_counts| entry_counts.db);
             let DatabaseCounts { keys, volatile, .. } = found.map(|index| counts[index]).unwrap_or_default();
-            write_database(db, keys, volatile, &mut self.encoder);
+            write_db_header(db, keys, volatile, &mut self.encoder);
             self.db = Some(db);
         }
     }
@@ -139,7 +139,7 @@ impl Section {
         counts: &[DatabaseCounts],
         access_metadata: &AccessMetadata,
     ) -> ValueWriter {
-        self.select(db, counts);
+        self.write_select_db(db, counts);
         write_key(entry, access_metadata.policy, &access_metadata.clock, &mut self.encoder)
     }
 
@@ -151,7 +151,7 @@ impl Section {
         access_metadata: &AccessMetadata,
     ) {
         let mut writer = self.write_key_header(db, entry, counts, access_metadata);
-        let done = writer.step(Content::of(entry), &mut self.encoder, usize::MAX);
+        let done = writer.step(Content::from_entry(entry), &mut self.encoder, usize::MAX);
         debug_assert!(done);
     }
 }
@@ -240,7 +240,7 @@ impl Snapshot {
     }
 
     /// Returns the number of keys from flushed databases that still have to be written or freed.
-    pub fn flushed_keys(&self) -> usize {
+    pub fn flushed_key_count(&self) -> usize {
         self.flushed_keys
     }
 
@@ -287,7 +287,7 @@ impl Snapshot {
         // SAFETY: the contract of `begin` keeps the entry live and unmodified for as long as `partial` is
         // set.
         let entry = unsafe { EntryRef::from_pointer(partial.pointer) };
-        if !partial.writer.step(Content::of(entry), &mut self.output.encoder, budget_bytes) {
+        if !partial.writer.step(Content::from_entry(entry), &mut self.output.encoder, budget_bytes) {
             return None;
         }
         if let Some(db) = self.deferred.db.take() {

@@ -4,24 +4,24 @@
 use std::collections::BTreeMap;
 
 use super::{Keys, Keyspace, NewExpiry, NewValue};
-use crate::clients::Waiting;
+use crate::clients::WaitReason;
 use crate::clock::Rng;
 use crate::evict::Policy;
 use crate::rdb::opcode::{OP_EOF, OP_RESIZE_DB, OP_SELECT_DB};
 use crate::rdb::write::{Content, write_key};
-use crate::rdb::{Encoder, Finisher, Format, Piece};
-use crate::server::Pace;
+use crate::rdb::{Encoder, Format, OutputFinisher, Piece};
+use crate::server::NextTick;
 use crate::testing::Node;
 
 /// Maps a database and key to the bytes of its RDB record.
 type Records = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
 
-const DATABASES: u64 = 3;
+const DATABASE_COUNT: u64 = 3;
 const KEYS: &[&str] = &["a", "b", "c", "d", "{t}1", "{t}2", "{t}3", "{t}4", "{t}5", "long", "x", "y"];
 
 /// Command templates. K and J are keys, V is a short value, L a long value, N a small number and D a
 /// database.
-const COMMANDS: &[&str] = &[
+const COMMAND_TEMPLATES: &[&str] = &[
     "SET K V",
     "SET K N",
     "SET K L",
@@ -96,18 +96,18 @@ impl Harness {
     fn new(seed: u64) -> Self {
         let mut harness =
             Self { node: Node::standalone(), rng: Rng::from_seed(seed), expected: None, bytes: Vec::new() };
-        for db in 0..DATABASES {
+        for db in 0..DATABASE_COUNT {
             harness.node.run(&format!("SELECT {db}"));
-            for _ in 0..harness.rng.below(60) {
+            for _ in 0..harness.rng.next_below(60) {
                 harness.run_random_command();
             }
-            harness.make_large();
+            harness.create_large_collections();
         }
         harness
     }
 
     fn random_below(&mut self, bound: u64) -> u64 {
-        self.rng.below(bound)
+        self.rng.next_below(bound)
     }
 
     fn random_key(&mut self) -> &'static str {
@@ -115,7 +115,7 @@ impl Harness {
     }
 
     /// Creates collections that are large enough to be written in slices.
-    fn make_large(&mut self) {
+    fn create_large_collections(&mut self) {
         let member = |index: usize| format!("{index}{}", "m".repeat(1_200));
         for command in ["RPUSH", "SADD", "ZADD", "HSET", "XADD"] {
             let key =
@@ -136,7 +136,7 @@ impl Harness {
                 self.node.run(&format!("{command} {key}{separator}{value}"));
             }
             if self.random_below(2) == 0 {
-                self.node.run(&format!("PEXPIRE {key} {}", 20 + self.rng.below(100)));
+                self.node.run(&format!("PEXPIRE {key} {}", 20 + self.rng.next_below(100)));
             }
         }
     }
@@ -144,13 +144,13 @@ impl Harness {
     fn expand_template(&mut self, template: &str) -> String {
         let args = template.split(' ').map(|arg| match arg {
             "K" | "J" => {
-                let large = if self.rng.below(3) == 0 { ":large" } else { "" };
-                format!("{}{large}", KEYS[self.rng.below(KEYS.len() as u64) as usize])
+                let large = if self.rng.next_below(3) == 0 { ":large" } else { "" };
+                format!("{}{large}", KEYS[self.rng.next_below(KEYS.len() as u64) as usize])
             }
-            "V" => format!("value{}", self.rng.below(5)),
-            "L" => "long".repeat(1 + self.rng.below(6_000) as usize),
-            "N" => self.rng.below(60).to_string(),
-            "D" => self.rng.below(DATABASES).to_string(),
+            "V" => format!("value{}", self.rng.next_below(5)),
+            "L" => "long".repeat(1 + self.rng.next_below(6_000) as usize),
+            "N" => self.rng.next_below(60).to_string(),
+            "D" => self.rng.next_below(DATABASE_COUNT).to_string(),
             arg => arg.to_owned(),
         });
         args.collect::<Vec<_>>().join(" ")
@@ -158,7 +158,7 @@ impl Harness {
 
     /// Runs a random command, retrying while the snapshot blocks it.
     fn run_random_command(&mut self) {
-        let template = COMMANDS[self.random_below(COMMANDS.len() as u64) as usize];
+        let template = COMMAND_TEMPLATES[self.random_below(COMMAND_TEMPLATES.len() as u64) as usize];
         let args = self.expand_template(template);
         let in_transaction = self.random_below(10) == 0;
         if in_transaction {
@@ -173,10 +173,10 @@ impl Harness {
     fn run_until_unblocked(&mut self, args: &str) {
         self.node.run(args);
         for _ in 0..100_000 {
-            if self.node.session.waiting != Waiting::Snapshot {
+            if self.node.session.waiting != WaitReason::Snapshot {
                 return;
             }
-            self.node.session.waiting = Waiting::No;
+            self.node.session.waiting = WaitReason::No;
             self.step();
             self.node.run(args);
         }
@@ -188,24 +188,24 @@ impl Harness {
     }
 
     /// Triggers a random background event, or a direct keyspace change that does not wait for the snapshot.
-    fn random_event(&mut self) {
-        let db = self.random_below(DATABASES) as usize;
+    fn trigger_random_event(&mut self) {
+        let db = self.random_below(DATABASE_COUNT) as usize;
         let (name, other) = (self.random_key(), self.random_key());
         let number = self.random_below(1_000);
         let now_ms = self.node.core.server.now.unix_ms();
         let keyspace = &mut self.node.core.keyspace;
         let (key, other) = (keyspace.hash_key(name.as_bytes()), keyspace.hash_key(other.as_bytes()));
-        match self.rng.below(16) {
+        match self.rng.next_below(16) {
             0 => {
                 self.node.run(&format!("SELECT {db}"));
             }
             1 => self.node.advance_ms((number % 30) as u32),
-            2 => while self.node.core.tick() == Pace::Busy {},
+            2 => while self.node.core.tick() == NextTick::Busy {},
             3 => drop(keyspace.evict(db, &key)),
             4 => drop(keyspace.database_mut(db).rename(&key, &other)),
             5 => drop(keyspace.database_mut(db).set_expiry(&key, Some(now_ms + number as i64))),
-            6 => drop(keyspace.move_key(db, (db + 1) % DATABASES as usize, &key)),
-            7 => drop(keyspace.copy_key(db, &key, (db + 1) % DATABASES as usize, &other)),
+            6 => drop(keyspace.move_key(db, (db + 1) % DATABASE_COUNT as usize, &key)),
+            7 => drop(keyspace.copy_key(db, &key, (db + 1) % DATABASE_COUNT as usize, &other)),
             8 => {
                 let mut keys = Keys::new(keyspace, db, now_ms, true);
                 keys.set(&key, NewValue::Bytes(b"new"), NewExpiry::Keep);
@@ -216,7 +216,7 @@ impl Harness {
                     list.replace(slabs, 0, b"replaced");
                 }
             }
-            10 if number < 300 => self.make_large(),
+            10 if number < 300 => self.create_large_collections(),
             11 if number < 200 => keyspace.clear_lazily(db),
             11 => drop(keyspace.free_step(number as usize)),
             12 if number < 100 => keyspace.clear(db),
@@ -231,9 +231,9 @@ impl Harness {
         }
     }
 
-    fn begin(&mut self) {
+    fn begin_snapshot(&mut self) {
         let mut encoder = Encoder::new(Format::Valkey80);
-        encoder.raw(b"HEADER");
+        encoder.write_raw(b"HEADER");
         self.expected = Some(reference_records(self.keyspace()));
         self.bytes.clear();
         self.keyspace().begin_snapshot_walk(encoder, Policy::NoEviction);
@@ -259,11 +259,15 @@ impl Harness {
 
     /// Runs one snapshot with concurrent changes until it completes or is aborted.
     fn run_snapshot(&mut self, may_abort: bool) {
-        self.begin();
+        self.begin_snapshot();
         let changes = 1 + self.random_below(40);
         while self.expected.is_some() {
             for _ in 0..self.random_below(changes) {
-                if self.random_below(4) == 0 { self.random_event() } else { self.run_random_command() }
+                if self.random_below(4) == 0 {
+                    self.trigger_random_event()
+                } else {
+                    self.run_random_command()
+                }
             }
             if self.expected.is_some() {
                 self.step();
@@ -287,7 +291,7 @@ impl Harness {
 }
 
 fn append(pieces: &[Piece], bytes: &mut Vec<u8>) {
-    let mut finisher = Finisher::new(false, false);
+    let mut finisher = OutputFinisher::new(false, false);
     pieces.iter().for_each(|piece| finisher.write_piece(piece, bytes).expect("writing to a Vec cannot fail"));
 }
 
@@ -298,7 +302,7 @@ fn reference_records(keyspace: &Keyspace) -> Records {
         keyspace.database(db).visit_all(&mut |entry| {
             let mut encoder = Encoder::new(Format::Valkey80);
             let mut writer = write_key(entry, Policy::NoEviction, &keyspace.access_clock, &mut encoder);
-            assert!(writer.step(Content::of(entry), &mut encoder, usize::MAX));
+            assert!(writer.step(Content::from_entry(entry), &mut encoder, usize::MAX));
             let mut bytes = Vec::new();
             append(&encoder.take_pieces(), &mut bytes);
             records.insert((db, entry.key().to_vec()), bytes);
@@ -338,12 +342,12 @@ fn assert_records(bytes: &[u8], mut expected: Records) {
 }
 
 /// Default number of random schedules. `PROPTEST_CASES` overrides it.
-const SCHEDULES: u64 = 40;
+const DEFAULT_SCHEDULE_COUNT: u64 = 40;
 
 #[test]
 fn snapshot_contains_keyspace_as_of_its_start() {
     let case_count = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    for seed in 0..case_count.unwrap_or(SCHEDULES) {
+    for seed in 0..case_count.unwrap_or(DEFAULT_SCHEDULE_COUNT) {
         let result = std::panic::catch_unwind(|| {
             let mut harness = Harness::new(seed);
             for _ in 0..3 {
@@ -360,7 +364,7 @@ fn snapshot_contains_keyspace_as_of_its_start() {
 fn snapshot_is_correct_after_aborted_snapshots_wrap_the_epoch() {
     let mut harness = Harness::new(1);
     for _ in 0..100 {
-        harness.begin();
+        harness.begin_snapshot();
         harness.run_random_command();
         harness.step();
         harness.keyspace().abort_snapshot();

@@ -40,7 +40,7 @@ impl Keyspace {
         self.store.epochs_used += 1;
         self.store.epoch = self.store.epoch.next();
         let mut counts = Vec::new();
-        for db in self.databases.numbers().collect::<Vec<_>>() {
+        for db in self.databases.allocated_numbers().collect::<Vec<_>>() {
             let database = &mut self.databases[db];
             database.snapshot_db = db;
             let keys = database.len() + database.hidden_len();
@@ -74,7 +74,7 @@ impl Keyspace {
     pub fn snapshot_retained_bytes(&self) -> u64 {
         let Some(snapshot) = &self.store.snapshot else { return 0 };
         // The sizes of the flushed keys are unknown, so use the average key size.
-        let flushed = snapshot.flushed_keys() as u64;
+        let flushed = snapshot.flushed_key_count() as u64;
         let flushed_bytes = flushed * (self.slab_bytes() / (self.total_len() + flushed).max(1));
         (snapshot.pending_bytes() + snapshot.orphans_bytes) as u64 + flushed_bytes
     }
@@ -228,7 +228,7 @@ impl Keyspace {
         let db = snapshot.counts[index].db;
         let mut found: Vec<EntryRef<'_>> = Vec::with_capacity(BATCH_ENTRIES);
         let next = self.snapshot_database(db).map_or(0, |database| {
-            database.scan_all(cursor, BATCH_ENTRIES, |entry| {
+            database.scan_including_hidden(cursor, BATCH_ENTRIES, |entry| {
                 prefetch(entry.pointer().as_ptr());
                 found.push(entry);
             })

@@ -148,12 +148,12 @@ impl Keyspace {
 
     /// Returns the numbers of the databases that may contain keys, in ascending order.
     pub fn database_numbers(&self) -> impl Iterator<Item = usize> + '_ {
-        self.databases.numbers()
+        self.databases.allocated_numbers()
     }
 
     /// Flushes all databases; see [`clear`](Self::clear).
     pub fn clear_all(&mut self) {
-        let numbers: Vec<usize> = self.databases.numbers().collect();
+        let numbers: Vec<usize> = self.databases.allocated_numbers().collect();
         numbers.into_iter().for_each(|number| self.clear(number));
     }
 
@@ -172,8 +172,8 @@ impl Keyspace {
 
     /// Returns an entry's memcached metadata, without its CAS token if that has been invalidated.
     #[inline]
-    pub fn item(&self, entry: &EntryRef<'_>) -> Item {
-        self.cas_generator.clear_invalid_cas(entry.item())
+    pub fn memcached_item(&self, entry: &EntryRef<'_>) -> Item {
+        self.cas_generator.clear_invalid_cas(entry.memcached_item())
     }
 
     /// Returns a database for modification. `index` must be less than `database_count()`.
@@ -204,7 +204,7 @@ impl Keyspace {
     /// deleted.
     pub fn hide_slots(&mut self, slots: Option<&SlotSet>) {
         self.effects.new_candidates = None;
-        self.databases.iter_mut().for_each(|database| database.hide(slots));
+        self.databases.iter_mut().for_each(|database| database.set_hidden_slots(slots));
         self.earliest_expiry_ms = i64::MIN;
     }
 
@@ -337,7 +337,7 @@ impl Keyspace {
     }
 
     /// Frees a part that was trimmed off a collection: immediately if it is small, otherwise incrementally.
-    pub fn discard(&mut self, object: Object) {
+    pub fn free_trimmed_part(&mut self, object: Object) {
         self.store.dispose(Box::new(object));
     }
 
@@ -350,7 +350,8 @@ impl Keyspace {
     /// Returns the number of keys and large collections waiting to be freed, including flushed keys that a
     /// snapshot still holds.
     pub fn lazy_free_pending(&self) -> usize {
-        let held_by_snapshot = self.store.snapshot.as_ref().map_or(0, |snapshot| snapshot.flushed_keys());
+        let held_by_snapshot =
+            self.store.snapshot.as_ref().map_or(0, |snapshot| snapshot.flushed_key_count());
         self.store.lazy_free_len()
             + held_by_snapshot
             + self.lazy_free_tables.iter().map(EntryTable::len).sum::<usize>()
@@ -393,7 +394,7 @@ impl Drop for Keyspace {
         self.abort_snapshot();
         // Slabs are freed with their allocator, but large entries and values are on the heap and must be
         // freed individually.
-        for index in self.databases.numbers().collect::<Vec<_>>() {
+        for index in self.databases.allocated_numbers().collect::<Vec<_>>() {
             self.database_mut(index).clear();
         }
         while self.free_step(usize::MAX) {}

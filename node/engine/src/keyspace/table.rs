@@ -14,7 +14,7 @@ mod node;
 mod relocate;
 mod scan;
 
-use super::cell::{Cell, ORDER_BITS, order_of, tag_of};
+use super::cell::{Cell, ORDER_BITS, sort_key_of, tag_of};
 use super::segment::Segment;
 use crate::memory::SlabAllocator;
 use node::{CellFilter, FAN_OUT_BITS, LEVELS_MAX, Node, child_index};
@@ -71,7 +71,7 @@ impl Table {
         // Cells within a segment are ordered by tag only, so clear the bits between the segment's prefix and
         // the tag.
         let low_bits = ORDER_BITS - FAN_OUT_BITS * level;
-        order_of(hash) >> low_bits << low_bits | u64::from(tag_of(hash))
+        sort_key_of(hash) >> low_bits << low_bits | u64::from(tag_of(hash))
     }
 
     /// Returns the address at which a lookup of `hash` starts probing, for prefetching.
@@ -136,7 +136,7 @@ impl Table {
         if new != old {
             segment.replace(index, new);
             if new.is_volatile() != old.is_volatile() {
-                self.adjust_volatile(hash, new.is_volatile());
+                self.adjust_volatile_count(hash, new.is_volatile());
             }
         }
         Some(new)
@@ -205,7 +205,7 @@ impl Table {
     }
 
     /// Increments or decrements the volatile count of each directory on the path to the segment of `hash`.
-    fn adjust_volatile(&mut self, hash: u64, increment: bool) {
+    fn adjust_volatile_count(&mut self, hash: u64, increment: bool) {
         let mut node = &mut self.0;
         let mut level = 0;
         while let Some(directory) = node.directory_mut() {

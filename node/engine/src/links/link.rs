@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::PeerSubscriptions;
 use super::frame::batch_header;
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::resp::{Mark, SendQueue};
 
 /// Default limit of a link's send queue, overridden by `cluster-link-sendbuf-limit`. A link that exceeds it
@@ -51,8 +51,8 @@ struct Batch {
 }
 
 /// A published message, as passed to every link.
-pub struct Published<'a> {
-    pub topic: Topic,
+pub struct PublishedMessage<'a> {
+    pub topic: SubscriptionKind,
     /// The hash of the channel name.
     pub hash: u64,
     pub channel: &'a [u8],
@@ -89,7 +89,7 @@ impl Link {
     /// Marks the peers that subscribe to a message, which must be pushed next. Returns false if there are
     /// none.
     #[inline]
-    pub fn mark_recipients(&mut self, published: &Published<'_>) -> bool {
+    pub fn mark_recipients(&mut self, published: &PublishedMessage<'_>) -> bool {
         let is_subscribed =
             |peer: &Peer| peer.subscriptions.matches(published.topic, published.hash, published.channel);
         let Some(first) = self.peers.iter().position(is_subscribed) else { return false };

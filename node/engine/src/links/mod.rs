@@ -8,9 +8,9 @@ mod name_table;
 mod peer_subscriptions;
 mod peers;
 
-pub use crate::clients::Topic;
-pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, HELLO_BYTES_MAX, hello, parse};
+pub use crate::clients::SubscriptionKind;
+pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, HELLO_BYTES_MAX, encode_hello, parse};
 pub use link::{Link, LinkState, QUEUE_BYTES_MAX};
-pub use name_table::{NameTable, SEGMENTS, name_hasher};
+pub use name_table::{NameTable, SEGMENT_COUNT, name_hasher};
 pub use peer_subscriptions::PeerSubscriptions;
 pub use peers::{ClosedLink, Peers};

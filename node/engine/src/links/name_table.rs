@@ -11,7 +11,7 @@ use crate::clock::random_seeds;
 use crate::keyspace::KeyHasher;
 
 /// Number of segments. A million names give about a thousand per segment.
-pub const SEGMENTS: usize = 1_024;
+pub const SEGMENT_COUNT: usize = 1_024;
 
 #[derive(Debug)]
 struct Entry<T> {
@@ -35,7 +35,7 @@ impl<T> Default for NameTable<T> {
 
 fn segment_of(hash: u64) -> usize {
     // Use the middle bits, because `HashTable` uses the lowest and highest ones.
-    (hash >> 32) as usize % SEGMENTS
+    (hash >> 32) as usize % SEGMENT_COUNT
 }
 
 impl<T> NameTable<T> {
@@ -58,7 +58,7 @@ impl<T> NameTable<T> {
     /// Inserts a name, replacing any previous value.
     pub fn insert(&mut self, hash: u64, name: &[u8], value: T) {
         if self.segments.is_empty() {
-            self.segments.resize_with(SEGMENTS, HashTable::new);
+            self.segments.resize_with(SEGMENT_COUNT, HashTable::new);
         }
         let segment = &mut self.segments[segment_of(hash)];
         if let Some(entry) = segment.find_mut(hash, |entry| *entry.name == *name) {
@@ -78,8 +78,8 @@ impl<T> NameTable<T> {
         true
     }
 
-    /// Iterates over the names in one of the [`SEGMENTS`] segments.
-    pub fn segment(&self, index: usize) -> impl Iterator<Item = &[u8]> {
+    /// Iterates over the names in one of the [`SEGMENT_COUNT`] segments.
+    pub fn names_in_segment(&self, index: usize) -> impl Iterator<Item = &[u8]> {
         self.segments.get(index).into_iter().flatten().map(|entry| &*entry.name)
     }
 
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_can_be_found_iterated_and_dropped() {
+    fn name_table_supports_lookup_iteration_and_removal() {
         let (mut table, hasher) = (NameTable::default(), name_hasher());
         let names: Vec<Vec<u8>> = (0..5_000).map(|number| format!("name:{number}").into_bytes()).collect();
         for (number, name) in names.iter().enumerate() {
@@ -122,10 +122,11 @@ mod tests {
             table.remove(hasher.hash(b"name:7"), b"name:7")
                 && !table.remove(hasher.hash(b"name:7"), b"name:7")
         );
-        let mut iterated: Vec<&[u8]> = (0..SEGMENTS).flat_map(|segment| table.segment(segment)).collect();
+        let mut iterated: Vec<&[u8]> =
+            (0..SEGMENT_COUNT).flat_map(|segment| table.names_in_segment(segment)).collect();
         iterated.sort_unstable();
         assert_eq!((iterated.len(), iterated[0]), (4_999, &b"name:0"[..]));
-        (0..SEGMENTS).for_each(|segment| table.retain_in_segment(segment, |number| *number < 100));
+        (0..SEGMENT_COUNT).for_each(|segment| table.retain_in_segment(segment, |number| *number < 100));
         assert_eq!(table.len(), 99);
         while table.drop_segment() {}
         assert!(table.is_empty() && table.get(hasher.hash(b"name:1"), b"name:1").is_none());

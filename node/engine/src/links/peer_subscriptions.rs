@@ -3,10 +3,10 @@
 use indexmap::IndexMap;
 
 use super::NameTable;
-use super::name_table::SEGMENTS;
+use super::name_table::SEGMENT_COUNT;
 use crate::glob;
 
-pub use crate::clients::Topic;
+pub use crate::clients::SubscriptionKind;
 
 /// Number of patterns freed per step.
 const PATTERNS_PER_STEP: usize = 1_000;
@@ -28,10 +28,10 @@ pub struct PeerSubscriptions {
 impl PeerSubscriptions {
     /// Returns whether a message to this channel matches a subscription.
     #[inline]
-    pub fn matches(&self, topic: Topic, hash: u64, channel: &[u8]) -> bool {
+    pub fn matches(&self, topic: SubscriptionKind, hash: u64, channel: &[u8]) -> bool {
         match topic {
-            Topic::Shard => self.shards.get(hash, channel).is_some(),
-            Topic::Channel | Topic::Pattern => {
+            SubscriptionKind::Shard => self.shards.get(hash, channel).is_some(),
+            SubscriptionKind::Channel | SubscriptionKind::Pattern => {
                 self.channels.get(hash, channel).is_some()
                     || self.patterns.keys().any(|pattern| glob::matches(pattern, channel, false))
             }
@@ -39,21 +39,21 @@ impl PeerSubscriptions {
     }
 
     /// Adds a subscription.
-    pub fn add(&mut self, topic: Topic, hash: u64, name: &[u8]) {
+    pub fn add(&mut self, topic: SubscriptionKind, hash: u64, name: &[u8]) {
         let generation = self.generation;
         match topic {
-            Topic::Channel => self.channels.insert(hash, name, generation),
-            Topic::Shard => self.shards.insert(hash, name, generation),
-            Topic::Pattern => drop(self.patterns.insert(name.into(), generation)),
+            SubscriptionKind::Channel => self.channels.insert(hash, name, generation),
+            SubscriptionKind::Shard => self.shards.insert(hash, name, generation),
+            SubscriptionKind::Pattern => drop(self.patterns.insert(name.into(), generation)),
         }
     }
 
     /// Removes a subscription.
-    pub fn remove(&mut self, topic: Topic, hash: u64, name: &[u8]) {
+    pub fn remove(&mut self, topic: SubscriptionKind, hash: u64, name: &[u8]) {
         match topic {
-            Topic::Channel => drop(self.channels.remove(hash, name)),
-            Topic::Shard => drop(self.shards.remove(hash, name)),
-            Topic::Pattern => drop(self.patterns.swap_remove(name)),
+            SubscriptionKind::Channel => drop(self.channels.remove(hash, name)),
+            SubscriptionKind::Shard => drop(self.shards.remove(hash, name)),
+            SubscriptionKind::Pattern => drop(self.patterns.swap_remove(name)),
         }
     }
 
@@ -77,7 +77,7 @@ impl PeerSubscriptions {
         }
         self.channels.retain_in_segment(segment, |generation| *generation == current);
         self.shards.retain_in_segment(segment, |generation| *generation == current);
-        self.stale_segment = (segment + 1 < SEGMENTS).then_some(segment + 1);
+        self.stale_segment = (segment + 1 < SEGMENT_COUNT).then_some(segment + 1);
         true
     }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::PeerSubscriptions;
 use super::frame::message_header;
-use super::link::{Link, LinkState, Peer, Published, QUEUE_BYTES_MAX};
+use super::link::{Link, LinkState, Peer, PublishedMessage, QUEUE_BYTES_MAX};
 use super::name_table::name_hasher;
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::keyspace::KeyHasher;
 
 /// Messages of at least this size are shared between the link queues instead of being copied into each.
@@ -79,7 +79,7 @@ impl Peers {
         &mut self,
         node_id: &str,
         name: &str,
-        topic: Topic,
+        topic: SubscriptionKind,
         added: &[&[u8]],
         removed: &[&[u8]],
     ) {
@@ -120,7 +120,7 @@ impl Peers {
     }
 
     /// Returns the memory used by all send queues.
-    pub fn queues_bytes(&self) -> u64 {
+    pub fn total_queue_bytes(&self) -> u64 {
         self.links.iter().map(|link| link.queue.memory_bytes() as u64).sum()
     }
 
@@ -155,14 +155,14 @@ impl Peers {
 
     /// Queues a message for the peers that subscribe to it.
     #[inline]
-    pub fn publish(&mut self, topic: Topic, channel: &[u8], message: &[u8]) {
+    pub fn publish(&mut self, topic: SubscriptionKind, channel: &[u8], message: &[u8]) {
         if !self.links.is_empty() {
             self.publish_to_links(topic, channel, message);
         }
     }
 
-    fn publish_to_links(&mut self, topic: Topic, channel: &[u8], message: &[u8]) {
-        let published = Published { topic, hash: self.hasher.hash(channel), channel, message };
+    fn publish_to_links(&mut self, topic: SubscriptionKind, channel: &[u8], message: &[u8]) {
+        let published = PublishedMessage { topic, hash: self.hasher.hash(channel), channel, message };
         let (mut header, mut shared) = (None, None);
         for link in &mut self.links {
             if !link.mark_recipients(&published) {
@@ -217,37 +217,43 @@ mod tests {
     }
 
     /// Updates a peer's subscriptions, using its node id as the link name.
-    fn change(peers: &mut Peers, node_id: &str, topic: Topic, added: &[&[u8]], removed: &[&[u8]]) {
+    fn change_subscriptions(
+        peers: &mut Peers,
+        node_id: &str,
+        topic: SubscriptionKind,
+        added: &[&[u8]],
+        removed: &[&[u8]],
+    ) {
         peers.update_subscriptions(node_id, node_id, topic, added, removed);
     }
 
     fn publish(peers: &mut Peers, channels: &[&str]) {
         for channel in channels {
-            peers.publish(Topic::Channel, channel.as_bytes(), b"x");
+            peers.publish(SubscriptionKind::Channel, channel.as_bytes(), b"x");
         }
     }
 
     #[test]
     fn message_is_queued_once_per_subscribed_peer() {
         let mut peers = Peers::default();
-        change(&mut peers, "a", Topic::Channel, &[b"news", b"other"], &[]);
-        change(&mut peers, "a", Topic::Pattern, &[b"n*", b"*s"], &[]);
-        change(&mut peers, "b", Topic::Shard, &[b"news"], &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[b"news", b"other"], &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Pattern, &[b"n*", b"*s"], &[]);
+        change_subscriptions(&mut peers, "b", SubscriptionKind::Shard, &[b"news"], &[]);
         publish(&mut peers, &["news", "no", "yes", "x"]);
-        peers.publish(Topic::Shard, b"news", b"y");
+        peers.publish(SubscriptionKind::Shard, b"news", b"y");
         assert_eq!(drain_queue(&mut peers, "a"), ["for a", "news x", "no x", "yes x"]);
         assert_eq!(drain_queue(&mut peers, "b"), ["for b", "news y"]);
-        change(&mut peers, "a", Topic::Channel, &[], &[b"news"]);
-        change(&mut peers, "a", Topic::Pattern, &[], &[b"n*", b"*s"]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[], &[b"news"]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Pattern, &[], &[b"n*", b"*s"]);
         publish(&mut peers, &["news", "other"]);
         assert_eq!(drain_queue(&mut peers, "a"), ["for a", "other x"]);
     }
 
     #[test]
-    fn peers_on_one_link_share_a_batch_that_lists_its_recipients() {
+    fn peers_on_the_same_link_share_one_message_batch() {
         let mut peers = Peers::default();
         for (node_id, channel) in [("a", "one"), ("b", "both"), ("c", "both"), ("c", "one"), ("d", "other")] {
-            peers.update_subscriptions(node_id, "far", Topic::Channel, &[channel.as_bytes()], &[]);
+            peers.update_subscriptions(node_id, "far", SubscriptionKind::Channel, &[channel.as_bytes()], &[]);
         }
         publish(&mut peers, &["both", "none"]);
         assert_eq!(drain_queue(&mut peers, "far"), ["for b c", "both x"]);
@@ -256,7 +262,7 @@ mod tests {
         assert_eq!(drain_queue(&mut peers, "far"), ["for a c d", "other x", "one x"]);
         // A long message gets its own batch.
         publish(&mut peers, &["other"]);
-        peers.publish(Topic::Channel, b"both", &[b'y'; 40_000]);
+        peers.publish(SubscriptionKind::Channel, b"both", &[b'y'; 40_000]);
         publish(&mut peers, &["one"]);
         let found = drain_queue(&mut peers, "far");
         let long = format!("both {}", "y".repeat(40_000));
@@ -269,10 +275,10 @@ mod tests {
     #[test]
     fn resync_replaces_old_subscriptions_only_when_finished() {
         let mut peers = Peers::default();
-        change(&mut peers, "a", Topic::Channel, &[b"old", b"both"], &[]);
-        change(&mut peers, "a", Topic::Pattern, &[b"o?d"], &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[b"old", b"both"], &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Pattern, &[b"o?d"], &[]);
         peers.subscriptions_of("a").unwrap().begin_resync();
-        change(&mut peers, "a", Topic::Channel, &[b"both", b"new"], &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[b"both", b"new"], &[]);
         publish(&mut peers, &["old", "both", "new"]);
         assert_eq!(drain_queue(&mut peers, "a"), ["for a", "old x", "both x", "new x"]);
         peers.subscriptions_of("a").unwrap().finish_resync();
@@ -286,11 +292,11 @@ mod tests {
         let mut peers = Peers::default();
         let names: Vec<Vec<u8>> = (0..3_000).map(|number| format!("name:{number}").into_bytes()).collect();
         let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
-        change(&mut peers, "a", Topic::Channel, &names, &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &names, &[]);
         assert!(peers.remove("a").is_some() && peers.remove("a").is_none());
         publish(&mut peers, &["name:1"]);
         assert!((0..).find(|_| !peers.cleanup_step()).unwrap() > 1_000);
-        change(&mut peers, "a", Topic::Channel, &[b"x"], &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[b"x"], &[]);
         publish(&mut peers, &["name:1", "x"]);
         assert_eq!(drain_queue(&mut peers, "a"), ["for a", "x x"]);
     }
@@ -298,9 +304,9 @@ mod tests {
     #[test]
     fn messages_are_dropped_on_queue_overflow_or_when_too_large() {
         let mut peers = Peers::default();
-        change(&mut peers, "a", Topic::Channel, &[b"x"], &[]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[b"x"], &[]);
         let message = vec![0; 10 << 20];
-        (0..10).for_each(|_| peers.publish(Topic::Channel, b"x", &message));
+        (0..10).for_each(|_| peers.publish(SubscriptionKind::Channel, b"x", &message));
         let link = peers.find("a").unwrap();
         assert!(
             link.is_full
@@ -310,7 +316,7 @@ mod tests {
         link.mark_lost();
         assert_eq!(peers.dropped, 3);
         publish(&mut peers, &["x"]);
-        peers.publish(Topic::Channel, b"x", &vec![0; 33 << 20]);
+        peers.publish(SubscriptionKind::Channel, b"x", &vec![0; 33 << 20]);
         assert_eq!((peers.find("a").unwrap().queue.len(), peers.dropped), (0, 5));
     }
 }

@@ -168,7 +168,7 @@ impl AofLoad {
         open.offset += count as u64;
         if matches!(open.stage, Stage::Unknown) {
             open.stage = if has_rdb_magic(bytes) {
-                Stage::Rdb(Box::new(Loader::new(options(core))))
+                Stage::Rdb(Box::new(Loader::new(rdb_load_options(core))))
             } else {
                 Stage::Commands(Box::new(Replay::new(core, 0)))
             };
@@ -180,7 +180,7 @@ impl AofLoad {
                 .map_err(|error| LoadError::Rdb { path: path.clone(), error })?;
             // Commands may follow an RDB preamble, and may start exactly at the next chunk.
             if at > 0 && loader.is_finished() {
-                loader.log_skipped(path.display());
+                loader.log_skipped_module_data(path.display());
                 core.server.libraries = Libraries::from_sources(loader.take_libraries()).0;
             }
             if at < count {
@@ -257,6 +257,6 @@ fn read(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
 }
 
 /// Returns the options for loading an RDB base. Expired keys are kept until a later command deletes them.
-fn options(core: &Core) -> LoadOptions {
+fn rdb_load_options(core: &Core) -> LoadOptions {
     LoadOptions::from_config(&core.server.config, i64::MIN)
 }

@@ -3,16 +3,16 @@
 use std::path::Path;
 
 use super::aof_files::{AofLoad, LoadedPosition};
-use crate::aof::{Directory, Origin, StartError, aof_paths};
+use crate::aof::{DataOrigin, Directory, StartError, aof_paths};
 use crate::config::Config;
 use crate::log_lines;
 use crate::server::aof;
-use crate::server::snapshots::cancel;
-use crate::server::{Core, Job, LoadCause, LoadError, Progress};
+use crate::server::snapshots::cancel_snapshot;
+use crate::server::{Core, Job, LoadError, LoadErrorCause, Progress};
 use crate::snapshot::Purpose;
 
 /// The startup job that loads the AOF's files and then starts the writer thread.
-pub struct AofStart {
+pub struct AofStartupJob {
     /// If true, the node resumes the replication history of the loaded data.
     resume_replication: bool,
     /// `None` once the job has finished.
@@ -20,7 +20,7 @@ pub struct AofStart {
     load: AofLoad,
 }
 
-impl AofStart {
+impl AofStartupJob {
     /// Opens the AOF directory. With `resume_replication`, replication resumes from the position at the end of the
     /// files. If `dump` is given, that RDB file replaces all of them.
     ///
@@ -28,19 +28,19 @@ impl AofStart {
     /// Fails if the manifest is corrupt or lists a missing file, or if `dump` cannot be made the base.
     pub fn open(config: &Config, resume_replication: bool, dump: Option<&Path>) -> Result<Self, StartError> {
         if let Some(dump) = dump {
-            Directory::open_unchecked(aof_paths(config)).adopt_dump(dump).map_err(StartError::Open)?;
+            Directory::open_unchecked(aof_paths(config)).adopt_rdb_file(dump).map_err(StartError::Open)?;
         }
         let (directory, origin) = Directory::open(aof_paths(config)).map_err(StartError::Directory)?;
         match origin {
-            Origin::Manifest | Origin::New => {}
-            Origin::LegacyAof => log_lines::add(
+            DataOrigin::Manifest | DataOrigin::New => {}
+            DataOrigin::LegacyAof => log_lines::add(
                 "found a single-file append only file from before Redis 7: using it as the base",
             ),
-            Origin::Dump => {
+            DataOrigin::Dump => {
                 log_lines::add("found an RDB file but no append only file: using the RDB file as the base")
             }
         }
-        let (files, is_exclusive) = (directory.replay_paths(), directory.manifest().is_exclusive());
+        let (files, is_exclusive) = (directory.replay_paths(), directory.manifest().has_no_foreign_writes());
         let load = AofLoad::new(files, config.aof.load_truncated, is_exclusive).map_err(StartError::Load)?;
         Ok(Self { resume_replication, directory: Some(directory), load })
     }
@@ -55,17 +55,20 @@ impl AofStart {
             self.load.take_position().filter(|_| self.resume_replication)
         {
             let backlog_bytes = core.server.config.backlog_bytes();
-            core.resume(position, &tail.map(|tail| tail.read(backlog_bytes)).unwrap_or_default());
+            core.restore_replication_history(
+                position,
+                &tail.map(|tail| tail.read(backlog_bytes)).unwrap_or_default(),
+            );
         }
         if !core.server.config.aof.enabled {
             // The AOF is disabled. It was loaded only because it is more recent than the RDB file.
             return Ok(());
         }
         let Core { keyspace, server, .. } = core;
-        server.skip_streamless_changes(keyspace);
+        server.skip_unreplicated_changes(keyspace);
         let (fsync, offset) = (server.config.aof.fsync, server.stream.log.end());
         server.aof.start(directory, false, fsync, offset).map_err(StartError::Open)?;
-        server.update_stream(keyspace);
+        server.update_stream_enabled(keyspace);
         server.set_aof_timestamp();
         server.aof.write_file_header(server.replication_info(keyspace), server.stream_db());
         Ok(())
@@ -79,11 +82,11 @@ impl AofStart {
     }
 }
 
-impl Job for AofStart {
+impl Job for AofStartupJob {
     fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
         self.advance(core).map_err(|error| {
             let paths = aof_paths(&core.server.config);
-            LoadError { path: paths.dir.join(paths.folder), cause: LoadCause::Aof(error) }
+            LoadError { path: paths.dir.join(paths.folder), cause: LoadErrorCause::Aof(error) }
         })
     }
 
@@ -103,7 +106,7 @@ impl Core {
     /// # Errors
     /// See [`StartError`].
     pub fn start_aof(&mut self) -> Result<(), StartError> {
-        let mut start = AofStart::open(&self.server.config, false, None)?;
+        let mut start = AofStartupJob::open(&self.server.config, false, None)?;
         while !start.advance(self)? {}
         Ok(())
     }
@@ -115,8 +118,8 @@ impl Core {
     pub fn reload_aof(&mut self) -> Result<(), StartError> {
         let Self { keyspace, server, .. } = self;
         aof::abort_rewrite(keyspace, server);
-        cancel(keyspace, server, Purpose::Save);
-        server.aof.end(&server.stream.log, server.replication_info(keyspace));
+        cancel_snapshot(keyspace, server, Purpose::Save);
+        server.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
         let expiry_mode = keyspace.expiry_mode;
         keyspace.clear_all();
         server.libraries.clear();
@@ -129,6 +132,6 @@ impl Core {
     pub fn stop_aof(&mut self) {
         let Self { keyspace, server, .. } = self;
         server.aof.cancel_task();
-        server.aof.end(&server.stream.log, server.replication_info(keyspace));
+        server.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
     }
 }

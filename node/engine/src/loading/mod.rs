@@ -5,5 +5,5 @@ mod aof_start;
 mod rdb_file;
 mod replay;
 
-pub use aof_start::AofStart;
+pub use aof_start::AofStartupJob;
 pub use rdb_file::RdbFile;

@@ -8,7 +8,7 @@ use crate::rdb::read::{LoadOptions, Loader, RdbError};
 use crate::replication::loaded_position;
 use crate::resp::parse_i64;
 use crate::scripts::Libraries;
-use crate::server::{Core, Job, LoadCause, LoadError, Progress};
+use crate::server::{Core, Job, LoadError, LoadErrorCause, Progress};
 
 /// The size of each read, and the number of bytes parsed per step.
 const READ_BYTES: usize = 1 << 20;
@@ -35,7 +35,7 @@ impl RdbFile {
     pub fn open(path: &Path, options: LoadOptions) -> Result<Self, LoadError> {
         let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let (total_bytes, file) =
-            opened.map_err(|error| LoadError { path: path.to_owned(), cause: LoadCause::Io(error) })?;
+            opened.map_err(|error| LoadError { path: path.to_owned(), cause: LoadErrorCause::Io(error) })?;
         let loader = Loader::new(options);
         Ok(Self {
             path: path.to_owned(),
@@ -55,12 +55,12 @@ impl RdbFile {
         match read {
             Ok(0) => self.loader.finish().map_err(|error| self.rdb_error(error)),
             Ok(_) => Ok(()),
-            Err(error) => Err(LoadError { path: self.path.clone(), cause: LoadCause::Io(error) }),
+            Err(error) => Err(LoadError { path: self.path.clone(), cause: LoadErrorCause::Io(error) }),
         }
     }
 
     fn rdb_error(&self, error: RdbError) -> LoadError {
-        LoadError { path: self.path.clone(), cause: LoadCause::Rdb(error) }
+        LoadError { path: self.path.clone(), cause: LoadErrorCause::Rdb(error) }
     }
 }
 
@@ -76,11 +76,11 @@ impl Job for RdbFile {
             return Ok(false);
         }
         self.loader.check_length(self.total_bytes).map_err(|error| self.rdb_error(error))?;
-        self.loader.log_skipped(self.path.display());
+        self.loader.log_skipped_module_data(self.path.display());
         (core.server.libraries, self.invalid_libraries) =
             Libraries::from_sources(self.loader.take_libraries());
         if let Some(position) = loaded_position(&self.loader) {
-            core.resume(position, &[]);
+            core.restore_replication_history(position, &[]);
         }
         Ok(true)
     }

@@ -17,10 +17,10 @@ use crate::server::Core;
 /// effect.
 pub struct Replay {
     reader: CommandReader,
-    runner: Runner,
+    runner: CommandRunner,
 }
 
-struct Runner {
+struct CommandRunner {
     session: Session,
     reply: Reply,
     transaction: Option<OpenTransaction>,
@@ -47,7 +47,7 @@ impl Replay {
         let key = ClientKey { index: u32::MAX, generation: 0 };
         let session = Session::new(0, key, -1, String::new(), String::new(), core.server.now);
         let reply = Reply::new(Protocol::Resp2);
-        let runner = Runner { session, reply, transaction: None, commands: 0, rejected: None };
+        let runner = CommandRunner { session, reply, transaction: None, commands: 0, rejected: None };
         Self { reader: CommandReader::new(offset), runner }
     }
 
@@ -58,7 +58,7 @@ impl Replay {
     /// commands have been executed.
     pub fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
         let runner = &mut self.runner;
-        self.reader.feed(bytes, &mut |offset, args| runner.handle(core, offset, args))
+        self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args))
     }
 
     /// Returns the end of the last complete command, or the start of the unfinished transaction. Later bytes
@@ -83,7 +83,7 @@ impl Replay {
 
     /// Returns the tracker of the replication position.
     pub(super) fn position(&self) -> &PositionTracker {
-        self.reader.position()
+        self.reader.position_tracker()
     }
 
     /// Returns the currently selected database.
@@ -97,8 +97,8 @@ impl Replay {
     }
 }
 
-impl Runner {
-    fn handle(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
+impl CommandRunner {
+    fn handle_command(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
         let name = args.get(0);
         if name.eq_ignore_ascii_case(b"MULTI") {
             if self.transaction.is_some() {
@@ -144,7 +144,7 @@ mod tests {
     use crate::replication::write_command;
     use crate::testing::Node;
 
-    fn file(lines: &[&str]) -> Vec<u8> {
+    fn encode_aof(lines: &[&str]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for line in lines {
             match line.strip_prefix('#') {
@@ -158,7 +158,7 @@ mod tests {
         bytes
     }
 
-    fn replayed(chunks: &[&[u8]]) -> (Node, Result<Replay, ReplayError>) {
+    fn replay_chunks(chunks: &[&[u8]]) -> (Node, Result<Replay, ReplayError>) {
         let mut node = Node::standalone();
         let mut replay = Replay::new(&mut node.core, 0);
         let result = chunks.iter().try_for_each(|chunk| replay.feed(&mut node.core, chunk));
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn replay_honours_select_and_transactions() {
-        let bytes = file(&[
+        let bytes = encode_aof(&[
             "#TS:1700000000",
             "SELECT 2",
             "SET a 1",
@@ -179,7 +179,7 @@ mod tests {
             "DEL nosuchkey",
             "LPUSH",
         ]);
-        let (mut node, result) = replayed(&[&bytes]);
+        let (mut node, result) = replay_chunks(&[&bytes]);
         let error = result.err().unwrap();
         assert_eq!(error.offset as usize, bytes.len() - "*1\r\n$5\r\nLPUSH\r\n".len());
         assert!(
@@ -201,9 +201,9 @@ mod tests {
 
     #[test]
     fn transaction_without_exec_has_no_effect() {
-        let complete = file(&["SELECT 0", "SET a 1"]);
-        let bytes = [complete.clone(), file(&["MULTI", "SET a 2", "SET b 2"])].concat();
-        let (mut node, replay) = replayed(&[&bytes]);
+        let complete = encode_aof(&["SELECT 0", "SET a 1"]);
+        let bytes = [complete.clone(), encode_aof(&["MULTI", "SET a 2", "SET b 2"])].concat();
+        let (mut node, replay) = replay_chunks(&[&bytes]);
         let replay = replay.unwrap();
         assert_eq!((replay.valid_bytes(), replay.has_partial_command()), (complete.len() as u64, true));
         node.expect(&[("GET a", "$1\r\n1\r\n"), ("DBSIZE", ":1\r\n")]);
@@ -224,8 +224,8 @@ mod tests {
                 "SELECT can't be run: only 16 databases are configured (see the databases setting)",
             ),
         ] {
-            let start = file(&["SET k v"]);
-            let (_, result) = replayed(&[&start, text.as_bytes()]);
+            let start = encode_aof(&["SET k v"]);
+            let (_, result) = replay_chunks(&[&start, text.as_bytes()]);
             let error = result.err().unwrap();
             assert_eq!(error.reason, reason);
             assert!(error.offset as usize >= start.len());
@@ -234,8 +234,9 @@ mod tests {
 
     #[test]
     fn expired_key_exists_until_its_deletion_is_replayed() {
-        let bytes = file(&["SET a 5 PXAT 1000", "INCR a", "SET b 5 PXAT 1000", "APPEND b x", "UNLINK b"]);
-        let (mut node, _) = replayed(&[&bytes]);
+        let bytes =
+            encode_aof(&["SET a 5 PXAT 1000", "INCR a", "SET b 5 PXAT 1000", "APPEND b x", "UNLINK b"]);
+        let (mut node, _) = replay_chunks(&[&bytes]);
         node.core.keyspace.expiry_mode = ExpiryMode::Remove;
         // `INCR` must not have recreated the key without an expiry.
         node.expect(&[("GET a", "$-1\r\n"), ("DBSIZE", ":0\r\n")]);
@@ -256,7 +257,7 @@ mod tests {
             cuts.extend([0, bytes.len()]);
             cuts.sort_unstable();
             let chunks: Vec<&[u8]> = cuts.windows(2).map(|pair| &bytes[pair[0]..pair[1]]).collect();
-            let (mut node, replay) = replayed(&chunks);
+            let (mut node, replay) = replay_chunks(&chunks);
             let replay = replay.unwrap();
             prop_assert_eq!((replay.valid_bytes(), replay.has_partial_command()), (bytes.len() as u64, false));
             prop_assert_eq!(replay.runner.commands, values.len() as u64);

@@ -7,13 +7,13 @@ use std::cmp::Ordering;
 pub(super) struct BigUint(Vec<u32>);
 
 /// The largest power of ten that fits in 32 bits, and its exponent.
-const CHUNK: u32 = 1_000_000_000;
+const DECIMAL_CHUNK_BASE: u32 = 1_000_000_000;
 const CHUNK_DIGITS: usize = 9;
 
 impl BigUint {
     pub fn from_u64(value: u64) -> Self {
         let mut big = Self(vec![value as u32, (value >> 32) as u32]);
-        big.trim();
+        big.trim_leading_zeros();
         big
     }
 
@@ -28,9 +28,9 @@ impl BigUint {
     }
 
     /// Multiplies by `10^power`.
-    pub fn scale(&mut self, power: u32) {
+    pub fn multiply_by_pow10(&mut self, power: u32) {
         for _ in 0..power / CHUNK_DIGITS as u32 {
-            self.multiply_add(CHUNK, 0);
+            self.multiply_add(DECIMAL_CHUNK_BASE, 0);
         }
         self.multiply_add(10u32.pow(power % CHUNK_DIGITS as u32), 0);
     }
@@ -108,27 +108,27 @@ impl BigUint {
             *digit = difference as u32;
             borrow = difference >> 32;
         }
-        self.trim();
+        self.trim_leading_zeros();
     }
 
-    fn trim(&mut self) {
+    fn trim_leading_zeros(&mut self) {
         while self.0.last() == Some(&0) {
             self.0.pop();
         }
     }
 
     /// Appends the decimal representation to `out`.
-    pub fn push_to(mut self, out: &mut Vec<u8>) {
+    pub fn write_decimal(mut self, out: &mut Vec<u8>) {
         let mut chunks = Vec::new();
         while !self.0.is_empty() {
             let mut rest = 0u64;
             for digit in self.0.iter_mut().rev() {
                 rest = rest << 32 | u64::from(*digit);
-                *digit = (rest / u64::from(CHUNK)) as u32;
-                rest %= u64::from(CHUNK);
+                *digit = (rest / u64::from(DECIMAL_CHUNK_BASE)) as u32;
+                rest %= u64::from(DECIMAL_CHUNK_BASE);
             }
             chunks.push(rest as u32);
-            self.trim();
+            self.trim_leading_zeros();
         }
         let mut chunks = chunks.into_iter().rev();
         out.extend_from_slice(itoa::Buffer::new().format(chunks.next().unwrap_or(0)).as_bytes());
@@ -145,12 +145,12 @@ mod tests {
     #[test]
     fn bigint_parses_scales_divides_and_formats() {
         let mut big = BigUint::from_digits(b"123456789012345678901234567890");
-        big.scale(25);
+        big.multiply_by_pow10(25);
         let mut text = Vec::new();
-        big.clone().push_to(&mut text);
+        big.clone().write_decimal(&mut text);
         assert_eq!(text, b"1234567890123456789012345678900000000000000000000000000");
         let mut divisor = BigUint::from_u64(10);
-        divisor.scale(24);
+        divisor.multiply_by_pow10(24);
         assert_eq!(big.divide(&divisor), (123_456_789_012_345_678_901_234_567_890, false));
         assert_eq!(BigUint::from_u64(7).divide(&BigUint::from_u64(2)), (3, true));
         assert_eq!(BigUint::from_u64(1).divide(&BigUint::from_u64(2)), (0, true));

@@ -59,7 +59,8 @@ impl LongDouble {
             }
             (Magnitude::Finite { .. }, Magnitude::Finite { .. }) => (self, other),
         };
-        let ((a, exponent), (b, b_exponent)) = (large.parts()?, small.parts()?);
+        let ((a, exponent), (b, b_exponent)) =
+            (large.significand_and_exponent()?, small.significand_and_exponent()?);
         // Use 63 guard bits below the significands. `sticky` is the sticky bit for anything shifted out beyond
         // them.
         let shift = exponent.abs_diff(b_exponent);
@@ -71,7 +72,7 @@ impl LongDouble {
         if sum == 0 {
             return Some(Self::ZERO);
         }
-        let sum = Self::rounded(large.negative, sum, exponent - 63, sticky);
+        let sum = Self::from_rounded_bits(large.negative, sum, exponent - 63, sticky);
         (sum.magnitude != Magnitude::Infinite).then_some(sum)
     }
 
@@ -82,7 +83,7 @@ impl LongDouble {
     /// Returns `ceil(self * factor)`, or `None` if that is at least `i64::MAX`. Results below `i64::MIN`
     /// saturate.
     pub fn ceil_product(self, factor: u32) -> Option<i64> {
-        let Some((significand, exponent)) = self.parts() else {
+        let Some((significand, exponent)) = self.significand_and_exponent() else {
             return match self.magnitude {
                 Magnitude::Infinite if !self.negative => None,
                 Magnitude::Infinite => Some(i64::MIN),
@@ -90,8 +91,8 @@ impl LongDouble {
             };
         };
         let product = u128::from(significand) * u128::from(factor);
-        let product = Self::rounded(self.negative, product, exponent, false);
-        let Some((significand, exponent)) = product.parts() else { return Some(0) };
+        let product = Self::from_rounded_bits(self.negative, product, exponent, false);
+        let Some((significand, exponent)) = product.significand_and_exponent() else { return Some(0) };
         // The significand's top bit is set, so the value fits in an `i64` only if the exponent is negative.
         let Some(shift) = exponent.checked_neg().filter(|shift| *shift > 0) else {
             return self.negative.then_some(i64::MIN);
@@ -108,7 +109,7 @@ impl LongDouble {
 
     /// Rounds `bits * 2^exponent` to 64 bits, half to even. `sticky` is the sticky bit: if it is set, the exact
     /// value is slightly larger, and `bits` must have at least 66 bits.
-    fn rounded(negative: bool, bits: u128, exponent: i32, sticky: bool) -> Self {
+    fn from_rounded_bits(negative: bool, bits: u128, exponent: i32, sticky: bool) -> Self {
         let length = 128 - bits.leading_zeros() as i32;
         if length == 0 {
             return Self::ZERO;
@@ -142,7 +143,7 @@ impl LongDouble {
 
     /// Returns the magnitude as `(significand, exponent)`, meaning `significand * 2^exponent`, with the
     /// significand's top bit set. Returns `None` for zero and infinity.
-    pub fn parts(self) -> Option<(u64, i32)> {
+    pub fn significand_and_exponent(self) -> Option<(u64, i32)> {
         match self.magnitude {
             Magnitude::Finite { significand, exponent } => Some((significand, exponent)),
             Magnitude::Zero | Magnitude::Infinite => None,
@@ -150,7 +151,9 @@ impl LongDouble {
     }
 
     fn cmp_magnitude(&self, other: &Self) -> Ordering {
-        let key = |number: &Self| number.parts().map(|(significand, exponent)| (exponent, significand));
+        let key = |number: &Self| {
+            number.significand_and_exponent().map(|(significand, exponent)| (exponent, significand))
+        };
         key(self).cmp(&key(other))
     }
 }
@@ -186,7 +189,7 @@ impl Ord for LongDouble {
 
 impl From<i64> for LongDouble {
     fn from(value: i64) -> Self {
-        Self::rounded(value < 0, u128::from(value.unsigned_abs()), 0, false)
+        Self::from_rounded_bits(value < 0, u128::from(value.unsigned_abs()), 0, false)
     }
 }
 
@@ -197,7 +200,7 @@ mod tests {
     fn sum(a: &str, b: &str) -> Option<String> {
         let sum = LongDouble::parse(a.as_bytes())?.checked_add(LongDouble::parse(b.as_bytes())?)?;
         let mut text = Vec::new();
-        sum.push_to(&mut text);
+        sum.write_decimal(&mut text);
         Some(String::from_utf8(text).unwrap())
     }
 

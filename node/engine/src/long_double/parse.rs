@@ -11,7 +11,7 @@ const QUOTIENT_BITS: u32 = 66;
 /// its digits.
 const EXPONENT_MAX: i64 = 1_000_000;
 /// A conservative range of decimal magnitudes. Any number outside it overflows or underflows.
-const DECIMAL_MAGNITUDES: std::ops::RangeInclusive<i64> = -4_970..=4_940;
+const DECIMAL_MAGNITUDE_RANGE: std::ops::RangeInclusive<i64> = -4_970..=4_940;
 
 impl LongDouble {
     /// Parses all of `text` as a decimal or hexadecimal number with an optional exponent, or as `inf`.
@@ -50,7 +50,12 @@ struct Digits {
 
 /// Splits a number such as `12.5e3` into digits and exponent, stripping leading zeros. `marker` is the letter
 /// that starts the exponent.
-fn split(text: &[u8], is_digit: fn(&u8) -> bool, marker: u8, bits_per_digit: i64) -> Option<Digits> {
+fn split_digits_and_exponent(
+    text: &[u8],
+    is_digit: fn(&u8) -> bool,
+    marker: u8,
+    bits_per_digit: i64,
+) -> Option<Digits> {
     let end = text.iter().position(|byte| byte.to_ascii_lowercase() == marker).unwrap_or(text.len());
     let (mantissa, exponent) = text.split_at(end);
     let point = mantissa.iter().position(|byte| *byte == b'.').unwrap_or(mantissa.len());
@@ -84,7 +89,7 @@ fn parse_exponent(text: &[u8]) -> Option<i64> {
 
 /// Parses a decimal number. Also returns whether all of its digits are zero.
 fn parse_decimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> {
-    let Digits { mut digits, mut exponent } = split(text, u8::is_ascii_digit, b'e', 1)?;
+    let Digits { mut digits, mut exponent } = split_digits_and_exponent(text, u8::is_ascii_digit, b'e', 1)?;
     let zeros = digits.iter().rev().take_while(|digit| **digit == b'0').count();
     digits.truncate(digits.len() - zeros);
     exponent += zeros as i64;
@@ -92,7 +97,7 @@ fn parse_decimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> {
         return Some((LongDouble { negative, magnitude: Magnitude::Zero }, true));
     }
     let magnitude = exponent + digits.len() as i64;
-    if !DECIMAL_MAGNITUDES.contains(&magnitude) {
+    if !DECIMAL_MAGNITUDE_RANGE.contains(&magnitude) {
         let magnitude = if magnitude > 0 { Magnitude::Infinite } else { Magnitude::Zero };
         return Some((LongDouble { negative, magnitude }, false));
     }
@@ -109,17 +114,17 @@ fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
         let numerator = u128::from(value) << shift;
         let divisor = 10u128.pow(exponent.unsigned_abs());
         let sticky = numerator % divisor != 0;
-        return LongDouble::rounded(negative, numerator / divisor, -(shift as i32), sticky);
+        return LongDouble::from_rounded_bits(negative, numerator / divisor, -(shift as i32), sticky);
     }
     let mut numerator = BigUint::from_digits(digits);
     if exponent >= 0 {
-        numerator.scale(exponent.unsigned_abs());
+        numerator.multiply_by_pow10(exponent.unsigned_abs());
         let dropped = numerator.bit_length().saturating_sub(128);
         let (bits, sticky) = numerator.bits_from(dropped);
-        return LongDouble::rounded(negative, bits, dropped as i32, sticky);
+        return LongDouble::from_rounded_bits(negative, bits, dropped as i32, sticky);
     }
     let mut divisor = BigUint::from_u64(1);
-    divisor.scale(exponent.unsigned_abs());
+    divisor.multiply_by_pow10(exponent.unsigned_abs());
     // Shift so that the quotient has as many bits as rounding needs, or one more.
     let shift = (QUOTIENT_BITS + divisor.bit_length()) as i32 - numerator.bit_length() as i32;
     if shift >= 0 {
@@ -128,19 +133,19 @@ fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
         divisor.shift_left(shift.unsigned_abs());
     }
     let (quotient, sticky) = numerator.divide(&divisor);
-    LongDouble::rounded(negative, quotient, -shift, sticky)
+    LongDouble::from_rounded_bits(negative, quotient, -shift, sticky)
 }
 
 /// Parses a hexadecimal number. Also returns whether all of its digits are zero.
 fn parse_hexadecimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> {
-    let Digits { digits, exponent } = split(text, u8::is_ascii_hexdigit, b'p', 4)?;
+    let Digits { digits, exponent } = split_digits_and_exponent(text, u8::is_ascii_hexdigit, b'p', 4)?;
     let value = |digit: &u8| u128::from(char::from(*digit).to_digit(16).unwrap_or(0));
     // 31 digits are more than enough to round to 64 bits. The remaining digits only affect the sticky bit.
     let (leading, rest) = digits.split_at(digits.len().min(31));
     let bits = leading.iter().fold(0, |bits, digit| bits << 4 | value(digit));
     let sticky = rest.iter().any(|digit| *digit != b'0');
     let exponent = (exponent + 4 * rest.len() as i64).clamp(-2 * EXPONENT_MAX, 2 * EXPONENT_MAX);
-    Some((LongDouble::rounded(negative, bits, exponent as i32, sticky), bits == 0))
+    Some((LongDouble::from_rounded_bits(negative, bits, exponent as i32, sticky), bits == 0))
 }
 
 #[cfg(test)]
@@ -148,7 +153,7 @@ mod tests {
     use super::*;
 
     fn parts(text: &str) -> Option<(u64, i32)> {
-        LongDouble::parse(text.as_bytes()).and_then(LongDouble::parts)
+        LongDouble::parse(text.as_bytes()).and_then(LongDouble::significand_and_exponent)
     }
 
     #[test]

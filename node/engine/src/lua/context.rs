@@ -16,7 +16,7 @@ const RETAINED_BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// The reason why a script returned control to the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum YieldReason {
     /// The script requests a command and waits for its reply.
     Call,
     /// The script requests an ACL check of a command. The reply is 1, 0 or an error.
@@ -32,7 +32,7 @@ pub enum Step {
 pub struct Context {
     pub memory: MemoryAccount,
     /// The yielder of the coroutine that runs scripts. It is set when the coroutine starts.
-    pub yielder: Cell<Option<NonNull<Yielder<(), Step>>>>,
+    pub yielder: Cell<Option<NonNull<Yielder<(), YieldReason>>>>,
     /// The arguments of the command that the script requests.
     pub args: RefCell<ArgsBuilder>,
     /// The reply to that command.
@@ -86,7 +86,7 @@ impl Context {
     /// Suspends the script's coroutine until the host resumes it. Returns false if the coroutine has not
     /// started.
     #[inline]
-    pub fn suspend(&self, step: Step) -> bool {
+    pub fn suspend(&self, step: YieldReason) -> bool {
         let Some(yielder) = self.yielder.get() else { return false };
         let was_unlimited = self.memory.set_unlimited(true);
         // SAFETY: the coroutine's body stores this pointer and never returns, so the yielder stays valid

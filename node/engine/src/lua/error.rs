@@ -1,10 +1,10 @@
 //! Script errors. In Lua, an error is a table with a message and a source location.
 
-use super::function::{NativeResult, Raise};
+use super::function::{NativeResult, RaisedError};
 use super::stack::{LuaType, SourceLocation, Stack};
 
 /// Maximum number of bytes shown from an error value that is not a table.
-const PLAIN_BYTES_MAX: usize = 100;
+const NON_TABLE_ERROR_BYTES_MAX: usize = 100;
 
 /// An error that a script raised or returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,14 +28,14 @@ impl ScriptError {
         if stack.type_of(-1) != LuaType::Table {
             // Only call `bytes` on a failure, because it converts a number to a string in place.
             let text = if has_failed { stack.bytes(-1)? } else { return None };
-            let shown = &text[..text.len().min(PLAIN_BYTES_MAX)];
+            let shown = &text[..text.len().min(NON_TABLE_ERROR_BYTES_MAX)];
             let text = [b"ERR Error running script, ", shown].concat();
             return Some(Self { message_len: text.len(), text, is_counted: false });
         }
         let kind = stack.get_field(-1, "err");
         let mut text = match stack.bytes(-1) {
-            Some(text) if has_failed => until_nul(text).to_vec(),
-            Some(text) if kind == LuaType::String => trim_trailing_newlines(until_nul(text)).to_vec(),
+            Some(text) if has_failed => truncate_at_nul(text).to_vec(),
+            Some(text) if kind == LuaType::String => trim_trailing_newlines(truncate_at_nul(text)).to_vec(),
             _ if has_failed => b"ERR unknown error".to_vec(),
             _ => {
                 stack.pop(1);
@@ -56,7 +56,7 @@ impl ScriptError {
 }
 
 /// Truncates `text` at the first NUL byte, like a C string.
-pub fn until_nul(text: &[u8]) -> &[u8] {
+pub fn truncate_at_nul(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
 
@@ -67,17 +67,17 @@ pub fn trim_trailing_newlines(text: &[u8]) -> &[u8] {
 }
 
 /// Pushes a plain string as the error value.
-pub fn push_string_error(stack: &mut Stack<'_>, text: &str) -> Raise {
+pub fn push_string_error(stack: &mut Stack<'_>, text: &str) -> RaisedError {
     stack.push_bytes(text.as_bytes());
-    Raise::Value
+    RaisedError::Value
 }
 
 /// Pushes an error table, `{err = text}`.
-pub fn push_error_table(stack: &mut Stack<'_>, text: &str) -> Raise {
+pub fn push_error_table(stack: &mut Stack<'_>, text: &str) -> RaisedError {
     stack.push_table(0, 1);
     stack.push_bytes(text.as_bytes());
     stack.set_field(-2, "err");
-    Raise::Value
+    RaisedError::Value
 }
 
 /// The Lua error handler: converts the error to a table and adds the source location.

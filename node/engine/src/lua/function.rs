@@ -9,7 +9,7 @@ use super::stack::Stack;
 
 /// An error that a native function raises in Lua.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Raise {
+pub enum RaisedError {
     /// A message, which is prefixed with the source location in the script.
     Text(String),
     /// A bad argument: its index and a description of the problem.
@@ -18,7 +18,7 @@ pub enum Raise {
     Value,
 }
 
-impl Raise {
+impl RaisedError {
     /// Returns an `Err` with this message.
     pub fn text<T>(text: impl Into<String>) -> Result<T, Self> {
         Err(Self::Text(text.into()))
@@ -26,7 +26,7 @@ impl Raise {
 }
 
 /// The number of return values on top of the stack, or the error to raise.
-pub type NativeResult = Result<c_int, Raise>;
+pub type NativeResult = Result<c_int, RaisedError>;
 
 /// A native function that Lua can call. Its arguments are on the stack.
 pub type NativeFunction = fn(&mut Stack<'_>) -> NativeResult;
@@ -45,10 +45,10 @@ pub(super) fn push(stack: &mut Stack<'_>, function: NativeFunction) {
 /// point.
 unsafe extern "C-unwind" fn trampoline(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: only `push` creates this closure, so `state` is one of our live states and upvalue 1 is a
-    // `NativeFunction`; scripts cannot change upvalues. `run` has dropped all Rust values before an error jumps
+    // `NativeFunction`; scripts cannot change upvalues. `call_native_function` has dropped all Rust values before an error jumps
     // over this frame.
     unsafe {
-        match run(state) {
+        match call_native_function(state) {
             Outcome::Results(count) => count,
             Outcome::Error => ffi::lua_error(state),
             Outcome::Argument(index) => ffi::luaL_argerror(state, index, ffi::lua_tostring(state, -1)),
@@ -64,7 +64,7 @@ enum Outcome {
     Argument(c_int),
 }
 
-unsafe fn run(state: *mut ffi::lua_State) -> Outcome {
+unsafe fn call_native_function(state: *mut ffi::lua_State) -> Outcome {
     // SAFETY: `trampoline` passes a live, non-null state of ours. Upvalue 1 is the `NativeFunction` pointer that `push`
     // stored, so the transmute restores its original type.
     let (mut stack, function) = unsafe {
@@ -75,13 +75,13 @@ unsafe fn run(state: *mut ffi::lua_State) -> Outcome {
     let was_unlimited = stack.context().memory.set_unlimited(true);
     let outcome = match function(&mut stack) {
         Ok(count) => Outcome::Results(count),
-        Err(Raise::Value) => Outcome::Error,
-        Err(Raise::Text(text)) => {
+        Err(RaisedError::Value) => Outcome::Error,
+        Err(RaisedError::Text(text)) => {
             stack.push_bytes(text.as_bytes());
             stack.prepend_location();
             Outcome::Error
         }
-        Err(Raise::Argument(index, text)) => {
+        Err(RaisedError::Argument(index, text)) => {
             let text = CString::new(text).unwrap_or_default();
             stack.push_bytes(text.to_bytes());
             Outcome::Argument(index)

@@ -2,7 +2,7 @@
 //! point.
 //!
 //! The interpreter has no access to keys or clients. To run a command, a script suspends and the host handles
-//! the request; see [`Step`].
+//! the request; see [`YieldReason`].
 
 use std::ffi::c_int;
 use std::io;
@@ -12,14 +12,14 @@ use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
 use mlua_sys as ffi;
 
-use super::context::{Context, Step};
+use super::context::{Context, YieldReason};
 use super::error::{ScriptError, error_handler};
 use super::interrupt::count_hook;
 use super::memory::allocate;
 use super::registration::{Registration, push_loading_globals};
 use super::sandbox::{freeze_table, install_globals};
 use super::server_table::replace_redis_version;
-use super::stack::{GLOBALS, REGISTRY, Stack};
+use super::stack::{GLOBALS_INDEX, REGISTRY_INDEX, Stack};
 use super::to_reply::write_value;
 use crate::clock::ticks;
 use crate::resp::{ArgsBuilder, Protocol, Reply};
@@ -39,13 +39,13 @@ const LOAD_TIMEOUT_US: f64 = 500_000.0;
 
 /// A compiled script or function, as a reference into the Lua registry.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Compiled(c_int);
+pub struct CompiledRef(c_int);
 
 /// A Lua state and the coroutine that runs its scripts.
 pub struct Interpreter {
     state: NonNull<ffi::lua_State>,
     context: NonNull<Context>,
-    coroutine: Coroutine<(), Step, ()>,
+    coroutine: Coroutine<(), YieldReason, ()>,
     /// The global environment of function libraries, which is switched while a library loads.
     libraries: Option<LibraryGlobals>,
     /// The current value of `redis.REDIS_VERSION`.
@@ -102,7 +102,7 @@ impl Interpreter {
         stack.set_readonly(-1, true);
         let proxy = stack.create_ref();
         interpreter.libraries = Some(LibraryGlobals { proxy, proxy_metatable, loading_globals });
-        interpreter.redirect_globals(GLOBALS);
+        interpreter.redirect_globals(GLOBALS_INDEX);
         Ok(interpreter)
     }
 
@@ -126,7 +126,7 @@ impl Interpreter {
                 let status = ffi::lua_pcall(state.as_ptr(), values - 2, 1, 1);
                 context.as_ref().has_failed.set(status != ffi::LUA_OK);
                 context.as_ref().memory.set_unlimited(true);
-                yielder.suspend(Step::Done);
+                yielder.suspend(YieldReason::Done);
             }
         });
         let interpreter =
@@ -155,14 +155,14 @@ impl Interpreter {
     ///
     /// # Errors
     /// Returns Lua's compile error message.
-    pub fn compile(&mut self, code: &[u8], name: &std::ffi::CStr) -> Result<Compiled, Vec<u8>> {
+    pub fn compile(&mut self, code: &[u8], name: &std::ffi::CStr) -> Result<CompiledRef, Vec<u8>> {
         let mut stack = self.stack();
         // SAFETY: `code` is valid for its length and `name` is NUL-terminated. `luaL_loadbuffer` runs in
         // protected mode, so errors are returned as a status.
         let status =
             unsafe { ffi::luaL_loadbuffer(stack.state(), code.as_ptr().cast(), code.len(), name.as_ptr()) };
         if status == ffi::LUA_OK {
-            return Ok(Compiled(stack.create_ref()));
+            return Ok(CompiledRef(stack.create_ref()));
         }
         let text = stack.bytes(-1).unwrap_or_default().to_vec();
         stack.pop(1);
@@ -170,7 +170,7 @@ impl Interpreter {
     }
 
     /// Releases a compiled script, so that it can be garbage collected.
-    pub fn release(&mut self, compiled: Compiled) {
+    pub fn release(&mut self, compiled: CompiledRef) {
         self.stack().release_ref(compiled.0);
     }
 
@@ -190,42 +190,42 @@ impl Interpreter {
     /// Sets up a script with its `KEYS` and `ARGV`. [`Interpreter::resume`] starts it.
     pub fn prepare<'a>(
         &mut self,
-        compiled: &Compiled,
+        compiled: &CompiledRef,
         keys: impl ExactSizeIterator<Item = &'a [u8]>,
         arguments: impl ExactSizeIterator<Item = &'a [u8]>,
     ) {
         let mut stack = self.reset_for_run();
-        stack.get_element(REGISTRY, compiled.0);
-        stack.set_readonly(GLOBALS, false);
+        stack.get_element(REGISTRY_INDEX, compiled.0);
+        stack.set_readonly(GLOBALS_INDEX, false);
         push_string_array(&mut stack, keys);
-        stack.set_field(GLOBALS, "KEYS");
+        stack.set_field(GLOBALS_INDEX, "KEYS");
         push_string_array(&mut stack, arguments);
-        stack.set_field(GLOBALS, "ARGV");
-        stack.set_readonly(GLOBALS, true);
+        stack.set_field(GLOBALS_INDEX, "ARGV");
+        stack.set_readonly(GLOBALS_INDEX, true);
     }
 
     /// Sets up a library function with its keys and arguments.
     pub fn prepare_function<'a>(
         &mut self,
-        compiled: &Compiled,
+        compiled: &CompiledRef,
         keys: impl ExactSizeIterator<Item = &'a [u8]>,
         arguments: impl ExactSizeIterator<Item = &'a [u8]>,
     ) {
         let mut stack = self.reset_for_run();
-        stack.get_element(REGISTRY, compiled.0);
+        stack.get_element(REGISTRY_INDEX, compiled.0);
         push_string_array(&mut stack, keys);
         push_string_array(&mut stack, arguments);
     }
 
-    /// Redirects the global lookups of libraries to `table`, which is `GLOBALS` or a registry reference.
+    /// Redirects the global lookups of libraries to `table`, which is `GLOBALS_INDEX` or a registry reference.
     fn redirect_globals(&mut self, table: c_int) {
         let Some(LibraryGlobals { proxy_metatable, .. }) = self.libraries else { return };
         let mut stack = self.stack();
-        stack.get_element(REGISTRY, proxy_metatable);
-        if table == GLOBALS {
-            stack.push_copy(GLOBALS);
+        stack.get_element(REGISTRY_INDEX, proxy_metatable);
+        if table == GLOBALS_INDEX {
+            stack.push_copy(GLOBALS_INDEX);
         } else {
-            stack.get_element(REGISTRY, table);
+            stack.get_element(REGISTRY_INDEX, table);
         }
         stack.set_readonly(-2, false);
         stack.set_field(-2, "__index");
@@ -240,9 +240,9 @@ impl Interpreter {
         }
         let libraries = self.libraries;
         let mut stack = self.stack();
-        replace_redis_version(&mut stack, GLOBALS, version);
+        replace_redis_version(&mut stack, GLOBALS_INDEX, version);
         if let Some(LibraryGlobals { loading_globals, .. }) = libraries {
-            stack.get_element(REGISTRY, loading_globals);
+            stack.get_element(REGISTRY_INDEX, loading_globals);
             replace_redis_version(&mut stack, -1, version);
             stack.pop(1);
         }
@@ -252,7 +252,7 @@ impl Interpreter {
     ///
     /// # Errors
     /// The code does not compile, raises an error or times out. The message is the same as in Redis.
-    pub fn load_library(&mut self, code: &[u8]) -> Result<Vec<(Registration, Compiled)>, Vec<u8>> {
+    pub fn load_library(&mut self, code: &[u8]) -> Result<Vec<(Registration, CompiledRef)>, Vec<u8>> {
         let Some(LibraryGlobals { proxy, loading_globals, .. }) = self.libraries else {
             return Ok(Vec::new());
         };
@@ -260,17 +260,17 @@ impl Interpreter {
             .compile(code, c"@user_function")
             .map_err(|text| [b"ERR Error compiling function: ", &text[..]].concat())?;
         let mut stack = self.reset_for_run();
-        stack.get_element(REGISTRY, compiled.0);
-        stack.get_element(REGISTRY, proxy);
+        stack.get_element(REGISTRY_INDEX, compiled.0);
+        stack.get_element(REGISTRY_INDEX, proxy);
         stack.set_environment(-2);
         self.release(compiled);
         self.redirect_globals(loading_globals);
-        self.begin_slice(LOAD_TIMEOUT_US);
-        while self.resume() != Step::Done {
+        self.begin_time_slice(LOAD_TIMEOUT_US);
+        while self.resume() != YieldReason::Done {
             // A loading library cannot run commands, so it only suspends when its time is up.
             self.abort("ERR FUNCTION LOAD timeout");
         }
-        self.redirect_globals(GLOBALS);
+        self.redirect_globals(GLOBALS_INDEX);
         let has_failed = self.context().has_failed.get();
         let registrations = self.context().registrations.take();
         let mut stack = self.stack();
@@ -279,7 +279,7 @@ impl Interpreter {
         let Some(failure) = failure else {
             let functions = registrations.into_iter();
             return Ok(functions
-                .map(|function| (Compiled(function.function), function))
+                .map(|function| (CompiledRef(function.function), function))
                 .map(|(c, f)| (f, c))
                 .collect());
         };
@@ -294,22 +294,22 @@ impl Interpreter {
     }
 
     /// Starts a time slice of `length_us` microseconds, after which the script is suspended.
-    pub fn begin_slice(&mut self, length_us: f64) {
+    pub fn begin_time_slice(&mut self, length_us: f64) {
         self.context().time_slice.set((ticks(), length_us));
     }
 
     /// Returns true if the script has used up its time slice.
     #[inline]
-    pub fn is_slice_over(&self) -> bool {
-        self.context().is_slice_over()
+    pub fn is_time_slice_over(&self) -> bool {
+        self.context().is_time_slice_over()
     }
 
     /// Runs the script until it suspends or finishes.
     #[inline]
-    pub fn resume(&mut self) -> Step {
+    pub fn resume(&mut self) -> YieldReason {
         match self.coroutine.resume(()) {
             CoroutineResult::Yield(step) => step,
-            CoroutineResult::Return(()) => Step::Done,
+            CoroutineResult::Return(()) => YieldReason::Done,
         }
     }
 
@@ -320,7 +320,9 @@ impl Interpreter {
 
     /// Returns the arguments of the requested command and the buffer for its reply.
     #[inline]
-    pub fn request(&mut self) -> (std::cell::Ref<'_, ArgsBuilder>, std::cell::RefMut<'_, Reply>) {
+    pub fn request_and_reply_buffers(
+        &mut self,
+    ) -> (std::cell::Ref<'_, ArgsBuilder>, std::cell::RefMut<'_, Reply>) {
         let context = self.context();
         (context.args.borrow(), context.reply.borrow_mut())
     }

@@ -4,16 +4,16 @@ use std::ptr::NonNull;
 
 use mlua_sys as ffi;
 
-use super::context::{Context, Step};
+use super::context::{Context, YieldReason};
 use super::error::push_error_table;
-use super::function::Raise;
+use super::function::RaisedError;
 use super::stack::Stack;
 use crate::clock::{ticks, ticks_to_us};
 
 impl Context {
     /// Returns true if the script has used up its time slice.
     #[inline]
-    pub fn is_slice_over(&self) -> bool {
+    pub fn is_time_slice_over(&self) -> bool {
         let (start, length_us) = self.time_slice.get();
         ticks_to_us(ticks().wrapping_sub(start)) >= length_us
     }
@@ -23,10 +23,10 @@ impl Context {
 ///
 /// # Errors
 /// The script was killed. It cannot catch this error.
-pub fn checkpoint(stack: &mut Stack<'_>) -> Result<(), Raise> {
+pub fn preemption_point(stack: &mut Stack<'_>) -> Result<(), RaisedError> {
     let context = stack.context();
-    if context.abort_error.get().is_none() && context.is_slice_over() {
-        context.suspend(Step::SliceExpired);
+    if context.abort_error.get().is_none() && context.is_time_slice_over() {
+        context.suspend(YieldReason::SliceExpired);
     }
     let Some(text) = context.abort_error.get() else { return Ok(()) };
     stack.set_aborting(true);
@@ -54,7 +54,7 @@ unsafe fn should_abort(state: *mut ffi::lua_State) -> bool {
     let mut stack = unsafe { Stack::new(NonNull::new_unchecked(state)) };
     let memory = &stack.context().memory;
     let was_unlimited = memory.set_unlimited(true);
-    let should_abort = checkpoint(&mut stack).is_err();
+    let should_abort = preemption_point(&mut stack).is_err();
     memory.set_unlimited(was_unlimited);
     should_abort
 }

@@ -49,7 +49,7 @@ impl MemoryAccount {
     }
 
     #[inline]
-    fn allows(&self, more_bytes: usize) -> bool {
+    fn can_allocate(&self, more_bytes: usize) -> bool {
         self.is_unlimited.get()
             || self
                 .used_bytes
@@ -74,7 +74,7 @@ pub unsafe extern "C" fn allocate(
     // `Context` outlives the state.
     let memory = unsafe { &(*context.cast::<Context>()).memory };
     let old_bytes = if block.is_null() { 0 } else { old_bytes };
-    if new_bytes > old_bytes && !memory.allows(new_bytes - old_bytes) {
+    if new_bytes > old_bytes && !memory.can_allocate(new_bytes - old_bytes) {
         return ptr::null_mut();
     }
     let Ok(new_layout) = Layout::from_size_align(new_bytes, ALIGN_BYTES) else { return ptr::null_mut() };

@@ -21,6 +21,6 @@ mod stack;
 mod tests;
 mod to_reply;
 
-pub use context::Step;
-pub use interpreter::{Compiled, Interpreter};
+pub use context::YieldReason;
+pub use interpreter::{CompiledRef, Interpreter};
 pub use server_table::sha1_hex;

@@ -3,7 +3,7 @@
 use std::ffi::c_int;
 
 use super::error::push_error_table;
-use super::function::{NativeResult, Raise};
+use super::function::{NativeResult, RaisedError};
 use super::server_table;
 use super::stack::{LuaType, Stack};
 
@@ -19,7 +19,7 @@ pub struct Registration {
 /// Pushes the restricted table of globals that a library sees while it loads.
 pub fn push_loading_globals(stack: &mut Stack<'_>) {
     stack.push_table(0, 2);
-    server_table::push(stack, server_table::LOAD_TIME_FUNCTIONS);
+    server_table::push_api_table(stack, server_table::LOAD_TIME_FUNCTIONS);
     stack.push_function(register_function);
     stack.set_field(-2, "register_function");
     stack.forbid_undefined_keys();
@@ -49,7 +49,7 @@ fn register_function(stack: &mut Stack<'_>) -> NativeResult {
     }
 }
 
-fn registration_error(stack: &mut Stack<'_>, text: &str) -> Raise {
+fn registration_error(stack: &mut Stack<'_>, text: &str) -> RaisedError {
     push_error_table(stack, &format!("ERR {text}"))
 }
 
@@ -111,12 +111,12 @@ fn from_named_args(stack: &mut Stack<'_>) -> Result<Registration, &'static str> 
 
 /// Reads the function flags from the table on top of the stack.
 fn read_flags(stack: &mut Stack<'_>) -> Result<Vec<Vec<u8>>, &'static str> {
-    const KNOWN: [&[u8]; 5] =
+    const KNOWN_FLAGS: [&[u8]; 5] =
         [b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys"];
     let mut flags = Vec::new();
     while stack.get_element(-1, flags.len() as c_int + 1) != LuaType::Nil {
         let flag = stack.bytes(-1).unwrap_or_default().to_ascii_lowercase();
-        if !KNOWN.contains(&flag.as_slice()) {
+        if !KNOWN_FLAGS.contains(&flag.as_slice()) {
             return Err("unknown flag given");
         }
         flags.push(flag);

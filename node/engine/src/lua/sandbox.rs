@@ -3,15 +3,15 @@
 use mlua_sys as ffi;
 
 use super::error::error_handler;
-use super::function::{NativeResult, Raise};
+use super::function::{NativeResult, RaisedError};
 use super::library;
 use super::random::Random;
 use super::server_table;
-use super::stack::{GLOBALS, LuaType, Stack};
+use super::stack::{GLOBALS_INDEX, LuaType, Stack};
 use crate::clock::{ticks, ticks_to_us};
 
 /// Standard functions that are removed because they are dangerous or useless in scripts.
-const REMOVED: [&str; 6] = ["dofile", "getfenv", "loadfile", "newproxy", "print", "setfenv"];
+const REMOVED_GLOBALS: [&str; 6] = ["dofile", "getfenv", "loadfile", "newproxy", "print", "setfenv"];
 
 /// Populates the globals of a new Lua state and makes them read-only.
 pub fn install_globals(stack: &mut Stack<'_>, for_scripts: bool) {
@@ -29,22 +29,22 @@ pub fn install_globals(stack: &mut Stack<'_>, for_scripts: bool) {
             ffi::lua_call(stack.state(), 1, 0);
         }
     }
-    for name in REMOVED {
+    for name in REMOVED_GLOBALS {
         stack.push_nil();
-        stack.set_field(GLOBALS, name);
+        stack.set_field(GLOBALS_INDEX, name);
     }
-    stack.get_field(GLOBALS, "math");
+    stack.get_field(GLOBALS_INDEX, "math");
     stack.add_functions(&[("random", random), ("randomseed", randomseed)]);
     stack.pop(1);
     stack.push_table(0, 1);
     stack.add_functions(&[("clock", clock)]);
-    stack.set_field(GLOBALS, "os");
+    stack.set_field(GLOBALS_INDEX, "os");
     library::install(stack);
     server_table::install(stack, for_scripts);
     if for_scripts {
         for name in ["__server__err__handler", "__redis__err__handler"] {
             stack.push_function(error_handler);
-            stack.set_field(GLOBALS, name);
+            stack.set_field(GLOBALS_INDEX, name);
         }
     }
     freeze_globals(stack);
@@ -52,7 +52,7 @@ pub fn install_globals(stack: &mut Stack<'_>, for_scripts: bool) {
 
 /// Makes all tables reachable from the globals read-only, as well as the string metatable.
 fn freeze_globals(stack: &mut Stack<'_>) {
-    stack.push_copy(GLOBALS);
+    stack.push_copy(GLOBALS_INDEX);
     stack.forbid_undefined_keys();
     freeze_table(stack);
     stack.pop(1);
@@ -89,15 +89,15 @@ impl Stack<'_> {
     /// Makes reading an undefined key of the table on top of the stack raise an error.
     pub fn forbid_undefined_keys(&mut self) {
         self.push_table(0, 1);
-        self.add_functions(&[("__index", undefined_global)]);
+        self.add_functions(&[("__index", raise_undefined_global)]);
         self.set_metatable(-2);
     }
 }
 
 /// The `__index` metamethod that raises the error for an undefined global.
-fn undefined_global(stack: &mut Stack<'_>) -> NativeResult {
+fn raise_undefined_global(stack: &mut Stack<'_>) -> NativeResult {
     let name = String::from_utf8_lossy(stack.bytes(2).unwrap_or_default());
-    Raise::text(format!("Script attempted to access nonexistent global variable '{name}'"))
+    RaisedError::text(format!("Script attempted to access nonexistent global variable '{name}'"))
 }
 
 /// `math.random([lowest,] [highest])`
@@ -112,18 +112,18 @@ fn random(stack: &mut Stack<'_>) -> NativeResult {
         1 => {
             let highest = limit(1)?;
             if highest < 1.0 {
-                return Err(Raise::Argument(1, "interval is empty".to_owned()));
+                return Err(RaisedError::Argument(1, "interval is empty".to_owned()));
             }
             (fraction * highest).floor() + 1.0
         }
         2 => {
             let (lowest, highest) = (limit(1)?, limit(2)?);
             if lowest > highest {
-                return Err(Raise::Argument(2, "interval is empty".to_owned()));
+                return Err(RaisedError::Argument(2, "interval is empty".to_owned()));
             }
             (fraction * (highest - lowest + 1.0)).floor() + lowest
         }
-        _ => return Raise::text("wrong number of arguments"),
+        _ => return RaisedError::text("wrong number of arguments"),
     };
     stack.push_number(value);
     Ok(1)

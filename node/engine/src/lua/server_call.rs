@@ -1,21 +1,21 @@
 //! `server.call`, `server.pcall` and `server.acl_check_cmd`: running commands from a script.
 
-use super::context::Step;
+use super::context::YieldReason;
 use super::error::push_error_table;
 use super::from_reply::push_reply;
-use super::function::{NativeResult, Raise};
+use super::function::{NativeResult, RaisedError};
 use super::stack::{LuaType, Stack};
 use crate::resp::{ArgsBuilder, as_integer, push_shortest};
 
 /// `server.call(command, ...)`: returns the command's reply. An error reply is raised as a Lua error.
 pub fn call(stack: &mut Stack<'_>) -> NativeResult {
-    if yield_request(stack, Step::Call)? { Ok(1) } else { Err(Raise::Value) }
+    if yield_request(stack, YieldReason::Call)? { Ok(1) } else { Err(RaisedError::Value) }
 }
 
 /// `server.pcall(command, ...)`: returns the command's reply, including an error reply.
 pub fn pcall(stack: &mut Stack<'_>) -> NativeResult {
-    match yield_request(stack, Step::Call) {
-        Ok(_) | Err(Raise::Value) => Ok(1),
+    match yield_request(stack, YieldReason::Call) {
+        Ok(_) | Err(RaisedError::Value) => Ok(1),
         Err(error) => Err(error),
     }
 }
@@ -23,8 +23,8 @@ pub fn pcall(stack: &mut Stack<'_>) -> NativeResult {
 /// `server.acl_check_cmd(command, ...)`: returns whether the ACL allows the script's client to run the
 /// command.
 pub fn acl_check_cmd(stack: &mut Stack<'_>) -> NativeResult {
-    if !yield_request(stack, Step::AclCheck)? {
-        return Err(Raise::Value);
+    if !yield_request(stack, YieldReason::AclCheck)? {
+        return Err(RaisedError::Value);
     }
     let allowed = stack.number(-1) != 0.0;
     stack.push_boolean(allowed);
@@ -33,7 +33,7 @@ pub fn acl_check_cmd(stack: &mut Stack<'_>) -> NativeResult {
 
 /// Suspends the script so that the host handles the command given by the Lua arguments, then pushes the
 /// reply. Returns false for an error reply.
-fn yield_request(stack: &mut Stack<'_>, step: Step) -> Result<bool, Raise> {
+fn yield_request(stack: &mut Stack<'_>, step: YieldReason) -> Result<bool, RaisedError> {
     let context = stack.context();
     let collected = collect_args(stack, &mut context.args.borrow_mut());
     if let Err(text) = collected {

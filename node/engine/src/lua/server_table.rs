@@ -5,7 +5,7 @@ use sha1::{Digest, Sha1};
 use super::error::push_error_table;
 use super::function::{NativeFunction, NativeResult};
 use super::server_call::{acl_check_cmd, call, pcall};
-use super::stack::{GLOBALS, LuaType, Stack};
+use super::stack::{GLOBALS_INDEX, LuaType, Stack};
 use crate::log_lines;
 use crate::resp::Protocol;
 use crate::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Version};
@@ -51,17 +51,17 @@ pub const LOAD_TIME_FUNCTIONS: &[(&str, NativeFunction)] = &[("log", log)];
 
 /// Installs the table as the globals `server` and `redis`.
 pub fn install(stack: &mut Stack<'_>, for_scripts: bool) {
-    push(stack, FUNCTIONS);
+    push_api_table(stack, FUNCTIONS);
     if for_scripts {
         stack.add_functions(SCRIPT_ONLY_FUNCTIONS);
     }
     stack.push_copy(-1);
-    stack.set_field(GLOBALS, "redis");
-    stack.set_field(GLOBALS, "server");
+    stack.set_field(GLOBALS_INDEX, "redis");
+    stack.set_field(GLOBALS_INDEX, "server");
 }
 
 /// Pushes a table with `functions` and the API's constants.
-pub fn push(stack: &mut Stack<'_>, functions: &[(&str, NativeFunction)]) {
+pub fn push_api_table(stack: &mut Stack<'_>, functions: &[(&str, NativeFunction)]) {
     stack.push_table(0, 32);
     stack.add_functions(functions);
     for (name, value) in CONSTANTS {
@@ -137,11 +137,11 @@ fn sha1hex(stack: &mut Stack<'_>) -> NativeResult {
 
 /// Returns the SHA-1 digest of `text` as 40 lowercase hex digits.
 pub fn sha1_hex(text: &[u8]) -> [u8; 40] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut hex = [0; 40];
     for (pair, byte) in hex.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
+        pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
+        pair[1] = HEX_DIGITS[usize::from(byte & 15)];
     }
     hex
 }

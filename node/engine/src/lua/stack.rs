@@ -16,7 +16,7 @@ use std::ptr::NonNull;
 use mlua_sys as ffi;
 
 use super::context::Context;
-use super::function::{self, NativeFunction, Raise};
+use super::function::{self, NativeFunction, RaisedError};
 
 unsafe extern "C-unwind" {
     // Functions that build/edits.rs adds to Lua.
@@ -26,9 +26,9 @@ unsafe extern "C-unwind" {
 }
 
 /// Pseudo-index of the table of globals.
-pub const GLOBALS: c_int = ffi::LUA_GLOBALSINDEX;
+pub const GLOBALS_INDEX: c_int = ffi::LUA_GLOBALSINDEX;
 /// Pseudo-index of the registry, a table that scripts cannot access.
-pub const REGISTRY: c_int = ffi::LUA_REGISTRYINDEX;
+pub const REGISTRY_INDEX: c_int = ffi::LUA_REGISTRYINDEX;
 
 /// The type of a Lua value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -399,24 +399,24 @@ impl<'c> Stack<'c> {
         unsafe { lua_setended(self.state(), c_int::from(aborting)) }
     }
 
-    /// Pops a value, stores it in the [`REGISTRY`], and returns its reference.
+    /// Pops a value, stores it in the [`REGISTRY_INDEX`], and returns its reference.
     pub fn create_ref(&mut self) -> c_int {
         // SAFETY: callers have pushed a value. The registry is a writable table and the memory limit is off,
         // so no error is raised.
-        unsafe { ffi::luaL_ref(self.state(), REGISTRY) }
+        unsafe { ffi::luaL_ref(self.state(), REGISTRY_INDEX) }
     }
 
     /// Releases a reference returned by [`Stack::create_ref`].
     pub fn release_ref(&mut self, reference: c_int) {
         // SAFETY: callers pass a reference from `create_ref` and release it only once. The registry is writable, so
         // no error is raised.
-        unsafe { ffi::luaL_unref(self.state(), REGISTRY, reference) }
+        unsafe { ffi::luaL_unref(self.state(), REGISTRY_INDEX, reference) }
     }
 
     /// Converts `index` to an absolute index, which stays valid when more values are pushed.
     #[inline]
     pub fn absolute_index(&self, index: c_int) -> c_int {
-        if index < 0 && index > REGISTRY { self.len() + index + 1 } else { index }
+        if index < 0 && index > REGISTRY_INDEX { self.len() + index + 1 } else { index }
     }
 
     /// Prefixes the string on top of the stack with the source location of the calling script.
@@ -456,7 +456,7 @@ impl Stack<'_> {
     ///
     /// # Errors
     /// The argument is neither a number nor a numeric string.
-    pub fn number_argument(&self, index: c_int) -> Result<f64, Raise> {
+    pub fn number_argument(&self, index: c_int) -> Result<f64, RaisedError> {
         if self.is_number(index) {
             Ok(self.number(index))
         } else {
@@ -468,7 +468,7 @@ impl Stack<'_> {
     ///
     /// # Errors
     /// The argument is neither a number nor a numeric string.
-    pub fn integer_argument(&self, index: c_int) -> Result<i64, Raise> {
+    pub fn integer_argument(&self, index: c_int) -> Result<i64, RaisedError> {
         self.number_argument(index).map(truncate_to_i64)
     }
 
@@ -476,14 +476,14 @@ impl Stack<'_> {
     ///
     /// # Errors
     /// The argument is neither a string nor a number.
-    pub fn bytes_argument(&self, index: c_int) -> Result<&[u8], Raise> {
+    pub fn bytes_argument(&self, index: c_int) -> Result<&[u8], RaisedError> {
         self.bytes(index).ok_or_else(|| self.type_error(index, LuaType::String))
     }
 
     /// Returns the error for an argument of the wrong type.
-    pub fn type_error(&self, index: c_int, expected: LuaType) -> Raise {
+    pub fn type_error(&self, index: c_int, expected: LuaType) -> RaisedError {
         let found = self.type_of(index).name();
-        Raise::Argument(index, format!("{} expected, got {found}", expected.name()))
+        RaisedError::Argument(index, format!("{} expected, got {found}", expected.name()))
     }
 }
 
@@ -491,6 +491,6 @@ impl Stack<'_> {
 /// x86-64.
 #[inline]
 pub fn truncate_to_i64(value: f64) -> i64 {
-    const LIMIT: f64 = 9_223_372_036_854_775_808.0;
-    if (-LIMIT..LIMIT).contains(&value) { value as i64 } else { i64::MIN }
+    const I64_LIMIT: f64 = 9_223_372_036_854_775_808.0;
+    if (-I64_LIMIT..I64_LIMIT).contains(&value) { value as i64 } else { i64::MIN }
 }

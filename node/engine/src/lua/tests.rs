@@ -1,6 +1,6 @@
 //! Tests of the Lua interpreter in isolation, without a server.
 
-use super::{Interpreter, Step};
+use super::{Interpreter, YieldReason};
 use crate::resp::Reply;
 
 const LIMIT_BYTES: usize = 16 << 20;
@@ -12,13 +12,13 @@ fn run(interpreter: &mut Interpreter, code: &str) -> String {
         Err(text) => return String::from_utf8(text).unwrap(),
     };
     interpreter.prepare(&compiled, [&b"k"[..]].into_iter(), [&b"a"[..], b"b"].into_iter());
-    interpreter.begin_slice(30e6);
+    interpreter.begin_time_slice(30e6);
     loop {
         match interpreter.resume() {
-            Step::Done => break,
-            Step::SliceExpired => interpreter.abort("ERR too long"),
-            Step::Call | Step::AclCheck => {
-                let (args, mut reply) = interpreter.request();
+            YieldReason::Done => break,
+            YieldReason::SliceExpired => interpreter.abort("ERR too long"),
+            YieldReason::Call | YieldReason::AclCheck => {
+                let (args, mut reply) = interpreter.request_and_reply_buffers();
                 reply.array(args.args().len());
                 args.args().iter_from(0).for_each(|arg| reply.bulk(arg));
             }
@@ -59,17 +59,17 @@ fn long_running_script_is_preempted_and_cannot_catch_its_abort() {
     ] {
         let compiled = interpreter.compile(code.as_bytes(), c"@user_script").unwrap();
         interpreter.prepare(&compiled, [].into_iter(), [].into_iter());
-        interpreter.begin_slice(1_000.0);
+        interpreter.begin_time_slice(1_000.0);
         let mut slices = 0;
         loop {
             match interpreter.resume() {
-                Step::SliceExpired if slices == 3 => interpreter.abort("ERR enough"),
-                Step::SliceExpired => {
+                YieldReason::SliceExpired if slices == 3 => interpreter.abort("ERR enough"),
+                YieldReason::SliceExpired => {
                     slices += 1;
-                    interpreter.begin_slice(1_000.0);
+                    interpreter.begin_time_slice(1_000.0);
                 }
-                Step::Done => break,
-                Step::Call | Step::AclCheck => interpreter.request().1.ok(),
+                YieldReason::Done => break,
+                YieldReason::Call | YieldReason::AclCheck => interpreter.request_and_reply_buffers().1.ok(),
             }
         }
         let failure = interpreter.finish(&mut Reply::default()).unwrap_err();
@@ -83,8 +83,8 @@ fn interpreter_can_be_dropped_while_a_script_is_suspended() {
     let mut interpreter = Interpreter::new(LIMIT_BYTES).unwrap();
     let compiled = interpreter.compile(b"redis.call('PING')", c"@user_script").unwrap();
     interpreter.prepare(&compiled, [].into_iter(), [].into_iter());
-    interpreter.begin_slice(1e6);
-    assert_eq!(interpreter.resume(), Step::Call);
+    interpreter.begin_time_slice(1e6);
+    assert_eq!(interpreter.resume(), YieldReason::Call);
 }
 
 #[test]

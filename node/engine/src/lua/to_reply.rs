@@ -1,6 +1,6 @@
 //! Conversion of a script's return value to a RESP reply.
 
-use super::error::{trim_trailing_newlines, until_nul};
+use super::error::{trim_trailing_newlines, truncate_at_nul};
 use super::stack::{LuaType, Stack, truncate_to_i64};
 use crate::resp::{Protocol, Reply};
 
@@ -41,7 +41,7 @@ fn write_table(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, dep
     {
         return stack.set_len(before);
     }
-    let deferred_length = reply.begin();
+    let deferred_length = reply.begin_aggregate();
     let mut count = 0;
     while stack.get_element(-1, count + 1) != LuaType::Nil {
         write_value(stack, reply, protocol, depth);
@@ -64,7 +64,7 @@ fn push_field_if_type(stack: &mut Stack<'_>, name: &str, kind: LuaType) -> bool 
 fn write_error(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
     let is_error = push_field_if_type(stack, "err", LuaType::String);
     if is_error {
-        reply.error_bytes(trim_trailing_newlines(until_nul(stack.bytes(-1).unwrap_or_default())));
+        reply.error_bytes(trim_trailing_newlines(truncate_at_nul(stack.bytes(-1).unwrap_or_default())));
     }
     is_error
 }
@@ -72,7 +72,7 @@ fn write_error(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
 fn write_status(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
     let is_status = push_field_if_type(stack, "ok", LuaType::String);
     if is_status {
-        reply.simple_bytes(until_nul(stack.bytes(-1).unwrap_or_default()));
+        reply.simple_bytes(truncate_at_nul(stack.bytes(-1).unwrap_or_default()));
     }
     is_status
 }
@@ -88,7 +88,7 @@ fn write_double(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
 fn write_big_number(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
     let is_big = push_field_if_type(stack, "big_number", LuaType::String);
     if is_big {
-        let digits = until_nul(stack.bytes(-1).unwrap_or_default())
+        let digits = truncate_at_nul(stack.bytes(-1).unwrap_or_default())
             .iter()
             .map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte });
         reply.big_number(&digits.collect::<Vec<_>>());
@@ -115,7 +115,7 @@ fn write_verbatim(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
 fn write_map(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) -> bool {
     let is_map = push_field_if_type(stack, "map", LuaType::Table);
     if is_map {
-        let deferred_length = reply.begin();
+        let deferred_length = reply.begin_aggregate();
         let mut count = 0;
         stack.push_nil();
         while stack.next(-2) {
@@ -132,7 +132,7 @@ fn write_map(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth
 fn write_set(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) -> bool {
     let is_set = push_field_if_type(stack, "set", LuaType::Table);
     if is_set {
-        let deferred_length = reply.begin();
+        let deferred_length = reply.begin_aggregate();
         let mut count = 0;
         stack.push_nil();
         while stack.next(-2) {

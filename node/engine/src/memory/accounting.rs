@@ -19,7 +19,7 @@ pub fn heap_bytes() -> u64 {
 
 /// Counts slab memory as heap memory. `before` and `after` are a slab allocator's allocated bytes around a
 /// change.
-pub(crate) fn count_heap_bytes(before: u64, after: u64) {
+pub(crate) fn record_slab_bytes_change(before: u64, after: u64) {
     HEAP_BYTES.fetch_add(after.wrapping_sub(before) as usize, Ordering::Relaxed);
 }
 

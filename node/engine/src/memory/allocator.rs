@@ -4,7 +4,7 @@ use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 
 use super::drain::DrainSelection;
-use super::size_classes::{MEDIUM_BYTES_MAX, Medium, SMALL_BYTES_MAX, SlabKind, Small};
+use super::size_classes::{MEDIUM_BYTES_MAX, MediumSlabs, SMALL_BYTES_MAX, SlabKind, SmallSlabs};
 use super::slab::Slabs;
 
 /// Alignment of every block.
@@ -19,8 +19,8 @@ const BLOCK_ALIGN_BYTES: usize = 8;
 /// Blocks have no header, so the caller passes the size to `free`. An allocator belongs to one engine and
 /// thread. Dropping it frees all slab blocks, but not the larger ones.
 pub struct SlabAllocator {
-    small: Slabs<Small>,
-    medium: Slabs<Medium>,
+    small: Slabs<SmallSlabs>,
+    medium: Slabs<MediumSlabs>,
     relocation: Relocation,
 }
 
@@ -52,9 +52,9 @@ impl SlabAllocator {
     #[inline]
     pub fn usable_bytes(size: usize) -> usize {
         if size <= SMALL_BYTES_MAX {
-            usize::from(Small::class(Small::class_of(size)).block_bytes)
+            usize::from(SmallSlabs::class(SmallSlabs::class_of(size)).block_bytes)
         } else if size <= MEDIUM_BYTES_MAX {
-            usize::from(Medium::class(Medium::class_of(size)).block_bytes)
+            usize::from(MediumSlabs::class(MediumSlabs::class_of(size)).block_bytes)
         } else {
             // The system allocator adds a one-word header and rounds the total up to a multiple of two words.
             (size + 8).next_multiple_of(16) - 8
@@ -91,8 +91,8 @@ impl SlabAllocator {
     }
 
     /// Continues selecting slabs to drain. Returns true when the selection is complete.
-    pub fn select_step(&mut self) -> bool {
-        self.small.select_step() && self.medium.select_step()
+    pub fn drain_selection_step(&mut self) -> bool {
+        self.small.drain_selection_step() && self.medium.drain_selection_step()
     }
 
     /// Continues returning slabs that were not emptied to normal use. Returns true when done.
@@ -241,7 +241,7 @@ mod tests {
         let mut blocks: Vec<(NonNull<u8>, usize, u8)> = Vec::new();
         for round in 0..20_000usize {
             if blocks.len() > 500 || (round > 10_000 && !blocks.is_empty()) {
-                let (block, size, mark) = blocks.swap_remove(rng.below(blocks.len() as u64) as usize);
+                let (block, size, mark) = blocks.swap_remove(rng.next_below(blocks.len() as u64) as usize);
                 // SAFETY: the block was allocated with `size` bytes and fully initialised. It was just
                 // removed from `blocks`, so it is freed only once.
                 unsafe {
@@ -251,7 +251,7 @@ mod tests {
                     slabs.free(block, size);
                 }
             } else {
-                let size = 1 + rng.below(if round % 2 == 0 { 3_000 } else { 50_000 }) as usize;
+                let size = 1 + rng.next_below(if round % 2 == 0 { 3_000 } else { 50_000 }) as usize;
                 let block = slabs.allocate(size);
                 assert_eq!(block.as_ptr() as usize % BLOCK_ALIGN_BYTES, 0);
                 // SAFETY: the block was just allocated with `size` bytes.
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn freed_memory_is_returned_to_the_os_while_a_later_block_is_live() {
+    fn freed_memory_is_returned_to_the_os_despite_heap_fragmentation() {
         let mut slabs = SlabAllocator::new();
         let fill = |slabs: &mut SlabAllocator| {
             let block = slabs.allocate(8_000);

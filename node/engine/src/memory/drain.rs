@@ -57,7 +57,7 @@ impl SlabSet {
 
 /// Statistics of the partially filled slabs of one size class.
 #[derive(Clone, Copy, Default)]
-struct ClassCount {
+struct SizeClassStats {
     /// Number of slabs per occupancy bucket. After the selection, the number still to be drained.
     slabs: [u32; OCCUPANCY_BUCKETS],
     free_blocks: u64,
@@ -79,7 +79,7 @@ pub(super) struct Drain {
     stage: Stage,
     /// Index of the region at which the current stage resumes.
     region: usize,
-    counts: Vec<ClassCount>,
+    counts: Vec<SizeClassStats>,
     set: SlabSet,
     outcome: DrainOutcome,
 }
@@ -117,19 +117,19 @@ impl<S: SlabKind> Slabs<S> {
         let span = numbers().max().map_or(0, |last| last + 1 - first_region).min(REGIONS_MAX);
         let words = vec![0; span * (REGION_BYTES / S::SLAB_BYTES / WORD_BITS)];
         let stage = if selection == DrainSelection::All { Stage::Select } else { Stage::Count };
-        let all = ClassCount { slabs: [u32::MAX; OCCUPANCY_BUCKETS], free_blocks: 0 };
-        let count = if selection == DrainSelection::All { all } else { ClassCount::default() };
-        let counts = vec![count; S::COUNT];
+        let all = SizeClassStats { slabs: [u32::MAX; OCCUPANCY_BUCKETS], free_blocks: 0 };
+        let count = if selection == DrainSelection::All { all } else { SizeClassStats::default() };
+        let counts = vec![count; S::CLASS_COUNT];
         let set = SlabSet { first_region, words };
         self.drain = Drain { stage, region: 0, counts, set, outcome: DrainOutcome::default() };
     }
 
     /// Continues selecting slabs to drain. Returns true when the selection is complete.
-    pub fn select_step(&mut self) -> bool {
+    pub fn drain_selection_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Count => {
-                if !self.visit_next_regions(Self::count_slab) {
-                    self.compute_quotas();
+                if !self.visit_next_regions(Self::record_slab_occupancy) {
+                    self.compute_drain_quotas();
                     self.drain.stage = Stage::Select;
                 }
                 false
@@ -212,7 +212,7 @@ impl<S: SlabKind> Slabs<S> {
         true
     }
 
-    fn count_slab(&mut self, slab: &mut Slab) {
+    fn record_slab_occupancy(&mut self, slab: &mut Slab) {
         if let Some((bucket, free)) = occupancy::<S>(slab) {
             let count = &mut self.drain.counts[usize::from(slab.class)];
             count.slabs[bucket] += 1;
@@ -220,7 +220,7 @@ impl<S: SlabKind> Slabs<S> {
         }
     }
 
-    fn compute_quotas(&mut self) {
+    fn compute_drain_quotas(&mut self) {
         for (class, count) in self.drain.counts.iter_mut().enumerate() {
             let mut quota = (count.free_blocks / u64::from(S::class(class).blocks)) as u32;
             for slabs in &mut count.slabs {
@@ -254,7 +254,7 @@ impl<S: SlabKind> Slabs<S> {
     }
 
     /// Removes an emptied slab from the draining set. Returns false if it was not draining.
-    pub(super) fn leave_drain(&mut self, slab: &Slab) -> bool {
+    pub(super) fn remove_from_drain_set(&mut self, slab: &Slab) -> bool {
         if !is_draining(slab) {
             return false;
         }

@@ -10,7 +10,7 @@ mod slab;
 mod slab_bytes;
 
 pub use accounting::{CountingAllocator, heap_bytes, trim_heap};
-pub(crate) use accounting::{chunk_bytes, count_heap_bytes};
+pub(crate) use accounting::{chunk_bytes, record_slab_bytes_change};
 pub use allocator::SlabAllocator;
 pub use drain::DrainSelection;
 pub use holder::start_memory_holder;

@@ -30,12 +30,12 @@ pub trait SlabKind {
     /// Size and alignment of a slab.
     const SLAB_BYTES: usize;
     /// Block sizes, and block offsets within a slab, are multiples of this.
-    const STEP_BYTES: usize;
+    const GRANULARITY_BYTES: usize;
     /// An array with one slab list per class.
     type Lists: IndexMut<usize, Output = *mut Slab>;
     const EMPTY_LISTS: Self::Lists;
     /// Number of classes.
-    const COUNT: usize;
+    const CLASS_COUNT: usize;
 
     /// Returns the smallest class that fits `size`, which must be in the range that this slab size serves.
     fn class_of(size: usize) -> usize;
@@ -45,20 +45,20 @@ pub trait SlabKind {
 }
 
 /// Blocks of up to [`SMALL_BYTES_MAX`].
-pub struct Small;
+pub struct SmallSlabs;
 /// Larger blocks of up to [`MEDIUM_BYTES_MAX`].
-pub struct Medium;
+pub struct MediumSlabs;
 
-impl SlabKind for Small {
+impl SlabKind for SmallSlabs {
     const SLAB_BYTES: usize = 64 << 10;
-    const STEP_BYTES: usize = 8;
-    type Lists = [*mut Slab; SMALL_COUNT];
-    const EMPTY_LISTS: Self::Lists = [ptr::null_mut(); SMALL_COUNT];
-    const COUNT: usize = SMALL_COUNT;
+    const GRANULARITY_BYTES: usize = 8;
+    type Lists = [*mut Slab; SMALL_CLASS_COUNT];
+    const EMPTY_LISTS: Self::Lists = [ptr::null_mut(); SMALL_CLASS_COUNT];
+    const CLASS_COUNT: usize = SMALL_CLASS_COUNT;
 
     #[inline]
     fn class_of(size: usize) -> usize {
-        usize::from(SMALL_BY_SIZE[size.div_ceil(Self::STEP_BYTES)])
+        usize::from(SMALL_BY_SIZE[size.div_ceil(Self::GRANULARITY_BYTES)])
     }
 
     #[inline]
@@ -67,16 +67,16 @@ impl SlabKind for Small {
     }
 }
 
-impl SlabKind for Medium {
+impl SlabKind for MediumSlabs {
     const SLAB_BYTES: usize = 256 << 10;
-    const STEP_BYTES: usize = 64;
-    type Lists = [*mut Slab; MEDIUM_COUNT];
-    const EMPTY_LISTS: Self::Lists = [ptr::null_mut(); MEDIUM_COUNT];
-    const COUNT: usize = MEDIUM_COUNT;
+    const GRANULARITY_BYTES: usize = 64;
+    type Lists = [*mut Slab; MEDIUM_CLASS_COUNT];
+    const EMPTY_LISTS: Self::Lists = [ptr::null_mut(); MEDIUM_CLASS_COUNT];
+    const CLASS_COUNT: usize = MEDIUM_CLASS_COUNT;
 
     #[inline]
     fn class_of(size: usize) -> usize {
-        usize::from(MEDIUM_BY_SIZE[size.div_ceil(Self::STEP_BYTES)])
+        usize::from(MEDIUM_BY_SIZE[size.div_ceil(Self::GRANULARITY_BYTES)])
     }
 
     #[inline]
@@ -85,40 +85,41 @@ impl SlabKind for Medium {
     }
 }
 
-const SMALL_COUNT: usize = count_classes::<Small>(0, SMALL_BYTES_MAX);
-const MEDIUM_COUNT: usize = count_classes::<Medium>(SMALL_BYTES_MAX, MEDIUM_BYTES_MAX);
-static SMALL_CLASSES: [SizeClass; SMALL_COUNT] = classes::<Small, SMALL_COUNT>(0);
-static MEDIUM_CLASSES: [SizeClass; MEDIUM_COUNT] = classes::<Medium, MEDIUM_COUNT>(SMALL_BYTES_MAX);
-static SMALL_BY_SIZE: [u8; SMALL_BYTES_MAX / Small::STEP_BYTES + 1] =
-    build_class_lookup::<Small, _>(&SMALL_CLASSES);
-static MEDIUM_BY_SIZE: [u8; MEDIUM_BYTES_MAX / Medium::STEP_BYTES + 1] =
-    build_class_lookup::<Medium, _>(&MEDIUM_CLASSES);
+const SMALL_CLASS_COUNT: usize = count_classes::<SmallSlabs>(0, SMALL_BYTES_MAX);
+const MEDIUM_CLASS_COUNT: usize = count_classes::<MediumSlabs>(SMALL_BYTES_MAX, MEDIUM_BYTES_MAX);
+static SMALL_CLASSES: [SizeClass; SMALL_CLASS_COUNT] = build_classes::<SmallSlabs, SMALL_CLASS_COUNT>(0);
+static MEDIUM_CLASSES: [SizeClass; MEDIUM_CLASS_COUNT] =
+    build_classes::<MediumSlabs, MEDIUM_CLASS_COUNT>(SMALL_BYTES_MAX);
+static SMALL_BY_SIZE: [u8; SMALL_BYTES_MAX / SmallSlabs::GRANULARITY_BYTES + 1] =
+    build_class_lookup::<SmallSlabs, _>(&SMALL_CLASSES);
+static MEDIUM_BY_SIZE: [u8; MEDIUM_BYTES_MAX / MediumSlabs::GRANULARITY_BYTES + 1] =
+    build_class_lookup::<MediumSlabs, _>(&MEDIUM_CLASSES);
 
 const fn class_bytes<S: SlabKind>(size: usize) -> usize {
     let blocks = S::SLAB_BYTES / size;
-    S::SLAB_BYTES / blocks / S::STEP_BYTES * S::STEP_BYTES
+    S::SLAB_BYTES / blocks / S::GRANULARITY_BYTES * S::GRANULARITY_BYTES
 }
 
 /// Returns the number of classes for sizes greater than `above` and at most `size_max`.
 const fn count_classes<S: SlabKind>(above: usize, size_max: usize) -> usize {
     let mut count = 0;
-    let mut size = above + S::STEP_BYTES;
+    let mut size = above + S::GRANULARITY_BYTES;
     while size <= size_max {
         count += 1;
-        size = class_bytes::<S>(size) + S::STEP_BYTES;
+        size = class_bytes::<S>(size) + S::GRANULARITY_BYTES;
     }
     count
 }
 
 /// Returns the first `COUNT` classes for sizes greater than `above`, smallest first.
-const fn classes<S: SlabKind, const COUNT: usize>(above: usize) -> [SizeClass; COUNT] {
+const fn build_classes<S: SlabKind, const COUNT: usize>(above: usize) -> [SizeClass; COUNT] {
     let mut classes = [SizeClass { block_bytes: 0, blocks: 0 }; COUNT];
     let mut class = 0;
-    let mut size = above + S::STEP_BYTES;
+    let mut size = above + S::GRANULARITY_BYTES;
     while class < COUNT {
         let bytes = class_bytes::<S>(size);
         classes[class] = SizeClass { block_bytes: bytes as u16, blocks: (S::SLAB_BYTES / bytes) as u16 };
-        size = bytes + S::STEP_BYTES;
+        size = bytes + S::GRANULARITY_BYTES;
         class += 1;
     }
     classes
@@ -131,7 +132,7 @@ const fn build_class_lookup<S: SlabKind, const STEPS: usize>(classes: &[SizeClas
     let mut class = 0;
     let mut step = 1;
     while step < STEPS {
-        if step * S::STEP_BYTES > classes[class].block_bytes as usize {
+        if step * S::GRANULARITY_BYTES > classes[class].block_bytes as usize {
             class += 1;
         }
         table[step] = class as u8;
@@ -156,14 +157,15 @@ mod tests {
 
     #[test]
     fn every_size_maps_to_the_smallest_fitting_class() {
-        assert_smallest_fitting_class::<Small>(1..=SMALL_BYTES_MAX);
-        assert_smallest_fitting_class::<Medium>(SMALL_BYTES_MAX + 1..=MEDIUM_BYTES_MAX);
+        assert_smallest_fitting_class::<SmallSlabs>(1..=SMALL_BYTES_MAX);
+        assert_smallest_fitting_class::<MediumSlabs>(SMALL_BYTES_MAX + 1..=MEDIUM_BYTES_MAX);
     }
 
     #[test]
     fn every_class_wastes_less_than_a_thirtieth_of_its_slab() {
-        let small = SMALL_CLASSES.iter().map(|class| (class, Small::SLAB_BYTES));
-        for (class, slab_bytes) in small.chain(MEDIUM_CLASSES.iter().map(|class| (class, Medium::SLAB_BYTES)))
+        let small = SMALL_CLASSES.iter().map(|class| (class, SmallSlabs::SLAB_BYTES));
+        for (class, slab_bytes) in
+            small.chain(MEDIUM_CLASSES.iter().map(|class| (class, MediumSlabs::SLAB_BYTES)))
         {
             let used = usize::from(class.block_bytes) * usize::from(class.blocks);
             assert!(used <= slab_bytes && slab_bytes - used < slab_bytes / 30, "{}", class.block_bytes);

@@ -9,7 +9,7 @@ use super::size_classes::{SizeClass, SlabKind};
 
 /// Maximum total size of the empty slabs that stay resident for reuse. Any further empty slabs are returned
 /// to the OS.
-const WARM_BYTES_MAX: usize = 4 << 20;
+const CACHED_EMPTY_BYTES_MAX: usize = 4 << 20;
 
 /// All slabs of one slab size, covering its size classes. Dropping this frees all blocks.
 pub struct Slabs<S: SlabKind> {
@@ -92,7 +92,7 @@ impl<S: SlabKind> Slabs<S> {
                 slab.high_water += 1;
                 offset
             } else {
-                let offset = usize::from(slab.free_head) * S::STEP_BYTES;
+                let offset = usize::from(slab.free_head) * S::GRANULARITY_BYTES;
                 slab.free_head = slab.base.add(offset).cast::<u16>().read();
                 offset
             };
@@ -124,14 +124,14 @@ impl<S: SlabKind> Slabs<S> {
             );
             let SizeClass { block_bytes, blocks } = S::class(class);
             block.cast::<u16>().write(slab.free_head);
-            slab.free_head = ((block.as_ptr() as usize - slab.base as usize) / S::STEP_BYTES) as u16;
+            slab.free_head = ((block.as_ptr() as usize - slab.base as usize) / S::GRANULARITY_BYTES) as u16;
             self.allocated_bytes -= u64::from(block_bytes);
             slab.live -= 1;
             if slab.live == blocks - 1 {
                 self.link_partial(slab);
             }
             if slab.live == 0 {
-                self.retire(slab);
+                self.retire_empty_slab(slab);
             }
         }
     }
@@ -167,8 +167,8 @@ impl<S: SlabKind> Slabs<S> {
 
     /// Moves an empty slab to the pool of empty slabs, unless it is the only partial slab of its class. The
     /// exception keeps repeated allocation and freeing of one block from cycling its slab through the pool.
-    fn retire(&mut self, slab: &mut Slab) {
-        let was_drained = self.leave_drain(slab);
+    fn retire_empty_slab(&mut self, slab: &mut Slab) {
+        let was_drained = self.remove_from_drain_set(slab);
         if !was_drained {
             if slab.previous.is_null() && slab.next.is_null() {
                 return;
@@ -184,12 +184,12 @@ impl<S: SlabKind> Slabs<S> {
                 region::disable_huge_pages(slab);
             }
         }
-        if self.warm_count < WARM_BYTES_MAX / S::SLAB_BYTES {
+        if self.warm_count < CACHED_EMPTY_BYTES_MAX / S::SLAB_BYTES {
             slab.next = self.warm;
             self.warm = slab;
             self.warm_count += 1;
         } else {
-            // SAFETY: `retire` is called only for a slab without live blocks, and all slabs here are
+            // SAFETY: `retire_empty_slab` is called only for a slab without live blocks, and all slabs here are
             // `S::SLAB_BYTES` long.
             unsafe { release_memory(slab, S::SLAB_BYTES) };
             slab.next = self.cold;

@@ -6,7 +6,7 @@ use std::ptr::{self, NonNull};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::SlabAllocator;
-use super::accounting::count_heap_bytes;
+use super::accounting::record_slab_bytes_change;
 
 /// The process-wide allocator. Taking an uncontended lock costs less than copying the data.
 static SLABS: Mutex<SlabAllocator> = Mutex::new(SlabAllocator::new());
@@ -37,7 +37,7 @@ impl SlabBytes {
         let mut slabs = shared_slabs();
         let before = slabs.allocated_bytes();
         let start = slabs.allocate(bytes.len().max(1));
-        count_heap_bytes(before, slabs.allocated_bytes());
+        record_slab_bytes_change(before, slabs.allocated_bytes());
         drop(slabs);
         // SAFETY: the block was just allocated with at least `bytes.len()` bytes, so it is large enough and
         // cannot overlap `bytes`.
@@ -91,7 +91,7 @@ impl Drop for SlabBytes {
         // SAFETY: `from_slice` allocated the block from the shared allocator with this size, and it is not used
         // after the drop.
         unsafe { slabs.free(self.start, self.len.max(1)) };
-        count_heap_bytes(before, slabs.allocated_bytes());
+        record_slab_bytes_change(before, slabs.allocated_bytes());
     }
 }
 

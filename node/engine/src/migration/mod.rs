@@ -95,7 +95,7 @@ impl Migrations {
     }
 
     /// Starts a transfer for `client` and holds `keys`, which are to be deleted afterwards. Returns an ID for
-    /// [`Migrations::take_done`].
+    /// [`Migrations::take_finished`].
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
@@ -111,7 +111,7 @@ impl Migrations {
             }
         })?;
         for Watch { name, .. } in &keys {
-            *self.held.get_or_insert(name.db, &name.hashed(), usize::default).1 += 1;
+            *self.held.get_or_insert(name.db, &name.as_hashed_key(), usize::default).1 += 1;
         }
         self.list.push(Migration { id, client, keys, outcome: None });
         self.update_may_block_writes();
@@ -119,20 +119,20 @@ impl Migrations {
     }
 
     /// Returns true if a migration holds the key, so it must not be modified.
-    pub fn holds(&self, db: usize, key: &HashedKey<'_>) -> bool {
+    pub fn is_key_locked(&self, db: usize, key: &HashedKey<'_>) -> bool {
         self.held.get(db, key).is_some()
     }
 
     /// Collects the transfers that have ended since the last call, releases their keys, and returns their
     /// clients.
-    pub fn take_reports(&mut self) -> Vec<ClientKey> {
+    pub fn collect_finished_transfers(&mut self) -> Vec<ClientKey> {
         let mut clients = Vec::new();
         for (id, outcome) in self.reports.try_iter() {
             if let Some(migration) = self.list.iter_mut().find(|migration| migration.id == id) {
                 migration.outcome = Some(outcome);
                 clients.push(migration.client);
                 for Watch { name, .. } in &migration.keys {
-                    let key = name.hashed();
+                    let key = name.as_hashed_key();
                     let count = self.held.get_mut(name.db, &key).map(|(_, count)| {
                         *count -= 1;
                         *count
@@ -147,7 +147,7 @@ impl Migrations {
     }
 
     /// Removes a finished migration and returns its keys and outcome. Returns `None` while it is in progress.
-    pub fn take_done(&mut self, id: u64) -> Option<(Vec<Watch>, Outcome)> {
+    pub fn take_finished(&mut self, id: u64) -> Option<(Vec<Watch>, Outcome)> {
         let is_done = |migration: &Migration| migration.id == id && migration.outcome.is_some();
         let migration = self.list.swap_remove(self.list.iter().position(is_done)?);
         self.update_may_block_writes();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::tls::LinkSecurity;
+use crate::tls::LinkTlsConfig;
 
 /// Maximum length of a reply line. No valid reply to these commands is longer.
 const LINE_BYTES_MAX: u64 = 64 << 10;
@@ -23,7 +23,7 @@ pub struct Transfer {
     pub request: Vec<u8>,
     pub preamble_count: usize,
     pub key_count: usize,
-    pub security: LinkSecurity,
+    pub security: LinkTlsConfig,
 }
 
 /// The result of a transfer.
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     /// Transfers two keys to a mock server that sends `replies`: one for the preamble and one per key.
-    fn outcome(replies: &'static [u8]) -> Outcome {
+    fn transfer_to_mock(replies: &'static [u8]) -> Outcome {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let server = thread::spawn(move || {
@@ -122,7 +122,7 @@ mod tests {
             request: b"request".to_vec(),
             preamble_count: 1,
             key_count: 2,
-            security: LinkSecurity::default(),
+            security: LinkTlsConfig::default(),
         };
         let outcome = transfer.run();
         server.join().unwrap();
@@ -130,20 +130,26 @@ mod tests {
     }
 
     #[test]
-    fn outcome_has_the_first_error_and_the_stored_keys() {
+    fn migrate_result_reports_the_stored_keys_and_the_first_error() {
         let error = |text: &str| Some(text.to_owned());
-        assert_eq!(outcome(b"+OK\r\n+OK\r\n+OK\r\n"), Outcome { stored: vec![true, true], error: None });
+        assert_eq!(
+            transfer_to_mock(b"+OK\r\n+OK\r\n+OK\r\n"),
+            Outcome { stored: vec![true, true], error: None }
+        );
         let busy = "ERR Target instance replied with error: BUSYKEY Target key name already exists.";
         assert_eq!(
-            outcome(b"+OK\r\n-BUSYKEY Target key name already exists.\r\n+OK\r\n"),
+            transfer_to_mock(b"+OK\r\n-BUSYKEY Target key name already exists.\r\n+OK\r\n"),
             Outcome { stored: vec![false, true], error: error(busy) }
         );
         let denied = "ERR Target instance replied with error: NOAUTH Authentication required.";
         assert_eq!(
-            outcome(b"-NOAUTH Authentication required.\r\n"),
+            transfer_to_mock(b"-NOAUTH Authentication required.\r\n"),
             Outcome { stored: vec![], error: error(denied) }
         );
         let read_error = "IOERR error or timeout reading to target instance";
-        assert_eq!(outcome(b"+OK\r\n+OK\r\n+O"), Outcome { stored: vec![true], error: error(read_error) });
+        assert_eq!(
+            transfer_to_mock(b"+OK\r\n+OK\r\n+O"),
+            Outcome { stored: vec![true], error: error(read_error) }
+        );
     }
 }

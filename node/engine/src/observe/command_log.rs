@@ -136,7 +136,8 @@ impl CommandLogs {
 fn loggable_args(spec: &CommandSpec, args: Args<'_>) -> Vec<Vec<u8>> {
     let count = args.len();
     let kept_count = if count > ARGS_MAX { ARGS_MAX - 1 } else { count };
-    let mut kept: Vec<Vec<u8>> = redaction::redacted(spec, args).take(kept_count).map(truncate_arg).collect();
+    let mut kept: Vec<Vec<u8>> =
+        redaction::redacted_args(spec, args).take(kept_count).map(truncate_arg).collect();
     if kept_count < count {
         kept.push(format!("... ({} more arguments)", count - kept_count).into_bytes());
     }

@@ -20,7 +20,7 @@ const DIGEST_BYTES: usize = 20;
 /// The marker hashed in for a key with a TTL. The expiry time itself is not hashed.
 const EXPIRY_MARKER: &[u8] = b"!!expire!!";
 /// Number of keys visited per scan step.
-const SCAN_KEYS: usize = 1_024;
+const KEYS_PER_SCAN_STEP: usize = 1_024;
 
 /// A SHA-1-based digest of keys or values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Digest {
             digest.mix(&(index as u32).to_be_bytes());
             let mut cursor = 0;
             loop {
-                cursor = database.scan(cursor, SCAN_KEYS, |entry| {
+                cursor = database.scan(cursor, KEYS_PER_SCAN_STEP, |entry| {
                     let mut key = Self::default();
                     key.mix(entry.key());
                     key.add_value(entry);
@@ -60,7 +60,7 @@ impl Digest {
     }
 
     /// Formats the digest as 40 hex digits.
-    pub fn hex(&self) -> String {
+    pub fn to_hex(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 

@@ -56,7 +56,7 @@ impl HeartbeatPage {
     ///
     /// # Errors
     /// Shared memory can't be allocated.
-    pub fn share(&mut self, commands: &Registry) -> io::Result<BorrowedFd<'_>> {
+    pub fn share_via_memfd(&mut self, commands: &Registry) -> io::Result<BorrowedFd<'_>> {
         if self.file.is_none() {
             let mut file = File::from(memfd_create("pycluster-life", MemfdFlags::CLOEXEC)?);
             file.write_all(&[0; HEARTBEAT_BYTES])?;
@@ -129,8 +129,9 @@ mod tests {
     #[test]
     fn shared_file_exposes_current_command_and_stream_offset() {
         let mut page = HeartbeatPage::default();
-        let file =
-            File::from(page.share(&Registry::new(std::iter::empty())).unwrap().try_clone_to_owned().unwrap());
+        let file = File::from(
+            page.share_via_memfd(&Registry::new(std::iter::empty())).unwrap().try_clone_to_owned().unwrap(),
+        );
         let read = || {
             let mut bytes = [0; 32];
             file.read_exact_at(&mut bytes, 0).unwrap();

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keeps_one_sample_per_second_and_drops_the_oldest() {
+    fn latency_history_keeps_one_sample_per_second_up_to_its_limit() {
         let mut monitor = LatencyMonitor::default();
         for second in 0..200 {
             for us in [5_000, 9_999, 7_000, 4_999] {

@@ -4,21 +4,21 @@
 const SUB_BUCKETS: usize = 1 << SUB_BUCKET_BITS;
 const SUB_BUCKET_BITS: u32 = 4;
 /// Durations of 2^36 ns (69 s) or more fall into the last bucket.
-const BITS_MAX: u32 = 36;
-const BUCKETS: usize = (BITS_MAX - SUB_BUCKET_BITS + 1) as usize * SUB_BUCKETS;
+const DURATION_BITS_MAX: u32 = 36;
+const BUCKET_COUNT: usize = (DURATION_BITS_MAX - SUB_BUCKET_BITS + 1) as usize * SUB_BUCKETS;
 /// The exponent of the smallest power of two, in nanoseconds, that LATENCY HISTOGRAM reports.
-const FIRST_REPORTED_BITS: u32 = 10;
+const FIRST_REPORTED_EXPONENT: u32 = 10;
 
 /// Call counts by duration, with a relative precision of 1/16. Uses 4 KiB.
 #[derive(Clone, Debug)]
 pub struct LatencyHistogram {
     calls: u64,
-    counts: Box<[u64; BUCKETS]>,
+    counts: Box<[u64; BUCKET_COUNT]>,
 }
 
 impl Default for LatencyHistogram {
     fn default() -> Self {
-        Self { calls: 0, counts: Box::new([0; BUCKETS]) }
+        Self { calls: 0, counts: Box::new([0; BUCKET_COUNT]) }
     }
 }
 
@@ -53,9 +53,9 @@ impl LatencyHistogram {
     pub fn cumulative_buckets(&self) -> Vec<(u64, u64)> {
         let mut reported = Vec::new();
         let (mut seen, mut bucket) = (0, 0);
-        for bits in FIRST_REPORTED_BITS..=BITS_MAX {
+        for bits in FIRST_REPORTED_EXPONENT..=DURATION_BITS_MAX {
             let before = seen;
-            while bucket < BUCKETS && bucket_upper_bound(bucket) < 1 << bits {
+            while bucket < BUCKET_COUNT && bucket_upper_bound(bucket) < 1 << bits {
                 seen += self.counts[bucket];
                 bucket += 1;
             }
@@ -71,7 +71,7 @@ impl LatencyHistogram {
 }
 
 fn bucket_of(ns: u64) -> usize {
-    let ns = ns.min((1 << BITS_MAX) - 1);
+    let ns = ns.min((1 << DURATION_BITS_MAX) - 1);
     if ns < SUB_BUCKETS as u64 {
         return ns as usize;
     }
@@ -100,7 +100,7 @@ mod tests {
             assert!(bucket == 0 || bucket_upper_bound(bucket - 1) < ns, "{ns}");
             assert!(bucket_upper_bound(bucket) as f64 <= ns as f64 * 17.0 / 16.0, "{ns}");
         }
-        assert_eq!(bucket_of(u64::MAX), BUCKETS - 1);
+        assert_eq!(bucket_of(u64::MAX), BUCKET_COUNT - 1);
     }
 
     #[test]

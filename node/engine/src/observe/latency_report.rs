@@ -8,11 +8,11 @@ use crate::config::Config;
 /// Maximum graph width. Only the newest samples that fit a terminal are drawn.
 const COLUMNS_MAX: usize = 80;
 /// The characters for the four heights within one line, lowest first.
-const HEIGHTS: [char; 4] = ['_', 'o', 'O', '#'];
-const LINES: u64 = 4;
+const BAR_CHARS: [char; 4] = ['_', 'o', 'O', '#'];
+const GRAPH_ROWS: u64 = 4;
 
 /// Draws the newest samples of an event as columns, oldest first, each labelled with its age.
-pub fn graph(name: &str, series: &LatencySeries, now_s: i64) -> String {
+pub fn render_graph(name: &str, series: &LatencySeries, now_s: i64) -> String {
     let skipped = series.samples().len().saturating_sub(COLUMNS_MAX);
     let samples: Vec<LatencySample> = series.samples().skip(skipped).collect();
     let high = samples.iter().map(|sample| sample.ms).max().unwrap_or_default();
@@ -20,20 +20,20 @@ pub fn graph(name: &str, series: &LatencySeries, now_s: i64) -> String {
     let mut text = format!("{name} - high {high} ms, low {low} ms (all time high {} ms)\n", series.max_ms);
     text.push_str(&"-".repeat(COLUMNS_MAX));
     text.push('\n');
-    let steps = LINES * HEIGHTS.len() as u64 - 1;
-    for line in (0..LINES).rev() {
+    let steps = GRAPH_ROWS * BAR_CHARS.len() as u64 - 1;
+    for line in (0..GRAPH_ROWS).rev() {
         for sample in &samples {
             let height = ((sample.ms - low) * steps).checked_div(high - low).unwrap_or_default();
-            let within = height.checked_sub(line * HEIGHTS.len() as u64);
+            let within = height.checked_sub(line * BAR_CHARS.len() as u64);
             text.push(match within {
-                Some(step) if step < HEIGHTS.len() as u64 => HEIGHTS[step as usize],
+                Some(step) if step < BAR_CHARS.len() as u64 => BAR_CHARS[step as usize],
                 Some(_) => '|',
                 None => ' ',
             });
         }
         text.push('\n');
     }
-    let ages: Vec<String> = samples.iter().map(|sample| age(now_s - sample.unix_s)).collect();
+    let ages: Vec<String> = samples.iter().map(|sample| format_age(now_s - sample.unix_s)).collect();
     for row in 0..ages.iter().map(String::len).max().unwrap_or_default() {
         text.push('\n');
         text.extend(ages.iter().map(|age| age.chars().nth(row).unwrap_or(' ')));
@@ -43,7 +43,7 @@ pub fn graph(name: &str, series: &LatencySeries, now_s: i64) -> String {
 }
 
 /// Formats a number of seconds in the largest unit that fits.
-fn age(seconds: i64) -> String {
+fn format_age(seconds: i64) -> String {
     match seconds.max(0) {
         seconds @ 0..60 => format!("{seconds}s"),
         seconds @ 60..3_600 => format!("{}m", seconds / 60),
@@ -53,7 +53,7 @@ fn age(seconds: i64) -> String {
 }
 
 /// Builds the LATENCY DOCTOR report: the observed spikes and how to address them.
-pub fn advice(monitor: &LatencyMonitor, config: &Config) -> String {
+pub fn doctor_report(monitor: &LatencyMonitor, config: &Config) -> String {
     let threshold_ms = config.latency_monitor_threshold;
     if monitor.all().len() == 0 {
         return if threshold_ms > 0 {
@@ -103,7 +103,7 @@ mod tests {
         for (second, ms) in [(0, 10), (3_000, 25), (3_600, 40)] {
             monitor.record(LatencyEvent::Command, 1, second, ms * 1_000);
         }
-        let text = graph("command", monitor.series(b"command").unwrap(), 3_605);
+        let text = render_graph("command", monitor.series(b"command").unwrap(), 3_605);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "command - high 40 ms, low 10 ms (all time high 40 ms)");
         assert_eq!(lines[2..6], ["  #", "  |", " #|", "_||"]);
@@ -113,11 +113,11 @@ mod tests {
     #[test]
     fn doctor_report_lists_slow_events() {
         let (mut monitor, mut config) = (LatencyMonitor::default(), Config::default());
-        assert!(advice(&monitor, &config).contains("monitoring is off"));
+        assert!(doctor_report(&monitor, &config).contains("monitoring is off"));
         config.latency_monitor_threshold = 5;
-        assert!(advice(&monitor, &config).contains("No event has taken 5 ms"));
+        assert!(doctor_report(&monitor, &config).contains("No event has taken 5 ms"));
         monitor.record(LatencyEvent::Command, 5, 0, 7_000);
-        let text = advice(&monitor, &config);
+        let text = doctor_report(&monitor, &config);
         assert!(text.contains("- command: 1 times, 7.0 ms on average, 7 ms at most"), "{text}");
         assert!(text.contains("slowlog-log-slower-than 5000"), "{text}");
     }

@@ -9,8 +9,8 @@ use crate::resp::Args;
 pub const REDACTED: &[u8] = b"(redacted)";
 
 /// Iterates over a command's name and arguments, with secrets redacted.
-pub fn redacted<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-    let (name, begin) = innermost(spec.name, args);
+pub fn redacted_args<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let (name, begin) = innermost_command(spec.name, args);
     let mut secrets_left = 0_usize;
     let mut is_past_options = false;
     (0..args.len()).map(move |at| {
@@ -23,7 +23,7 @@ pub fn redacted<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = 
             // The value of a sensitive setting.
             "config|set" => index > 2 && index % 2 == 1 && is_sensitive(args.get(at - 1)),
             "hello" | "migrate" if !is_past_options => {
-                if secrets_left == 0 && !is_expected(name, index, arg, args.get(at.saturating_sub(1))) {
+                if secrets_left == 0 && !is_valid_arg_at(name, index, arg, args.get(at.saturating_sub(1))) {
                     // This may be a mistyped AUTH, so redact everything that follows.
                     secrets_left = usize::MAX;
                 }
@@ -31,7 +31,7 @@ pub fn redacted<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = 
                 is_past_options =
                     name == "migrate" && index >= 6 && !is_secret && arg.eq_ignore_ascii_case(b"KEYS");
                 // A password that equals a keyword can only cause extra redaction, never a leak.
-                secrets_left = secrets_after(name, index, arg).max(secrets_left.saturating_sub(1));
+                secrets_left = secret_count_after(name, index, arg).max(secrets_left.saturating_sub(1));
                 is_secret
             }
             _ => false,
@@ -41,7 +41,7 @@ pub fn redacted<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = 
 }
 
 /// Returns whether `arg` is valid at `index` of HELLO or MIGRATE, given the argument `previous` it.
-fn is_expected(name: &str, index: usize, arg: &[u8], previous: &[u8]) -> bool {
+fn is_valid_arg_at(name: &str, index: usize, arg: &[u8], previous: &[u8]) -> bool {
     let is_among =
         |options: &[&str]| options.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()));
     match (name, index) {
@@ -53,7 +53,7 @@ fn is_expected(name: &str, index: usize, arg: &[u8], previous: &[u8]) -> bool {
 }
 
 /// Returns the number of secret arguments that follow `arg`, which is 0 unless it is an AUTH option.
-fn secrets_after(name: &str, index: usize, arg: &[u8]) -> usize {
+fn secret_count_after(name: &str, index: usize, arg: &[u8]) -> usize {
     match name {
         "hello" if index >= 1 && arg.eq_ignore_ascii_case(b"AUTH") => 2,
         "migrate" if index >= 6 && arg.eq_ignore_ascii_case(b"AUTH") => 1,
@@ -64,7 +64,7 @@ fn secrets_after(name: &str, index: usize, arg: &[u8]) -> usize {
 
 /// Unwraps commands that take another command as arguments, such as ACL DRYRUN. Returns the name of the
 /// innermost command and its index in `args`.
-fn innermost(name: &'static str, args: Args<'_>) -> (&'static str, usize) {
+fn innermost_command(name: &'static str, args: Args<'_>) -> (&'static str, usize) {
     let (mut name, mut begin) = (name, 0);
     loop {
         begin += match name {
@@ -87,7 +87,7 @@ mod tests {
     use crate::resp::Arg;
 
     /// Commands and their redacted forms, where `*` replaces anything that may be a secret.
-    const COMMANDS: &[(&str, &str)] = &[
+    const REDACTION_CASES: &[(&str, &str)] = &[
         ("AUTH s", "AUTH *"),
         ("AUTH s s", "AUTH * *"),
         ("AUTH s s s s", "AUTH * * * *"),
@@ -124,23 +124,25 @@ mod tests {
 
     fn redact_command(tokens: &str) -> (&'static str, String) {
         let tokens: Vec<Arg> = tokens.split(' ').map(|token| token.as_bytes().to_vec().into()).collect();
-        let args = Args::owned(&tokens);
+        let args = Args::from_owned(&tokens);
         let entry = resolve_subcommand(registry().find(args.get(0)).unwrap(), args).unwrap();
-        let redacted: Vec<&[u8]> =
-            redacted(entry.spec, args).map(|token| if token == REDACTED { b"*" } else { token }).collect();
+        let redacted: Vec<&[u8]> = redacted_args(entry.spec, args)
+            .map(|token| if token == REDACTED { b"*" } else { token })
+            .collect();
         (entry.spec.name, String::from_utf8(redacted.join(&b' ')).unwrap())
     }
 
     #[test]
-    fn only_secrets_are_redacted_in_any_position() {
-        for (tokens, expected) in COMMANDS {
+    fn secrets_are_redacted_in_any_argument_position() {
+        for (tokens, expected) in REDACTION_CASES {
             assert_eq!(redact_command(tokens).1, *expected);
         }
     }
 
     #[test]
-    fn every_command_taking_a_password_or_nested_command_is_covered() {
-        let covered: HashSet<&str> = COMMANDS.iter().map(|(tokens, _)| redact_command(tokens).0).collect();
+    fn redaction_covers_every_command_with_a_password_or_nested_command() {
+        let covered: HashSet<&str> =
+            REDACTION_CASES.iter().map(|(tokens, _)| redact_command(tokens).0).collect();
         for spec in registry().all() {
             let tokens = ["password", "rule", "secret", "token", "command [arg"];
             let may_take_secret = tokens.iter().any(|token| spec.usage.contains(token));

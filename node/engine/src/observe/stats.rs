@@ -166,13 +166,13 @@ impl EvictionStats {
     }
 
     /// Returns how long the limit has been continuously exceeded, in milliseconds.
-    pub fn exceeded_now_ms(&self, now: Now) -> u64 {
+    pub fn current_exceeded_ms(&self, now: Now) -> u64 {
         self.since_us.map_or(0, |since_us| now.monotonic_us.saturating_sub(since_us) / 1_000)
     }
 
     /// Returns the total time for which the limit has been exceeded, in milliseconds.
-    pub fn exceeded_ms(&self, now: Now) -> u64 {
-        self.past_us / 1_000 + self.exceeded_now_ms(now)
+    pub fn total_exceeded_ms(&self, now: Now) -> u64 {
+        self.past_us / 1_000 + self.current_exceeded_ms(now)
     }
 }
 
@@ -185,24 +185,24 @@ const ERROR_CODES_MAX: usize = 128;
 const SERVER_ERROR_CODES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLIENT_ERROR CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT \
     INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF MOVED NOACK NOAUTH NOGROUP NOMASTERLINK NOPERM NOPROTO NOQUORUM \
     NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT SERVER_ERROR TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
-const OTHER_ERRORS: &[u8] = b"ERRORSTATS_OVERFLOW";
+const OVERFLOW_ERROR_CODE: &[u8] = b"ERRORSTATS_OVERFLOW";
 
 /// Number of counters whose rates INFO reports: commands, bytes in and out, replication bytes in and out,
 /// batches and batch time.
-const RATES: usize = 7;
+const RATE_COUNT: usize = 7;
 
 /// Rates averaged over the last 16 samples.
 #[derive(Debug, Default)]
 pub struct Rates {
-    samples: [[f64; RATES]; 16],
+    samples: [[f64; RATE_COUNT]; 16],
     next: usize,
-    last: [u64; RATES],
+    last: [u64; RATE_COUNT],
     last_us: u64,
 }
 
 impl Rates {
     /// Samples the counters, unless the previous sample is too recent.
-    pub fn sample(&mut self, counters: [u64; RATES], now_us: u64) {
+    pub fn sample(&mut self, counters: [u64; RATE_COUNT], now_us: u64) {
         let elapsed_us = now_us.saturating_sub(self.last_us);
         if elapsed_us < RATE_SAMPLE_US {
             return;
@@ -215,8 +215,8 @@ impl Rates {
     }
 
     /// Returns the per-second rate of each counter.
-    pub fn per_second(&self) -> [f64; RATES] {
-        let mut sums = [0.0; RATES];
+    pub fn per_second(&self) -> [f64; RATE_COUNT] {
+        let mut sums = [0.0; RATE_COUNT];
         for sample in &self.samples {
             for (sum, value) in sums.iter_mut().zip(sample) {
                 *sum += value / self.samples.len() as f64;
@@ -252,7 +252,7 @@ impl Stats {
         }
         let has_row = self.errors_by_code.len() < ERROR_CODES_MAX
             || SERVER_ERROR_CODES.split(' ').any(|known| known.as_bytes() == code);
-        let code = if has_row { code } else { OTHER_ERRORS };
+        let code = if has_row { code } else { OVERFLOW_ERROR_CODE };
         *self.errors_by_code.entry(code.to_vec()).or_default() += 1;
     }
 }

@@ -28,7 +28,7 @@ struct ImportLink {
 impl Imports {
     /// Returns whether `slot` is being imported from this client.
     #[inline]
-    pub fn is_from(&self, client: ClientKey, slot: SlotIndex) -> bool {
+    pub fn is_importing_from(&self, client: ClientKey, slot: SlotIndex) -> bool {
         self.links.iter().any(|link| link.client == client && link.slots.contains(slot))
     }
 

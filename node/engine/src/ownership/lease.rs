@@ -15,29 +15,29 @@ use crate::clock::boottime_ms;
 use crate::command_table::CommandError;
 
 const PAGE_BYTES: usize = 4_096;
-const TEXT_BYTES: usize = 1_024;
+const ERROR_TEXT_BYTES: usize = 1_024;
 /// The lease never expires, because no other host can take a decision.
 const NEVER_EXPIRES: u64 = u64::MAX;
 
 /// The layout of the page that the bus writes.
 #[repr(C)]
-struct Page {
+struct LeasePage {
     /// The expiry time in milliseconds on CLOCK_BOOTTIME, or [`NEVER_EXPIRES`].
     until_ms: AtomicU64,
     /// Selects the entry of `texts` that is completely written.
     text_index: AtomicU64,
-    _padding: [u8; TEXT_BYTES - 16],
+    _padding: [u8; ERROR_TEXT_BYTES - 16],
     /// The NUL-terminated error text that clients get while the lease is expired, double-buffered.
-    texts: [[AtomicU8; TEXT_BYTES]; 2],
+    texts: [[AtomicU8; ERROR_TEXT_BYTES]; 2],
 }
 
-const _: () = assert!(size_of::<Page>() <= PAGE_BYTES);
+const _: () = assert!(size_of::<LeasePage>() <= PAGE_BYTES);
 
 /// The lease of this node's host.
 #[derive(Debug, Default)]
 pub struct Lease {
     /// `None` if the cluster runs on this host only.
-    page: Option<NonNull<Page>>,
+    page: Option<NonNull<LeasePage>>,
     is_expired: bool,
 }
 
@@ -112,9 +112,9 @@ impl Lease {
     }
 
     #[inline]
-    fn page(&self) -> Option<&Page> {
+    fn page(&self) -> Option<&LeasePage> {
         // SAFETY: the mapping lives as long as it is in `self.page`, and is page-aligned and large enough.
-        // Every bit pattern is valid for `Page`, and the bus never truncates the file.
+        // Every bit pattern is valid for `LeasePage`, and the bus never truncates the file.
         self.page.map(|page| unsafe { page.as_ref() })
     }
 }
@@ -140,8 +140,8 @@ mod tests {
         file.set_len(PAGE_BYTES as u64).unwrap();
         file.write_all_at(&until_ms.to_ne_bytes(), 0).unwrap();
         file.write_all_at(&1u64.to_ne_bytes(), 8).unwrap();
-        file.write_all_at(b"old\0", TEXT_BYTES as u64).unwrap();
-        file.write_all_at(b"cut off\0", 2 * TEXT_BYTES as u64).unwrap();
+        file.write_all_at(b"old\0", ERROR_TEXT_BYTES as u64).unwrap();
+        file.write_all_at(b"cut off\0", 2 * ERROR_TEXT_BYTES as u64).unwrap();
         file
     }
 
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn too_short_file_is_rejected_and_keeps_the_current_lease() {
+    fn truncated_lease_file_leaves_the_current_lease_unchanged() {
         let mut lease = Lease::default();
         lease.attach(page(1)).unwrap();
         assert!(lease.is_expired());

@@ -139,9 +139,9 @@ mod tests {
     use crate::slot::SLOT_COUNT;
     use crate::testing::Node;
 
-    const TRY_AGAIN: &str = "-TRYAGAIN Multiple keys request during rehashing of slot\r\n";
-    const MOVED: &str = "-MOVED 15495 there:2\r\n";
-    const ASK: &str = "-ASK 15495 there:2\r\n";
+    const TRYAGAIN_REPLY: &str = "-TRYAGAIN Multiple keys request during rehashing of slot\r\n";
+    const MOVED_REPLY: &str = "-MOVED 15495 there:2\r\n";
+    const ASK_REPLY: &str = "-ASK 15495 there:2\r\n";
 
     /// Returns a node that has the key `{a}here` in the open slot 15495.
     fn node(is_import: bool) -> Node {
@@ -159,20 +159,20 @@ mod tests {
     }
 
     #[test]
-    fn source_serves_present_keys_and_replies_ask_for_migrated_ones() {
+    fn source_replies_ask_only_for_migrated_keys() {
         node(false).expect(&[
             ("GET {a}here", "$1\r\n1\r\n"),
-            ("GET {a}gone", ASK),
-            ("SET {a}gone 1", ASK),
-            ("MGET {a}here {a}gone", TRY_AGAIN),
-            ("MGET {a}gone {a}too", ASK),
+            ("GET {a}gone", ASK_REPLY),
+            ("SET {a}gone 1", ASK_REPLY),
+            ("MGET {a}here {a}gone", TRYAGAIN_REPLY),
+            ("MGET {a}gone {a}too", ASK_REPLY),
             ("MULTI", "+OK\r\n"),
             ("GET {a}gone", "+QUEUED\r\n"),
-            ("EXEC", ASK),
+            ("EXEC", ASK_REPLY),
             ("MULTI", "+OK\r\n"),
             ("GET {a}gone", "+QUEUED\r\n"),
             ("GET {a}here", "+QUEUED\r\n"),
-            ("EXEC", TRY_AGAIN),
+            ("EXEC", TRYAGAIN_REPLY),
             ("EXEC", "-ERR EXEC without MULTI\r\n"),
         ]);
     }
@@ -180,14 +180,14 @@ mod tests {
     #[test]
     fn target_serves_only_clients_that_send_asking() {
         node(true).expect(&[
-            ("GET {a}here", MOVED),
+            ("GET {a}here", MOVED_REPLY),
             ("ASKING", "+OK\r\n"),
             ("GET {a}here", "$1\r\n1\r\n"),
-            ("GET {a}here", MOVED),
+            ("GET {a}here", MOVED_REPLY),
             ("ASKING", "+OK\r\n"),
             ("SET {a}new 1", "+OK\r\n"),
             ("ASKING", "+OK\r\n"),
-            ("MGET {a}here {a}there", TRY_AGAIN),
+            ("MGET {a}here {a}there", TRYAGAIN_REPLY),
             ("ASKING", "+OK\r\n"),
             ("MGET {a}here {a}new", "*2\r\n$1\r\n1\r\n$1\r\n1\r\n"),
         ]);
@@ -202,10 +202,10 @@ mod tests {
             ("SET {a}here 2", "+QUEUED\r\n"),
             ("INCR {a}here", "+QUEUED\r\n"),
             ("EXEC", "*2\r\n+OK\r\n:3\r\n"),
-            ("GET {a}here", MOVED),
+            ("GET {a}here", MOVED_REPLY),
             ("ASKING", "+OK\r\n"),
             ("NOTHING", "-ERR unknown command 'NOTHING', with args beginning with: \r\n"),
-            ("GET {a}here", MOVED),
+            ("GET {a}here", MOVED_REPLY),
         ]);
         assert!(!node.session.flags.contains(SessionFlags::ASKING));
     }

@@ -5,7 +5,7 @@ use super::Topology;
 use super::open_slots::{Commands, OpenSlotRequest};
 use crate::clients::{Session, SessionFlags, Transaction};
 use crate::clock::Now;
-use crate::command_table::{CommandError, CommandSpec, FirstKey, Flags, InvalidKeys, for_each_key};
+use crate::command_table::{CommandError, CommandSpec, FirstKey, Flags, InvalidKeysError, for_each_key};
 use crate::keyspace::Keyspace;
 use crate::resp::Args;
 use crate::slot::{SlotIndex, key_slot};
@@ -79,7 +79,7 @@ pub fn cluster_slot(
         }
     });
     // If the keys can't be extracted, let the handler report a more precise error.
-    if found == Err(InvalidKeys) {
+    if found == Err(InvalidKeysError) {
         return Ok(None);
     }
     if is_cross_slot {

@@ -4,10 +4,10 @@ use super::redirection::Redirect;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
 /// The owner value of an unassigned slot.
-const UNASSIGNED: u16 = u16::MAX;
+const OWNER_UNASSIGNED: u16 = u16::MAX;
 /// The owner value of an open slot, whose real owner is in its [`OpenSlot`]. This keeps the check for a
 /// stable slot to one comparison.
-const OPEN: u16 = UNASSIGNED - 1;
+const OWNER_OPEN_SLOT: u16 = OWNER_UNASSIGNED - 1;
 
 /// A slot whose keys are being migrated one by one, to or from this node's shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,11 +60,11 @@ impl Topology {
         }
         let owners: Vec<u16> =
             slot_owners.chunks_exact(2).map(|pair| u16::from_le_bytes([pair[0], pair[1]])).collect();
-        if endpoints.len() >= usize::from(OPEN) {
+        if endpoints.len() >= usize::from(OWNER_OPEN_SLOT) {
             return Err("too many endpoints".to_owned());
         }
         if let Some(owner) =
-            owners.iter().find(|owner| **owner != UNASSIGNED && usize::from(**owner) >= endpoints.len())
+            owners.iter().find(|owner| **owner != OWNER_UNASSIGNED && usize::from(**owner) >= endpoints.len())
         {
             return Err(format!(
                 "slot_owners refers to endpoint {owner}, but there are only {} endpoints",
@@ -118,8 +118,9 @@ impl Topology {
     pub fn foreign_slots(&self) -> Option<SlotSet> {
         self.importing.as_ref()?;
         let slots = SlotIndex::all().zip(&self.owners);
-        let foreign = slots
-            .filter(|(_, owner)| !matches!(**owner, UNASSIGNED | OPEN) && Some(**owner) != self.own_endpoint);
+        let foreign = slots.filter(|(_, owner)| {
+            !matches!(**owner, OWNER_UNASSIGNED | OWNER_OPEN_SLOT) && Some(**owner) != self.own_endpoint
+        });
         Some(foreign.map(|(slot, _)| slot).collect())
     }
 
@@ -141,8 +142,8 @@ impl Topology {
                     self.endpoints.len()
                 ));
             }
-            let owner = std::mem::replace(&mut self.owners[slot.index()], OPEN);
-            if owner == OPEN {
+            let owner = std::mem::replace(&mut self.owners[slot.index()], OWNER_OPEN_SLOT);
+            if owner == OWNER_OPEN_SLOT {
                 return Err(format!("slot {number} is listed twice in open_slots"));
             }
             self.open_slots.push(OpenSlot { slot, owner, other: other as u16, is_import });
@@ -177,7 +178,7 @@ impl Topology {
     /// `is_replica_read` means that the request is a read that a replica may serve.
     #[inline]
     pub fn serves(&self, slot: SlotIndex, is_replica_read: bool) -> bool {
-        let owner = self.owners.get(slot.index()).copied().unwrap_or(UNASSIGNED);
+        let owner = self.owners.get(slot.index()).copied().unwrap_or(OWNER_UNASSIGNED);
         Some(owner) == self.own_endpoint
             && self.down_reason.is_none()
             && (!self.is_replica || is_replica_read)
@@ -221,9 +222,9 @@ impl Topology {
 
     fn owner(&self, slot: SlotIndex) -> u16 {
         match self.owners.get(slot.index()) {
-            Some(&OPEN) => self.open_slot(slot).map_or(UNASSIGNED, |open| open.owner),
+            Some(&OWNER_OPEN_SLOT) => self.open_slot(slot).map_or(OWNER_UNASSIGNED, |open| open.owner),
             Some(owner) => *owner,
-            None => UNASSIGNED,
+            None => OWNER_UNASSIGNED,
         }
     }
 }
@@ -241,7 +242,7 @@ mod tests {
             } else if slot < 16_000 {
                 1
             } else {
-                UNASSIGNED
+                OWNER_UNASSIGNED
             }));
         }
         Topology::new(&owners, vec![("a".to_owned(), 1), ("b".to_owned(), 2)], Some(0), replica, None)
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_slot_gets_moved_and_unassigned_slot_gets_clusterdown() {
+    fn unowned_slot_gets_moved_or_clusterdown() {
         let slot = |index| SlotIndex::new(index).unwrap();
         let topology = topology(false);
         assert!(topology.serves(slot(5), false));
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn open_slot_keeps_its_owner_and_is_checked_per_key() {
+    fn migrating_slot_is_routed_per_key() {
         let slot = |index| SlotIndex::new(index).unwrap();
         let topology = topology(false).with_open_slots(&[(9_000, 1, true), (5, 1, false)]).unwrap();
         assert!(topology.owns(slot(5)) && !topology.owns(slot(9_000)));
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn open_and_unassigned_slots_are_not_foreign() {
+    fn open_and_unassigned_slots_do_not_count_as_owned_by_another_node() {
         let slot = |index| SlotIndex::new(index).unwrap();
         let open_slots = [(9_000, 1, true), (5, 1, false)];
         let topology = topology(false).with_open_slots(&open_slots).unwrap().with_imports(SlotSet::default());

@@ -5,13 +5,13 @@
 
 use std::collections::VecDeque;
 
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::keyspace::KeyHasher;
-use crate::links::{NameTable, SEGMENTS, name_hasher};
+use crate::links::{NameTable, SEGMENT_COUNT, name_hasher};
 
 /// Target number of names per batch. A batch may exceed it, because a partition of the name table is never
 /// split.
-const BATCH_NAMES: usize = 1_000;
+const NAMES_PER_BATCH: usize = 1_000;
 /// A batch is closed once its names reach this total size.
 const BATCH_BYTES: usize = 64 << 10;
 /// Longer names do not fit into a bus frame and are not announced.
@@ -19,7 +19,8 @@ const NAME_BYTES_MAX: usize = 12 << 20;
 /// Maximum number of queued changes. Beyond it, the full list is announced again instead.
 const CHANGES_MAX: usize = 1_000_000;
 
-const TOPICS: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::Shard];
+const TOPICS: [SubscriptionKind; 3] =
+    [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
 
 /// One batch of subscription changes.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub struct AnnouncementBatch {
 /// The names of one topic that gained their first subscriber or lost their last one.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TopicChanges {
-    pub topic: Topic,
+    pub topic: SubscriptionKind,
     pub added: Vec<Box<[u8]>>,
     pub removed: Vec<Box<[u8]>>,
 }
@@ -53,7 +54,7 @@ pub struct Announcements {
     /// Whether a bus is connected.
     has_bus: bool,
     /// Names that gained their first subscriber or lost their last one and have not been announced yet.
-    changed: VecDeque<(Topic, Box<[u8]>)>,
+    changed: VecDeque<(SubscriptionKind, Box<[u8]>)>,
     /// The next partition of the full list to announce, or `None` if no full list is in progress.
     list_cursor: Option<usize>,
     begins: bool,
@@ -87,7 +88,7 @@ impl Announcements {
     }
 
     /// Records that a name gained its first local subscriber or lost its last one.
-    pub fn record_change(&mut self, topic: Topic, name: &[u8], subscribed: bool) {
+    pub fn record_change(&mut self, topic: SubscriptionKind, name: &[u8], subscribed: bool) {
         if !self.is_cluster || name.len() > NAME_BYTES_MAX {
             return;
         }
@@ -120,7 +121,7 @@ impl Announcements {
     }
 
     /// Handles the loss of the bus. Subscriptions are then confirmed as if the bus had stopped responding.
-    pub fn bus_lost(&mut self) {
+    pub fn on_bus_lost(&mut self) {
         self.has_bus = false;
         self.changed = VecDeque::new();
         self.list_cursor = None;
@@ -146,7 +147,7 @@ impl Announcements {
         let mut batch =
             AnnouncementBatch { begins: std::mem::take(&mut self.begins), ..AnnouncementBatch::default() };
         let (mut names, mut bytes) = (0, 0);
-        while names < BATCH_NAMES && bytes < BATCH_BYTES {
+        while names < NAMES_PER_BATCH && bytes < BATCH_BYTES {
             if let Some((topic, name)) = self.changed.pop_front() {
                 names += 1;
                 bytes += name.len();
@@ -155,13 +156,13 @@ impl Announcements {
                     self.names[topic as usize].get(self.hasher.hash(&name), &name).is_some();
                 batch.add(topic, name, has_subscribers);
             } else if let Some(list_cursor) = self.list_cursor {
-                let topic = TOPICS[list_cursor / SEGMENTS];
-                for name in self.names[topic as usize].segment(list_cursor % SEGMENTS) {
+                let topic = TOPICS[list_cursor / SEGMENT_COUNT];
+                for name in self.names[topic as usize].names_in_segment(list_cursor % SEGMENT_COUNT) {
                     names += 1;
                     bytes += name.len();
                     batch.add(topic, name.into(), true);
                 }
-                batch.completes = list_cursor + 1 == TOPICS.len() * SEGMENTS;
+                batch.completes = list_cursor + 1 == TOPICS.len() * SEGMENT_COUNT;
                 self.list_cursor = (!batch.completes).then_some(list_cursor + 1);
             } else {
                 break;
@@ -186,18 +187,18 @@ impl Announcements {
 
     /// Returns the latest change that all other nodes have acknowledged, or `u64::MAX` if acknowledgements
     /// are not awaited.
-    pub fn acknowledged(&self) -> u64 {
+    pub fn acked_sequence(&self) -> u64 {
         self.acknowledged.unwrap_or(u64::MAX)
     }
 
     /// Returns the sequence number of the latest subscription, if some node has not acknowledged it yet.
-    pub fn unacknowledged(&self) -> Option<u64> {
-        (self.last_subscription > self.acknowledged()).then_some(self.last_subscription)
+    pub fn unacked_sequence(&self) -> Option<u64> {
+        (self.last_subscription > self.acked_sequence()).then_some(self.last_subscription)
     }
 }
 
 impl AnnouncementBatch {
-    fn add(&mut self, topic: Topic, name: Box<[u8]>, has_subscribers: bool) {
+    fn add(&mut self, topic: SubscriptionKind, name: Box<[u8]>, has_subscribers: bool) {
         let index = self.changes.iter().position(|changes| changes.topic == topic).unwrap_or_else(|| {
             self.changes.push(TopicChanges { topic, added: Vec::new(), removed: Vec::new() });
             self.changes.len() - 1
@@ -215,7 +216,7 @@ mod tests {
 
     /// Drains all announcements and formats them as `+name` and `-name`. `*` marks the start of a full list
     /// and `.` its end.
-    fn announced(host: &mut TestServer) -> String {
+    fn drain_announcements(host: &mut TestServer) -> String {
         let mut words = Vec::new();
         while let Some(batch) = host.core.server.pubsub.announcements.take_batch() {
             words.extend(batch.begins.then(|| "*".to_owned()));
@@ -230,41 +231,47 @@ mod tests {
     }
 
     #[test]
-    fn full_list_is_announced_first_then_incremental_changes() {
+    fn subscriptions_are_announced_in_full_and_then_incrementally() {
         let mut host = TestServer::cluster_member(SLOT_COUNT);
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(&mut one, "SUBSCRIBE a");
-        assert_eq!(announced(&mut host), "");
+        assert_eq!(drain_announcements(&mut host), "");
         host.core.server.pubsub.announcements.announce_all();
-        assert_eq!(announced(&mut host), "* +a .");
+        assert_eq!(drain_announcements(&mut host), "* +a .");
         host.run(&mut other, "SUBSCRIBE a\nPSUBSCRIBE p*\nUNSUBSCRIBE a\nSSUBSCRIBE s");
-        assert_eq!(announced(&mut host), "+p* +s");
+        assert_eq!(drain_announcements(&mut host), "+p* +s");
         drop(one);
-        host.turn();
-        assert_eq!(announced(&mut host), "-a");
+        host.run_until_idle();
+        assert_eq!(drain_announcements(&mut host), "-a");
         host.core.server.pubsub.announcements.announce_all();
-        assert_eq!(announced(&mut host), "* +p* +s .");
+        assert_eq!(drain_announcements(&mut host), "* +p* +s .");
     }
 
     #[test]
-    fn large_list_is_announced_in_batches_despite_concurrent_changes() {
+    fn large_subscription_list_is_announced_in_batches_while_it_changes() {
         let mut announcements = Announcements::new(true);
         let names: Vec<String> = (0..20_000).map(|number| format!("name:{number}")).collect();
-        names.iter().for_each(|name| announcements.record_change(Topic::Channel, name.as_bytes(), true));
+        names
+            .iter()
+            .for_each(|name| announcements.record_change(SubscriptionKind::Channel, name.as_bytes(), true));
         announcements.announce_all();
         let (mut known, mut batches) = (std::collections::BTreeSet::new(), 0);
         while let Some(batch) = announcements.take_batch() {
             for changes in batch.changes {
-                assert!(changes.added.len() < 2 * BATCH_NAMES);
+                assert!(changes.added.len() < 2 * NAMES_PER_BATCH);
                 known.extend(changes.added);
                 known.retain(|name| !changes.removed.contains(name));
             }
             if batches < 10 {
                 // Only some of these names have been announced so far.
                 for name in &names[batches * 100..][..100] {
-                    announcements.record_change(Topic::Channel, name.as_bytes(), false);
+                    announcements.record_change(SubscriptionKind::Channel, name.as_bytes(), false);
                 }
-                announcements.record_change(Topic::Channel, format!("new:{batches}").as_bytes(), true);
+                announcements.record_change(
+                    SubscriptionKind::Channel,
+                    format!("new:{batches}").as_bytes(),
+                    true,
+                );
             }
             batches += 1;
         }
@@ -288,18 +295,18 @@ mod tests {
         let number = host.core.server.pubsub.announcements.take_batch().unwrap().number;
         assert_eq!(host.run(&mut other, "SSUBSCRIBE s"), "");
         host.core.server.pubsub.announcements.acknowledge(number);
-        host.turn();
+        host.run_until_idle();
         let output = one.received();
         assert!(output.ends_with("*2\r\n$4\r\npong\r\n$0\r\n\r\n"), "{output}");
         assert_eq!((count(output), count(other.received())), (3, 1));
         assert_eq!(count(host.run(&mut one, "UNSUBSCRIBE b")), 1);
         // The other nodes get the announcements through a new bus.
-        host.core.server.pubsub.announcements.bus_lost();
-        host.turn();
+        host.core.server.pubsub.announcements.on_bus_lost();
+        host.run_until_idle();
         assert_eq!(count(other.received()), 0);
         host.core.server.pubsub.announcements.announce_all();
         acknowledge_all(&mut host);
-        host.turn();
+        host.run_until_idle();
         assert_eq!(count(other.received()), 1);
     }
 
@@ -319,8 +326,8 @@ mod tests {
         acknowledge_all(&mut host);
         assert_eq!(host.run(&mut wire, "SUBSCRIBE a"), "");
         host.core.server.now.monotonic_us += 1_000_000;
-        host.core.server.release_deferred();
-        host.turn();
+        host.core.server.release_deferred_replies();
+        host.run_until_idle();
         assert_eq!(wire.received().matches("subscribe").count(), 1);
         // Later subscriptions do not wait until the unresponsive node has recovered.
         assert_eq!(host.run(&mut wire, "SUBSCRIBE b").matches("subscribe").count(), 1);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use indexmap::IndexSet;
 
-use crate::clients::{ChannelName, ClientKey, Session, SessionFlags, Topic};
+use crate::clients::{ChannelName, ClientKey, Session, SessionFlags, SubscriptionKind};
 use crate::clock::random_seeds;
 use crate::glob;
 use crate::keyspace::KeyHasher;
@@ -59,34 +59,34 @@ impl PubSub {
         }
     }
 
-    fn table(&self, topic: Topic) -> &Table {
+    fn table(&self, topic: SubscriptionKind) -> &Table {
         match topic {
-            Topic::Channel => &self.channels,
-            Topic::Pattern => &self.patterns,
-            Topic::Shard => &self.shards,
+            SubscriptionKind::Channel => &self.channels,
+            SubscriptionKind::Pattern => &self.patterns,
+            SubscriptionKind::Shard => &self.shards,
         }
     }
 
-    fn table_mut(&mut self, topic: Topic) -> &mut Table {
+    fn table_mut(&mut self, topic: SubscriptionKind) -> &mut Table {
         match topic {
-            Topic::Channel => &mut self.channels,
-            Topic::Pattern => &mut self.patterns,
-            Topic::Shard => &mut self.shards,
+            SubscriptionKind::Channel => &mut self.channels,
+            SubscriptionKind::Pattern => &mut self.patterns,
+            SubscriptionKind::Shard => &mut self.shards,
         }
     }
 
     /// Returns the number of channels, patterns or shard channels that have subscribers.
-    pub fn len_of(&self, topic: Topic) -> usize {
+    pub fn subscribed_name_count(&self, topic: SubscriptionKind) -> usize {
         self.table(topic).len()
     }
 
     /// Returns the names of this kind that have subscribers.
-    pub fn names(&self, topic: Topic) -> impl Iterator<Item = &Arc<[u8]>> {
+    pub fn names(&self, topic: SubscriptionKind) -> impl Iterator<Item = &Arc<[u8]>> {
         self.table(topic).iter().map(|subscribers| &subscribers.name.bytes)
     }
 
     /// Returns the subscribers of `name`.
-    pub fn subscribers(&self, topic: Topic, name: &[u8]) -> Option<&IndexSet<ClientKey>> {
+    pub fn subscribers(&self, topic: SubscriptionKind, name: &[u8]) -> Option<&IndexSet<ClientKey>> {
         let table = self.table(topic);
         if table.is_empty() {
             return None;
@@ -96,7 +96,7 @@ impl PubSub {
     }
 
     /// Returns the number of subscribers of `name`.
-    pub fn subscribers_len(&self, topic: Topic, name: &[u8]) -> usize {
+    pub fn subscriber_count(&self, topic: SubscriptionKind, name: &[u8]) -> usize {
         self.subscribers(topic, name).map_or(0, IndexSet::len)
     }
 
@@ -108,7 +108,7 @@ impl PubSub {
 
     /// Returns the patterns that match `channel`, each with its subscribers. They are sorted, so a client
     /// with several matching patterns always receives its messages in the same order.
-    pub fn matching(&self, channel: &[u8]) -> Vec<(Arc<[u8]>, Vec<ClientKey>)> {
+    pub fn matching_patterns(&self, channel: &[u8]) -> Vec<(Arc<[u8]>, Vec<ClientKey>)> {
         let matches = |subscribers: &&Subscribers| glob::matches(&subscribers.name.bytes, channel, false);
         let matching = self.patterns.iter().filter(matches);
         let mut matching: Vec<(Arc<[u8]>, Vec<ClientKey>)> = matching
@@ -121,10 +121,10 @@ impl PubSub {
     }
 
     /// Subscribes a client. Returns false if it was already subscribed.
-    pub fn subscribe(&mut self, session: &mut Session, topic: Topic, name: &[u8]) -> bool {
+    pub fn subscribe(&mut self, session: &mut Session, topic: SubscriptionKind, name: &[u8]) -> bool {
         let hash = self.hasher.hash(name);
         let subscriptions = session.subscriptions.get_or_insert_default();
-        if subscriptions.of(topic).find(hash, |known| *known.bytes == *name).is_some() {
+        if subscriptions.table_for(topic).find(hash, |known| *known.bytes == *name).is_some() {
             return false;
         }
         let (subscribers, is_first) = self.table_mut(topic).find_or_insert(
@@ -135,7 +135,7 @@ impl PubSub {
         subscribers.clients.insert(session.key);
         let own = subscribers.name.clone();
         subscriptions.names_bytes += name.len();
-        subscriptions.of_mut(topic).find_or_insert(hash, |_| false, || own);
+        subscriptions.table_for_mut(topic).find_or_insert(hash, |_| false, || own);
         if !session.flags.contains(SessionFlags::SUBSCRIBED) {
             session.flags.insert(SessionFlags::SUBSCRIBED);
             self.clients_count += 1;
@@ -147,10 +147,10 @@ impl PubSub {
     }
 
     /// Unsubscribes a client. Returns false if it was not subscribed.
-    pub fn unsubscribe(&mut self, session: &mut Session, topic: Topic, name: &[u8]) -> bool {
+    pub fn unsubscribe(&mut self, session: &mut Session, topic: SubscriptionKind, name: &[u8]) -> bool {
         let Some(subscriptions) = session.subscriptions.as_deref_mut() else { return false };
         let hash = self.hasher.hash(name);
-        let removed = subscriptions.of_mut(topic).remove(hash, |known| *known.bytes == *name);
+        let removed = subscriptions.table_for_mut(topic).remove(hash, |known| *known.bytes == *name);
         if let Some(name) = &removed {
             self.end_subscription(session, topic, name);
         }
@@ -159,17 +159,17 @@ impl PubSub {
 
     /// Removes all of a client's subscriptions without sending confirmations.
     pub fn unsubscribe_all(&mut self, session: &mut Session) {
-        self.unsubscribe_some(session, usize::MAX);
+        self.unsubscribe_up_to(session, usize::MAX);
     }
 
     /// Removes up to `count_max` of a client's subscriptions without sending confirmations. Returns the
     /// number removed.
-    pub fn unsubscribe_some(&mut self, session: &mut Session, count_max: usize) -> usize {
+    pub fn unsubscribe_up_to(&mut self, session: &mut Session, count_max: usize) -> usize {
         let mut count = 0;
-        for topic in [Topic::Channel, Topic::Pattern, Topic::Shard] {
+        for topic in [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard] {
             while count < count_max
                 && let Some(subscriptions) = &mut session.subscriptions
-                && let Some(name) = subscriptions.of_mut(topic).pop()
+                && let Some(name) = subscriptions.table_for_mut(topic).pop()
             {
                 count += 1;
                 self.end_subscription(session, topic, &name);
@@ -179,7 +179,7 @@ impl PubSub {
     }
 
     /// Unregisters a subscription that has already been removed from the client's own set.
-    fn end_subscription(&mut self, session: &mut Session, topic: Topic, name: &ChannelName) {
+    fn end_subscription(&mut self, session: &mut Session, topic: SubscriptionKind, name: &ChannelName) {
         let is_match = |subscribers: &Subscribers| Arc::ptr_eq(&subscribers.name.bytes, &name.bytes);
         let table = self.table_mut(topic);
         let mut was_last = false;

@@ -4,7 +4,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::pubsub::{AnnouncementBatch, TopicChanges};
 
 type Names<'py> = Vec<Bound<'py, PyBytes>>;
@@ -21,6 +21,6 @@ pub(super) fn batch_to_tuple(py: Python<'_>, portion: AnnouncementBatch) -> Batc
     (portion.begins, portion.changes.iter().map(changes).collect(), portion.completes, portion.number)
 }
 
-pub(super) fn parse_topic(name: &str) -> PyResult<Topic> {
-    Topic::from_name(name).ok_or_else(|| PyValueError::new_err(format!("unknown topic: {name}")))
+pub(super) fn parse_topic(name: &str) -> PyResult<SubscriptionKind> {
+    SubscriptionKind::from_name(name).ok_or_else(|| PyValueError::new_err(format!("unknown topic: {name}")))
 }

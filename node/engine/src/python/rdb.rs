@@ -37,7 +37,12 @@ impl RdbSplitter {
             .feed(data, &mut records)
             .map_err(|error| PyValueError::new_err(error.to_string()))?;
         let records = records.into_iter().map(|record| {
-            (record.db, PyBytes::new(py, &record.key), record.expiry_ms, PyBytes::new(py, &record.payload))
+            (
+                record.db,
+                PyBytes::new(py, &record.read_key),
+                record.expiry_ms,
+                PyBytes::new(py, &record.payload),
+            )
         });
         Ok(records.collect())
     }
@@ -49,7 +54,7 @@ impl RdbSplitter {
 
     #[getter]
     fn functions(&self) -> u64 {
-        self.splitter.functions()
+        self.splitter.library_count()
     }
 
     fn libraries<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
@@ -68,7 +73,7 @@ impl RdbSplitter {
     }
 
     fn take_trailing_bytes<'py>(&mut self, py: Python<'py>) -> Bound<'py, PyBytes> {
-        PyBytes::new(py, &self.splitter.take_rest())
+        PyBytes::new(py, &self.splitter.take_trailing_bytes())
     }
 }
 

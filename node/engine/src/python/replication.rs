@@ -10,7 +10,7 @@ use crate::replication::ReplicationEvent;
 use crate::server::Core;
 
 /// Builds the result of `Engine.replication`.
-pub(super) fn describe<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py, PyDict>> {
+pub(super) fn replication_to_dict<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py, PyDict>> {
     let server = &core.server;
     let replication = &server.replication;
     let offset = server.stream.log.end();
@@ -34,7 +34,7 @@ pub(super) fn describe<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py,
     let replicas = PyList::empty(py);
     for (client, link) in server.replication.replicas(&server.clients) {
         let replica = PyDict::new(py);
-        let address = format!("{}:{}", link.host_or(&client.session.address), link.port);
+        let address = format!("{}:{}", link.announced_or_peer_host(&client.session.address), link.port);
         replica.set_item("address", address)?;
         replica.set_item("state", link.state.name())?;
         replica.set_item("offset", link.acknowledged)?;
@@ -65,9 +65,9 @@ pub(super) fn run_ids(texts: Vec<String>) -> Vec<Vec<u8>> {
 }
 
 /// Parses the reason for a write pause.
-pub(super) fn write_pause(reason: &str) -> PyResult<WritePause> {
+pub(super) fn parse_write_pause(reason: &str) -> PyResult<WritePause> {
     match reason {
-        "handover" => Ok(WritePause::HANDOVER),
+        "handover" => Ok(WritePause::SWITCHOVER),
         "shutdown" => Ok(WritePause::SHUTDOWN),
         _ => Err(PyValueError::new_err(format!("unknown write pause reason: {reason}"))),
     }

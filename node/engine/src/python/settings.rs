@@ -23,7 +23,7 @@ pub(super) fn read_settings(settings: &Bound<'_, PyAny>) -> PyResult<Vec<(Vec<u8
 }
 
 /// Borrows the result of [`read_settings`] as slices.
-pub(super) fn pairs(settings: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub(super) fn as_slice_pairs(settings: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = (&[u8], &[u8])> {
     settings.iter().map(|(name, value)| (name.as_slice(), value.as_slice()))
 }
 
@@ -50,8 +50,8 @@ pub(super) fn settings(py: Python<'_>) -> PyResult<Vec<Bound<'_, PyDict>>> {
         info.set_item("default", row.get(&defaults))?;
         info.set_item("has_effect", row.has_effect())?;
         info.set_item("unit", row.unit())?;
-        info.set_item("range", row.range())?;
-        info.set_item("changes_live", row.changes_live())?;
+        info.set_item("range", row.describe_values())?;
+        info.set_item("changes_live", row.is_mutable())?;
         Ok(info)
     });
     described.collect()

@@ -60,7 +60,7 @@ impl TlsLink {
 }
 
 /// Takes the TLS state out of `link`, to transfer it to the engine.
-pub(super) fn take(mut link: PyRefMut<'_, TlsLink>) -> PyResult<TlsStream> {
+pub(super) fn take_stream(mut link: PyRefMut<'_, TlsLink>) -> PyResult<TlsStream> {
     let stream = link.0.get_mut().unwrap_or_else(PoisonError::into_inner).take();
     stream.ok_or_else(already_transferred_error)
 }

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn check_value_matches_redis() {
+    fn crc64_matches_the_redis_test_vector() {
         assert_eq!(Crc64::of(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
         assert_eq!(Crc64::of(b""), 0);
     }

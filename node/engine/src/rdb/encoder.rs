@@ -1,7 +1,7 @@
 //! The RDB encoder. It only collects output, so that the data thread does no more work than copying.
 //!
 //! The output is a list of [`Piece`]s. A chunk of bytes records the positions of its compressible strings,
-//! and long strings are shared instead of copied. A [`Finisher`](super::Finisher) on another thread turns the
+//! and long strings are shared instead of copied. A [`OutputFinisher`](super::Finisher) on another thread turns the
 //! pieces into the final bytes.
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::resp::parse_i64;
 const CHUNK_BYTES: usize = 128 << 10;
 
 /// Only strings longer than this are candidates for compression.
-const INCOMPRESSIBLE_BYTES_MAX: usize = 20;
+const COMPRESSION_THRESHOLD_BYTES: usize = 20;
 
 /// A longer string cannot be the decimal form of a 32-bit integer.
 const INTEGER_TEXT_BYTES_MAX: usize = 11;
@@ -58,7 +58,7 @@ impl Format {
 #[derive(Clone, Debug)]
 pub enum Piece {
     Bytes(Chunk),
-    /// A shared string. It must be preceded by its length, as encoded by [`Piece::length_bytes`].
+    /// A shared string. It must be preceded by its length, as encoded by [`Piece::length_prefix`].
     Shared(Arc<Vec<u8>>),
 }
 
@@ -79,7 +79,7 @@ pub struct StringSpan {
 
 impl Piece {
     /// Returns the length prefix for an uncompressed shared string.
-    pub fn length_bytes(string: &[u8]) -> EncodedLength {
+    pub fn length_prefix(string: &[u8]) -> EncodedLength {
         EncodedLength::new(string.len() as u64)
     }
 
@@ -143,53 +143,53 @@ impl Encoder {
 
     /// Writes raw bytes.
     #[inline]
-    pub fn raw(&mut self, bytes: &[u8]) {
+    pub fn write_raw(&mut self, bytes: &[u8]) {
         self.chunk.bytes.extend_from_slice(bytes);
         self.close_full_chunk();
     }
 
     /// Writes one byte.
     #[inline]
-    pub fn byte(&mut self, byte: u8) {
+    pub fn write_byte(&mut self, byte: u8) {
         self.chunk.bytes.push(byte);
     }
 
     /// Writes a number in the RDB length encoding.
     #[inline]
-    pub fn length(&mut self, length: u64) {
+    pub fn write_length(&mut self, length: u64) {
         self.chunk.bytes.extend_from_slice(EncodedLength::new(length).as_bytes());
     }
 
     /// Writes a little-endian 64-bit integer, such as a Unix time in milliseconds.
     #[inline]
-    pub fn i64(&mut self, value: i64) {
+    pub fn write_i64(&mut self, value: i64) {
         self.chunk.bytes.extend_from_slice(&value.to_le_bytes());
     }
 
     /// Writes a string, using the integer encoding if possible.
     #[inline]
-    pub fn string(&mut self, string: &[u8]) {
+    pub fn write_string(&mut self, string: &[u8]) {
         if string.len() <= INTEGER_TEXT_BYTES_MAX
             && let Some(value) = parse_i64(string)
             && self.try_int_encoding(value)
         {
             return;
         }
-        if string.len() > INCOMPRESSIBLE_BYTES_MAX {
+        if string.len() > COMPRESSION_THRESHOLD_BYTES {
             let start = self.chunk.bytes.len() as u32;
             self.chunk.strings.push(StringSpan { start, length: string.len() as u32 });
         }
-        self.length(string.len() as u64);
-        self.raw(string);
+        self.write_length(string.len() as u64);
+        self.write_raw(string);
     }
 
     /// Writes an integer as an RDB string.
-    pub fn integer(&mut self, value: i64) {
+    pub fn write_integer(&mut self, value: i64) {
         if !self.try_int_encoding(value) {
             let mut digits = itoa::Buffer::new();
             let digits = digits.format(value).as_bytes();
-            self.length(digits.len() as u64);
-            self.raw(digits);
+            self.write_length(digits.len() as u64);
+            self.write_raw(digits);
         }
     }
 
@@ -211,9 +211,9 @@ impl Encoder {
     }
 
     /// Writes a string, sharing it instead of copying it if it is long.
-    pub fn shared(&mut self, string: &Arc<Vec<u8>>) {
+    pub fn write_shared_string(&mut self, string: &Arc<Vec<u8>>) {
         if string.len() <= COPIED_BYTES_MAX {
-            return self.string(string);
+            return self.write_string(string);
         }
         self.close_chunk();
         self.pieces_bytes += string.len();
@@ -221,10 +221,10 @@ impl Encoder {
     }
 
     /// Builds a listpack with `append` and writes it as a string.
-    pub fn listpack(&mut self, append: impl FnOnce(&mut Appender<'_>)) {
-        let mut pack = Listpack::in_buffer(std::mem::take(&mut self.buffer));
+    pub fn write_listpack(&mut self, append: impl FnOnce(&mut Appender<'_>)) {
+        let mut pack = Listpack::reusing_buffer(std::mem::take(&mut self.buffer));
         pack.append(append);
-        self.string(pack.bytes());
+        self.write_string(pack.bytes());
         self.buffer = pack.into_bytes();
         if self.buffer.capacity() > CHUNK_BYTES {
             self.buffer = Vec::new();

@@ -9,10 +9,10 @@ use super::lzf::Compressor;
 use super::opcode::{EncodedLength, STRING_LZF};
 
 /// A string is stored compressed only if that saves at least this many bytes.
-const SAVED_BYTES_MIN: usize = 4;
+const COMPRESSION_GAIN_BYTES_MIN: usize = 4;
 
 /// Compresses and checksums the pieces of one file or payload.
-pub struct Finisher {
+pub struct OutputFinisher {
     /// `None` if compression is disabled.
     compressor: Option<Compressor>,
     /// `None` if the checksum is disabled.
@@ -21,7 +21,7 @@ pub struct Finisher {
     compressed: Vec<u8>,
 }
 
-impl Finisher {
+impl OutputFinisher {
     /// Creates a finisher. The flags correspond to `rdbcompression` and `rdbchecksum`.
     pub fn new(compress: bool, checksum: bool) -> Self {
         Self {
@@ -41,7 +41,7 @@ impl Finisher {
             return match piece {
                 Piece::Bytes(chunk) => self.write(&chunk.bytes, out),
                 Piece::Shared(string) => {
-                    self.write(Piece::length_bytes(string).as_bytes(), out)?;
+                    self.write(Piece::length_prefix(string).as_bytes(), out)?;
                     self.write(string, out)
                 }
             };
@@ -74,7 +74,7 @@ impl Finisher {
     }
 
     /// Resets the checksum for the next payload.
-    pub fn restart(&mut self) {
+    pub fn reset_checksum(&mut self) {
         self.checksum = self.checksum.take().map(|_| Crc64::new());
     }
 
@@ -95,7 +95,7 @@ impl Finisher {
     /// Appends a length-prefixed string, compressed if that makes it shorter.
     fn compress_string(&mut self, string: &[u8], out: &mut Vec<u8>) {
         self.compressed.clear();
-        let bytes_max = string.len().saturating_sub(SAVED_BYTES_MIN);
+        let bytes_max = string.len().saturating_sub(COMPRESSION_GAIN_BYTES_MIN);
         let compressor = self.compressor.as_mut();
         if compressor.is_some_and(|lzf| lzf.compress(string, bytes_max, &mut self.compressed)) {
             out.push(STRING_LZF);
@@ -117,8 +117,8 @@ mod tests {
     use crate::rdb::lzf;
     use crate::rdb::{Encoder, Format};
 
-    fn finished(encoder: &mut Encoder, compress: bool) -> Vec<u8> {
-        let mut finisher = Finisher::new(compress, true);
+    fn finish_to_bytes(encoder: &mut Encoder, compress: bool) -> Vec<u8> {
+        let mut finisher = OutputFinisher::new(compress, true);
         let mut out = Vec::new();
         for piece in encoder.take_pieces() {
             finisher.write_piece(&piece, &mut out).unwrap();
@@ -142,22 +142,22 @@ mod tests {
             (b"aaaaaaaaaaaaaaaaaaaa", b"\x14aaaaaaaaaaaaaaaaaaaa"),
             (b"abcdefghijklmnopqrstuvwxyz", b"\x1aabcdefghijklmnopqrstuvwxyz"),
         ] {
-            encoder.string(text);
-            assert_eq!(finished(&mut encoder, true), plain);
+            encoder.write_string(text);
+            assert_eq!(finish_to_bytes(&mut encoder, true), plain);
             if let Some(value) = parse(text) {
-                encoder.integer(value);
-                assert_eq!(finished(&mut encoder, true), plain);
+                encoder.write_integer(value);
+                assert_eq!(finish_to_bytes(&mut encoder, true), plain);
             }
         }
-        encoder.raw(b"(");
-        encoder.string(&[b'a'; 50]);
-        encoder.raw(b")");
+        encoder.write_raw(b"(");
+        encoder.write_string(&[b'a'; 50]);
+        encoder.write_raw(b")");
         let plain = [b"(\x32", &[b'a'; 50][..], b")"].concat();
-        assert_eq!(finished(&mut encoder, false), plain);
-        encoder.raw(b"(");
-        encoder.string(&[b'a'; 50]);
-        encoder.raw(b")");
-        let compressed = finished(&mut encoder, true);
+        assert_eq!(finish_to_bytes(&mut encoder, false), plain);
+        encoder.write_raw(b"(");
+        encoder.write_string(&[b'a'; 50]);
+        encoder.write_raw(b")");
+        let compressed = finish_to_bytes(&mut encoder, true);
         assert!(compressed.len() < 20 && compressed.starts_with(b"(\xc3"));
         let (length, text) = (compressed[2] as usize, &compressed[4..compressed.len() - 1]);
         assert_eq!((length, compressed[3]), (text.len(), 50));
@@ -172,9 +172,9 @@ mod tests {
     fn long_strings_are_not_copied() {
         let mut encoder = Encoder::new(Format::Redis10);
         let string = Arc::new(vec![b'x'; 20_000]);
-        encoder.byte(1);
-        encoder.shared(&string);
-        encoder.byte(2);
+        encoder.write_byte(1);
+        encoder.write_shared_string(&string);
+        encoder.write_byte(2);
         assert_eq!(encoder.bytes_pending(), 20_002);
         let pieces = encoder.take_pieces();
         assert_eq!(encoder.bytes_pending(), 0);
@@ -182,7 +182,7 @@ mod tests {
             matches!(&pieces[..], [Piece::Bytes(_), Piece::Shared(shared), Piece::Bytes(_)] if Arc::ptr_eq(shared, &string))
         );
         let mut out = Vec::new();
-        let mut finisher = Finisher::new(false, false);
+        let mut finisher = OutputFinisher::new(false, false);
         pieces.iter().for_each(|piece| finisher.write_piece(piece, &mut out).unwrap());
         assert_eq!(out, [&[1, 0x80, 0, 0, 0x4e, 0x20][..], &string, &[2]].concat());
         assert_eq!(finisher.checksum_bytes(), [0; 8]);
@@ -192,7 +192,7 @@ mod tests {
     fn chunk_size_is_bounded() {
         let mut encoder = Encoder::new(Format::Redis10);
         let string = [b'y'; 1_000];
-        (0..1_000).for_each(|_| encoder.string(&string));
+        (0..1_000).for_each(|_| encoder.write_string(&string));
         let pieces = encoder.take_pieces();
         assert!(pieces.len() >= 7 && pieces.iter().all(|piece| piece.len() < 132 << 10));
         assert_eq!(pieces.iter().map(Piece::len).sum::<usize>(), 1_002_000);

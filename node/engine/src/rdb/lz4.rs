@@ -12,18 +12,18 @@ const HEADER_BYTES: usize = 6;
 /// The maximum distance of a back-reference into earlier blocks.
 const WINDOW_BYTES: usize = 64 << 10;
 /// The bit in a block's size field that marks the block as uncompressed.
-const IS_UNCOMPRESSED: u32 = 1 << 31;
+const UNCOMPRESSED_BLOCK_BIT: u32 = 1 << 31;
 const CHECKSUM_BYTES: usize = 4;
 
 /// The bits of the frame's flags byte.
 const VERSION_MASK: u8 = 0b1100_0000;
-const VERSION: u8 = 0b0100_0000;
-const INDEPENDENT_BLOCKS: u8 = 0b0010_0000;
-const BLOCKS_HAVE_CHECKSUMS: u8 = 0b0001_0000;
-const HAS_SIZE: u8 = 0b0000_1000;
-const HAS_CHECKSUM: u8 = 0b0000_0100;
-const RESERVED: u8 = 0b0000_0010;
-const HAS_DICTIONARY: u8 = 0b0000_0001;
+const VERSION_BITS: u8 = 0b0100_0000;
+const FLAG_INDEPENDENT_BLOCKS: u8 = 0b0010_0000;
+const FLAG_BLOCK_CHECKSUMS: u8 = 0b0001_0000;
+const FLAG_CONTENT_SIZE: u8 = 0b0000_1000;
+const FLAG_CONTENT_CHECKSUM: u8 = 0b0000_0100;
+const FLAG_RESERVED: u8 = 0b0000_0010;
+const FLAG_DICTIONARY: u8 = 0b0000_0001;
 
 /// The error for an invalid frame, with a description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct CorruptFrame(pub &'static str);
 
 /// The next part of the frame. The length of each part is known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum FramePart {
     Header,
     /// The optional content size and the header checksum.
     HeaderRest,
@@ -47,7 +47,7 @@ enum Part {
 /// Decompresses one frame.
 #[derive(Debug)]
 pub struct FrameReader {
-    part: Part,
+    part: FramePart,
     /// The bytes of the current part received so far.
     pending: Vec<u8>,
     flags: u8,
@@ -62,7 +62,7 @@ pub struct FrameReader {
 impl Default for FrameReader {
     fn default() -> Self {
         Self {
-            part: Part::Header,
+            part: FramePart::Header,
             pending: Vec::new(),
             flags: 0,
             head: [0; 2],
@@ -77,12 +77,12 @@ impl Default for FrameReader {
 impl FrameReader {
     /// Returns true if the frame has ended.
     pub fn is_done(&self) -> bool {
-        self.part == Part::Done
+        self.part == FramePart::Done
     }
 
     /// Returns true if the frame had a content checksum and it was verified.
     pub fn has_checksum(&self) -> bool {
-        self.is_done() && self.flags & HAS_CHECKSUM != 0
+        self.is_done() && self.flags & FLAG_CONTENT_CHECKSUM != 0
     }
 
     /// Returns the number of buffered bytes of an incomplete part.
@@ -111,61 +111,61 @@ impl FrameReader {
 
     fn part_bytes(&self) -> usize {
         match self.part {
-            Part::Header => HEADER_BYTES,
-            Part::HeaderRest => 1 + if self.flags & HAS_SIZE != 0 { 8 } else { 0 },
-            Part::BlockSize | Part::Checksum => CHECKSUM_BYTES,
-            Part::Block { bytes, .. } => bytes + self.block_checksum_bytes(),
-            Part::Done => 0,
+            FramePart::Header => HEADER_BYTES,
+            FramePart::HeaderRest => 1 + if self.flags & FLAG_CONTENT_SIZE != 0 { 8 } else { 0 },
+            FramePart::BlockSize | FramePart::Checksum => CHECKSUM_BYTES,
+            FramePart::Block { bytes, .. } => bytes + self.block_checksum_bytes(),
+            FramePart::Done => 0,
         }
     }
 
     fn block_checksum_bytes(&self) -> usize {
-        if self.flags & BLOCKS_HAVE_CHECKSUMS != 0 { CHECKSUM_BYTES } else { 0 }
+        if self.flags & FLAG_BLOCK_CHECKSUMS != 0 { CHECKSUM_BYTES } else { 0 }
     }
 
     /// Processes a complete part. Returns true if it was a data block.
     fn end_part(&mut self, part: &[u8]) -> Result<bool, CorruptFrame> {
         self.part = match self.part {
-            Part::Header => {
+            FramePart::Header => {
                 self.read_header(part)?;
-                Part::HeaderRest
+                FramePart::HeaderRest
             }
-            Part::HeaderRest => {
+            FramePart::HeaderRest => {
                 let (size, checksum) = part.split_at(part.len() - 1);
                 let head = [&self.head, size].concat();
                 if checksum[0] != (XxHash32::oneshot(0, &head) >> 8) as u8 {
                     return Err(CorruptFrame("LZ4 frame header checksum mismatch"));
                 }
-                Part::BlockSize
+                FramePart::BlockSize
             }
-            Part::BlockSize => {
+            FramePart::BlockSize => {
                 let size = little_endian_u32(part);
-                let bytes = (size & !IS_UNCOMPRESSED) as usize;
+                let bytes = (size & !UNCOMPRESSED_BLOCK_BIT) as usize;
                 if bytes > self.block_bytes_max {
                     return Err(CorruptFrame("LZ4 block exceeds the maximum block size"));
                 }
                 match bytes {
-                    0 if self.flags & HAS_CHECKSUM != 0 => Part::Checksum,
-                    0 => Part::Done,
-                    bytes => Part::Block { bytes, is_uncompressed: size & IS_UNCOMPRESSED != 0 },
+                    0 if self.flags & FLAG_CONTENT_CHECKSUM != 0 => FramePart::Checksum,
+                    0 => FramePart::Done,
+                    bytes => FramePart::Block { bytes, is_uncompressed: size & UNCOMPRESSED_BLOCK_BIT != 0 },
                 }
             }
-            Part::Block { bytes, is_uncompressed } => {
+            FramePart::Block { bytes, is_uncompressed } => {
                 let (block, checksum) = part.split_at(bytes);
                 if !checksum.is_empty() && little_endian_u32(checksum) != XxHash32::oneshot(0, block) {
                     return Err(CorruptFrame("LZ4 block checksum mismatch"));
                 }
                 self.decompress_block(block, is_uncompressed)?;
-                self.part = Part::BlockSize;
+                self.part = FramePart::BlockSize;
                 return Ok(true);
             }
-            Part::Checksum => {
+            FramePart::Checksum => {
                 if little_endian_u32(part) != self.checksum.finish_32() {
                     return Err(CorruptFrame("LZ4 content checksum mismatch"));
                 }
-                Part::Done
+                FramePart::Done
             }
-            Part::Done => Part::Done,
+            FramePart::Done => FramePart::Done,
         };
         Ok(false)
     }
@@ -174,7 +174,10 @@ impl FrameReader {
         let (magic, head) = head.split_at(MAGIC.len());
         self.head = [head[0], head[1]];
         let [flags, sizes] = self.head;
-        if magic != MAGIC || flags & VERSION_MASK != VERSION || flags & (RESERVED | HAS_DICTIONARY) != 0 {
+        if magic != MAGIC
+            || flags & VERSION_MASK != VERSION_BITS
+            || flags & (FLAG_RESERVED | FLAG_DICTIONARY) != 0
+        {
             return Err(CorruptFrame("unsupported LZ4 frame format"));
         }
         self.flags = flags;
@@ -190,8 +193,11 @@ impl FrameReader {
 
     /// Decompresses a block and appends it to the window.
     fn decompress_block(&mut self, block: &[u8], is_uncompressed: bool) -> Result<(), CorruptFrame> {
-        let retained =
-            if self.flags & INDEPENDENT_BLOCKS != 0 { 0 } else { WINDOW_BYTES.min(self.decompressed.len()) };
+        let retained = if self.flags & FLAG_INDEPENDENT_BLOCKS != 0 {
+            0
+        } else {
+            WINDOW_BYTES.min(self.decompressed.len())
+        };
         self.decompressed.drain(..self.decompressed.len() - retained);
         self.window_bytes = retained;
         if is_uncompressed {
@@ -203,7 +209,7 @@ impl FrameReader {
                 .map_err(|_| CorruptFrame("corrupt LZ4 block"))?;
             self.decompressed.truncate(retained + bytes);
         }
-        if self.flags & HAS_CHECKSUM != 0 {
+        if self.flags & FLAG_CONTENT_CHECKSUM != 0 {
             self.checksum.write(&self.decompressed[retained..]);
         }
         Ok(())

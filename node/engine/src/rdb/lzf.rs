@@ -14,7 +14,7 @@ const DISTANCE_MAX: usize = 1 << 13;
 /// The search step grows by one after every `1 << SKIP_SHIFT` bytes without a match.
 const SKIP_SHIFT: u32 = 6;
 /// A length field of 7 in a control byte: the next byte is added to the length.
-const LONG_MATCH: u8 = 7 << 5;
+const LONG_MATCH_MARKER: u8 = 7 << 5;
 
 /// The log2 of the size of the hash table, which maps 3-byte sequences to positions.
 const HASH_BITS: u32 = 14;
@@ -50,7 +50,7 @@ impl Compressor {
     /// exceed `bytes_max` bytes.
     pub fn compress(&mut self, input: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> bool {
         let start = out.len();
-        let Some(base) = self.begin(input.len()) else { return false };
+        let Some(base) = self.begin_input(input.len()) else { return false };
         let mut literals_from = 0;
         let mut at = 0;
         while at + MATCH_MIN <= input.len() {
@@ -89,7 +89,7 @@ impl Compressor {
 
     /// Invalidates the table entries of earlier strings and returns the base for this one. Returns `None` if
     /// the string is too long.
-    fn begin(&mut self, length: usize) -> Option<u32> {
+    fn begin_input(&mut self, length: usize) -> Option<u32> {
         let length = u32::try_from(length).ok().filter(|length| *length < u32::MAX / 2)?;
         if self.table.is_empty() || self.base > u32::MAX - length {
             self.table = vec![0; 1 << HASH_BITS].into_boxed_slice();
@@ -146,7 +146,7 @@ fn push_match(out: &mut Vec<u8>, length: usize, distance: usize) {
     if length < 7 {
         out.push((length as u8) << 5 | distance_high);
     } else {
-        out.extend_from_slice(&[LONG_MATCH | distance_high, (length - 7) as u8]);
+        out.extend_from_slice(&[LONG_MATCH_MARKER | distance_high, (length - 7) as u8]);
     }
     out.push(distance as u8);
 }
@@ -184,7 +184,7 @@ pub fn decompress_into(input: &[u8], length: usize, out: &mut Vec<u8>) -> Result
             rest = after.iter();
             continue;
         }
-        let extra_length = if control >= LONG_MATCH { *rest.next().ok_or(CorruptLzf)? } else { 0 };
+        let extra_length = if control >= LONG_MATCH_MARKER { *rest.next().ok_or(CorruptLzf)? } else { 0 };
         let count = usize::from(control >> 5) + usize::from(extra_length) + 2;
         let distance_low = *rest.next().ok_or(CorruptLzf)?;
         let distance = (usize::from(control & 0x1f) << 8 | usize::from(distance_low)) + 1;
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn compressed(input: &[u8]) -> Vec<u8> {
+    fn compress_to_vec(input: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         assert!(Compressor::new().compress(input, 2 * input.len() + 1, &mut out));
         out
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn repetitive_input_compresses_and_random_input_does_not() {
         let zeros = vec![0; 100_000];
-        let short = compressed(&zeros);
+        let short = compress_to_vec(&zeros);
         assert!(short.len() < zeros.len() / RATIO_MAX + 10);
         assert_eq!(decompress(&short, zeros.len()), Ok(zeros));
         let mut out = b"in front".to_vec();
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(decompress(b"", 0), Ok(Vec::new()));
     }
 
-    fn text() -> impl Strategy<Value = Vec<u8>> {
+    fn input_strategy() -> impl Strategy<Value = Vec<u8>> {
         let words = prop::collection::vec(prop::collection::vec(0..4u8, 1..9), 1..9);
         (words, prop::collection::vec(any::<prop::sample::Index>(), 0..600))
             .prop_map(|(words, order)| order.iter().flat_map(|index| index.get(&words).clone()).collect())
@@ -261,7 +261,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn compressed_data_round_trips(inputs in prop::collection::vec(text(), 1..4)) {
+        fn compressed_data_round_trips(inputs in prop::collection::vec(input_strategy(), 1..4)) {
             let mut compressor = Compressor::new();
             for input in &inputs {
                 let mut out = Vec::new();

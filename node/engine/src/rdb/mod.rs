@@ -1,6 +1,6 @@
 //! RDB, the serialization format of Redis's dump files and `DUMP` payloads.
 //!
-//! Writing has two stages: an [`Encoder`] collects pieces on the data thread, and a [`Finisher`] compresses
+//! Writing has two stages: an [`Encoder`] collects pieces on the data thread, and a [`OutputFinisher`] compresses
 //! and checksums them on another thread. [`write`] serializes values and the file's other records. [`read`]
 //! parses them.
 
@@ -20,6 +20,6 @@ mod versions;
 pub mod write;
 
 pub use encoder::{Chunk, Encoder, Format, Piece, StringSpan};
-pub use finisher::Finisher;
+pub use finisher::OutputFinisher;
 pub use libraries::{dump_libraries, restore_libraries};
 pub use payload::dump_payload;

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use super::opcode;
-use super::versions::unsupported_type;
+use super::versions::describe_unsupported_type;
 
 /// A module type ID consists of nine characters of this alphabet, followed by ten bits of encoding version.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 /// The module types of RediSearch and valkey-search whose auxiliary data defines indexes.
 const SEARCH_TYPES: [&str; 2] = ["ft_index0", "Vk-Search"];
 /// Maximum number of distinct module types reported per file.
-const TYPES_MAX: usize = 32;
+const REPORTED_TYPES_MAX: usize = 32;
 /// Maximum number of key bytes shown in an error message.
-const KEY_BYTES_MAX: usize = 256;
+const SHOWN_KEY_BYTES_MAX: usize = 256;
 
 /// The module data that a reader of an RDB file has skipped.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub struct SkippedModuleData {
 impl SkippedModuleData {
     /// Records auxiliary data of the module type `id`.
     pub fn add_aux(&mut self, id: u64) {
-        if self.types.len() < TYPES_MAX {
+        if self.types.len() < REPORTED_TYPES_MAX {
             self.types.insert(type_name(id));
         }
     }
@@ -59,9 +59,9 @@ pub fn is_module_value(type_code: u8) -> bool {
 pub fn describe_unsupported(key: &[u8], type_code: u8, valkey: bool, module_id: Option<u64>) -> String {
     let description = match module_id {
         Some(id) => format!("a value of a module (type {})", type_name(id)),
-        None => unsupported_type(type_code, valkey).unwrap_or("of an unknown type").to_owned(),
+        None => describe_unsupported_type(type_code, valkey).unwrap_or("of an unknown type").to_owned(),
     };
-    let shown = &key[..key.len().min(KEY_BYTES_MAX)];
+    let shown = &key[..key.len().min(SHOWN_KEY_BYTES_MAX)];
     let ellipsis = if shown.len() < key.len() { "..." } else { "" };
     format!("key '{}{ellipsis}' is {description}", shown.escape_ascii())
 }

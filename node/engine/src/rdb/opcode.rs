@@ -11,7 +11,7 @@ pub const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 pub const COMPRESSED_MAGIC: &[u8; 3] = b"VCS";
 /// The bytes after [`COMPRESSED_MAGIC`]: the format version, the codec (LZ4 frame), zero, and the content type
 /// (RDB).
-pub const COMPRESSED_LZ4: &[u8; 4] = &[1, 1, 0, 1];
+pub const LZ4_ENVELOPE_HEADER: &[u8; 4] = &[1, 1, 0, 1];
 /// The combined length of the magic string and the version.
 pub const HEADER_BYTES: usize = 9;
 /// The version written unless the data requires a later one. Redis 7.0 can read it.
@@ -62,7 +62,7 @@ pub const TYPE_HASH_LISTPACK: u8 = 16;
 pub const TYPE_SORTED_SET_LISTPACK: u8 = 17;
 /// A quicklist: the node count, then each node's container type ([`NODE_PLAIN`] or [`NODE_PACKED`]) and a
 /// string.
-pub const TYPE_LIST_NODES: u8 = 18;
+pub const TYPE_LIST_QUICKLIST_2: u8 = 18;
 /// A stream without consumer active times.
 pub const TYPE_STREAM_2: u8 = 19;
 /// A set as a listpack. Since version 11.
@@ -90,7 +90,7 @@ pub const TYPE_REDIS_HASH_LISTPACK_EXPIRY: u8 = 25;
 pub const TYPE_REDIS_STREAM_4: u8 = 26;
 /// Redis only: a stream whose groups can have pending entries without a consumer. Since version 14.
 pub const TYPE_REDIS_STREAM_5: u8 = 27;
-/// A hash with an inline template: the field names ([`FIELDS_PACKED`] or [`FIELDS_PLAIN`]), then a listpack
+/// A hash with an inline template: the field names ([`TEMPLATE_FIELDS_PACKED`] or [`TEMPLATE_FIELDS_PLAIN`]), then a listpack
 /// of a number and the values. Used in `DUMP` payloads. This type and the next three exist since version 15.
 pub const TYPE_REDIS_HASH_TEMPLATE_LISTPACK: u8 = 29;
 /// A hash that references a template of the file: a listpack of the template ID and the values. In files
@@ -103,9 +103,9 @@ pub const TYPE_REDIS_HASH_TEMPLATE: u8 = 31;
 pub const TYPE_REDIS_HASH_TEMPLATE_REF: u8 = 32;
 
 /// A template's field names are stored as a listpack.
-pub const FIELDS_PACKED: u64 = 0;
+pub const TEMPLATE_FIELDS_PACKED: u64 = 0;
 /// A template's field names are stored as a count followed by strings.
-pub const FIELDS_PLAIN: u64 = 1;
+pub const TEMPLATE_FIELDS_PLAIN: u64 = 1;
 
 /// The expiry value for a field that never expires, in [`TYPE_HASH_FIELD_EXPIRY`].
 pub const NO_EXPIRY: i64 = -1;

@@ -7,7 +7,7 @@
 //! Data that other servers cannot represent follows the value, in auxiliary fields.
 
 use super::write::{Content, ValueWriter, write_memcached_metadata};
-use super::{Encoder, Finisher, Format};
+use super::{Encoder, Format, OutputFinisher};
 use crate::collections::Object;
 use crate::keyspace::{Collection, EntryRef};
 
@@ -16,7 +16,7 @@ use crate::keyspace::{Collection, EntryRef};
 /// It uses the lowest RDB version that can represent the value, so that as many servers as possible can
 /// restore it.
 pub fn dump_payload(entry: EntryRef<'_>, compress: bool) -> Vec<u8> {
-    let content = Content::of(entry);
+    let content = Content::from_entry(entry);
     let format = match content {
         Content::Collection(_, Collection::Object(Object::Hash(hash))) if hash.volatile_len() > 0 => {
             Format::Valkey80
@@ -25,17 +25,17 @@ pub fn dump_payload(entry: EntryRef<'_>, compress: bool) -> Vec<u8> {
     };
     let mut encoder = Encoder::new(format);
     let mut writer = ValueWriter::new(content, format);
-    encoder.byte(writer.type_code());
+    encoder.write_byte(writer.type_code());
     writer.step(content, &mut encoder, usize::MAX);
-    write_memcached_metadata(entry.item().without_cas(), &mut encoder);
+    write_memcached_metadata(entry.memcached_item().without_cas(), &mut encoder);
     finish_payload(encoder, format, compress)
 }
 
 /// Finishes a payload by appending the version and the checksum.
 pub(super) fn finish_payload(mut encoder: Encoder, format: Format, compress: bool) -> Vec<u8> {
-    encoder.raw(&format.version().to_le_bytes());
+    encoder.write_raw(&format.version().to_le_bytes());
 
-    let mut finisher = Finisher::new(compress, true);
+    let mut finisher = OutputFinisher::new(compress, true);
     let mut out = Vec::with_capacity(encoder.bytes_pending() + size_of::<u64>());
     for piece in encoder.take_pieces() {
         finisher.write_piece(&piece, &mut out).expect("writing to a Vec cannot fail");

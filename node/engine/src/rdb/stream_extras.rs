@@ -16,13 +16,13 @@ use std::sync::Arc;
 use crate::collections::stream::{Group, Producers, Retention, Stream, StreamId};
 
 /// The name of these auxiliary fields.
-pub const STREAM_FIELD: &str = "pycluster-stream";
+pub const STREAM_AUX_FIELD: &str = "pycluster-stream";
 
 /// Maximum number of producer entries per field.
 const ENTRIES_PER_FIELD: usize = 1_024;
 
 /// Encodes a group's released entries.
-pub fn encode_released(name: &[u8], group: &Group) -> Vec<u8> {
+pub fn encode_released_entries(name: &[u8], group: &Group) -> Vec<u8> {
     let mut out = vec![b'r'];
     text(&mut out, name);
     out.push(u8::from(group.find_consumer(b"").is_some()));
@@ -72,10 +72,10 @@ pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
     let mut rest = FieldReader(rest);
     match kind {
         b'r' => {
-            let group = stream.groups.get_mut(rest.text()?)?;
+            let group = stream.groups.get_mut(rest.read_string()?)?;
             let is_consumer = rest.take(1)? != [0];
             while !rest.0.is_empty() {
-                let id = rest.id()?;
+                let id = rest.read_id()?;
                 let deliveries = group.pending(id)?.deliveries;
                 group.release(id, deliveries);
             }
@@ -84,16 +84,18 @@ pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
             }
         }
         b'm' => {
-            let settings =
-                Retention { duration_s: rest.number()?, ids_max: usize::try_from(rest.number()?).ok()? };
+            let settings = Retention {
+                duration_s: rest.read_number()?,
+                ids_max: usize::try_from(rest.read_number()?).ok()?,
+            };
             let producers = stream.producers.insert(Box::new(Producers::new(settings)));
-            (producers.added, producers.duplicates) = (rest.number()?, rest.number()?);
+            (producers.added, producers.duplicates) = (rest.read_number()?, rest.read_number()?);
         }
         b'p' => {
             let producers = stream.producers.as_mut()?;
             let added = producers.added;
             while !rest.0.is_empty() {
-                producers.add(rest.text()?, rest.text()?, rest.id()?);
+                producers.add(rest.read_string()?, rest.read_string()?, rest.read_id()?);
             }
             // The `m` field has already counted these entries.
             producers.added = added;
@@ -113,16 +115,16 @@ impl<'a> FieldReader<'a> {
         Some(taken)
     }
 
-    fn number(&mut self) -> Option<u64> {
+    fn read_number(&mut self) -> Option<u64> {
         self.take(8)?.try_into().ok().map(u64::from_le_bytes)
     }
 
-    fn text(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.number()?).ok()?;
+    fn read_string(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.read_number()?).ok()?;
         self.take(length)
     }
 
-    fn id(&mut self) -> Option<StreamId> {
-        Some(StreamId::new(self.number()?, self.number()?))
+    fn read_id(&mut self) -> Option<StreamId> {
+        Some(StreamId::new(self.read_number()?, self.read_number()?))
     }
 }

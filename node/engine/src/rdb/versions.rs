@@ -10,7 +10,8 @@ const VALKEY_VERSION_MAX: u32 = 81;
 const NO_CHECKSUM_VERSION_MIN: u32 = 15;
 
 /// The hint in error messages about an unknown version.
-pub const KNOWN_VERSIONS: &str = "the latest supported versions are 17 (Redis 8.12) and 81 (Valkey 9.2)";
+pub const SUPPORTED_VERSIONS_HINT: &str =
+    "the latest supported versions are 17 (Redis 8.12) and 81 (Valkey 9.2)";
 
 /// Returns true if all types and opcodes of this version are known.
 pub fn is_known(version: u32, valkey: bool) -> bool {
@@ -22,7 +23,7 @@ pub fn is_known(version: u32, valkey: bool) -> bool {
 }
 
 /// Returns true if `version` is newer than every known version.
-pub fn is_newer(version: u32, valkey: bool) -> bool {
+pub fn is_newer_than_known(version: u32, valkey: bool) -> bool {
     version > if valkey { VALKEY_VERSION_MAX } else { REDIS_VERSION_MAX }
 }
 
@@ -32,7 +33,7 @@ pub fn may_lack_checksum(version: u32, valkey: bool) -> bool {
 }
 
 /// Describes a known but unsupported type, including the server release that introduced it.
-pub fn unsupported_type(type_code: u8, valkey: bool) -> Option<&'static str> {
+pub fn describe_unsupported_type(type_code: u8, valkey: bool) -> Option<&'static str> {
     Some(match (type_code, valkey) {
         (23, true) => "a path hash, a type of Valkey 9.2,",
         (24, true) => "a set whose members expire, a type of Valkey 10,",

@@ -1,8 +1,8 @@
 //! Serves clients that are blocked on keys, and handles their timeouts.
 
 use super::Reactor;
-use crate::changes::{UNBLOCKED, UnblockReason};
-use crate::clients::{Client, ClientKey, SessionFlags, Waiting};
+use crate::changes::{UNBLOCKED_ERROR, UnblockReason};
+use crate::clients::{Client, ClientKey, SessionFlags, WaitReason};
 use crate::commands::Outcome;
 use crate::dispatch;
 use crate::keyspace::{Keys, ValueType};
@@ -17,17 +17,17 @@ impl Reactor {
     #[inline]
     pub(super) fn serve_blocked(&mut self, core: &mut Core) {
         if core.server.blocking.has_work() && !core.server.scripts.is_busy() {
-            Self::serve_ready(core);
+            Self::serve_ready_keys(core);
         }
     }
 
     #[cold]
-    fn serve_ready(core: &mut Core) {
+    fn serve_ready_keys(core: &mut Core) {
         while core.server.blocking.has_work() {
-            for (key, release) in core.server.blocking.take_released() {
+            for (key, release) in core.server.blocking.take_scheduled_unblocks() {
                 unblock(core, key, release);
             }
-            for name in core.server.blocking.take_ready() {
+            for name in core.server.blocking.take_ready_keys() {
                 serve_key(core, &name);
             }
         }
@@ -39,7 +39,7 @@ impl Reactor {
         if !core.server.migrations.is_active() {
             return;
         }
-        let done = core.server.migrations.take_reports();
+        let done = core.server.migrations.collect_finished_transfers();
         if done.is_empty() {
             return;
         }
@@ -50,7 +50,7 @@ impl Reactor {
         for watch in core.server.migrations.take_abandoned() {
             core.server.remove_internal_watch(&watch);
         }
-        core.server.snapshots.release_waiting(&mut core.server.clients);
+        core.server.snapshots.release_waiters(&mut core.server.clients);
     }
 
     pub(super) fn handle_timeouts(&mut self, core: &mut Core) {
@@ -103,7 +103,7 @@ fn serve_key(core: &mut Core, name: &KeyName) {
 fn value_type(core: &mut Core, name: &KeyName) -> Option<ValueType> {
     let now_ms = core.server.now.unix_ms();
     let keys = Keys::new(&mut core.keyspace, name.db, now_ms, false);
-    keys.find_unexpired(&name.hashed()).map(|entry| entry.value_type())
+    keys.find_unexpired(&name.as_hashed_key()).map(|entry| entry.value_type())
 }
 
 /// Retries a blocked client's command, which may block again.
@@ -115,13 +115,13 @@ fn retry_command(core: &mut Core, key: ClientKey) {
         // A killed client would consume data that it cannot receive, and would hold up other clients until it
         // is closed.
         core.server.blocking.unblock(&mut core.server.changes, &mut client.session);
-    } else if client.session.waiting == Waiting::Keys
+    } else if client.session.waiting == WaitReason::Keys
         && let Some(length) = client.pending_request_len
     {
-        client.session.waiting = Waiting::No;
+        client.session.waiting = WaitReason::No;
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
-        if !core.server.confirms_reads() {
+        if !core.server.defers_read_replies() {
             // Changes are not tracked by slot, but a woken read still waits for the durability of the write that woke it.
             client.session.revealed_offset = core.server.stream.log.end();
         }
@@ -130,7 +130,7 @@ fn retry_command(core: &mut Core, key: ClientKey) {
             drop_request(&mut client);
         }
     }
-    put_back(core, client);
+    return_client(core, client);
 }
 
 /// Resumes a suspended long-running script for another time slice.
@@ -138,7 +138,7 @@ fn retry_command(core: &mut Core, key: ClientKey) {
 pub(super) fn resume_script(core: &mut Core, key: ClientKey) {
     let Some(mut client) = core.server.clients.take(key) else { return };
     if let Some(length) = client.pending_request_len {
-        client.session.waiting = Waiting::No;
+        client.session.waiting = WaitReason::No;
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
         let outcome = dispatch::resume(core, &mut client.session, &mut client.reply, args, &prepared);
@@ -146,10 +146,10 @@ pub(super) fn resume_script(core: &mut Core, key: ClientKey) {
             drop_request(&mut client);
         }
     }
-    if client.session.waiting == Waiting::Script {
+    if client.session.waiting == WaitReason::Script {
         core.server.clients.put(client)
     } else {
-        put_back(core, client)
+        return_client(core, client)
     }
 }
 
@@ -159,18 +159,18 @@ fn unblock(core: &mut Core, key: ClientKey, release: UnblockReason) {
         return;
     };
     // A client that is now waiting for something else detects the timeout from its deadline.
-    if client.session.waiting == Waiting::Keys {
-        client.session.waiting = Waiting::No;
+    if client.session.waiting == WaitReason::Keys {
+        client.session.waiting = WaitReason::No;
         write_unblock_reply(core, &mut client, release);
         core.server.blocking.unblock(&mut core.server.changes, &mut client.session);
         drop_request(&mut client);
     }
-    put_back(core, client);
+    return_client(core, client);
 }
 
 fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockReason) {
     let entry = client.pending_request_len.and_then(|length| {
-        core.server.command(&client.session, client.parser.args(&client.input[..length]).get(0))
+        core.server.lookup_command(&client.session, client.parser.args(&client.input[..length]).get(0))
     });
     let (mark, start) = (client.reply.mark(), client.reply.queue.len());
     let failed = release != UnblockReason::TimedOut;
@@ -179,7 +179,7 @@ fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockRea
             UnblockReason::RoleChanged => {
                 "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
             }
-            _ => UNBLOCKED,
+            _ => UNBLOCKED_ERROR,
         });
         core.server.stats.count_error(b"UNBLOCKED");
     } else {
@@ -219,8 +219,8 @@ fn drop_request(client: &mut Client) {
 
 /// Returns a client to the table. Its reply is sent and its next requests are run after the running client's
 /// requests.
-fn put_back(core: &mut Core, client: Box<Client>) {
+fn return_client(core: &mut Core, client: Box<Client>) {
     let key = client.key;
     core.server.clients.put(client);
-    core.server.clients.touch(key);
+    core.server.clients.schedule_processing(key);
 }

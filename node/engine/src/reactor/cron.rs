@@ -6,9 +6,9 @@ use std::os::fd::OwnedFd;
 use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 
 use super::Reactor;
-use crate::clients::{SessionFlags, Waiting};
+use crate::clients::{SessionFlags, WaitReason};
 use crate::clock::monotonic_us;
-use crate::server::{BUSY_INTERVAL_MS, Core, Pace};
+use crate::server::{BUSY_INTERVAL_MS, Core, NextTick};
 
 /// The periodic housekeeping timer.
 #[derive(Debug)]
@@ -28,11 +28,11 @@ impl Ticker {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let timer = rustix::time::timerfd_create(TimerfdClockId::Monotonic, flags)?;
         let mut ticker = Self { timer, interval_ms: 0, clients_checked_us: 0 };
-        ticker.set(regular_interval_ms(hz))?;
+        ticker.set_interval(regular_interval_ms(hz))?;
         Ok(ticker)
     }
 
-    pub fn set(&mut self, interval_ms: u64) -> io::Result<()> {
+    pub fn set_interval(&mut self, interval_ms: u64) -> io::Result<()> {
         if interval_ms == self.interval_ms {
             return Ok(());
         }
@@ -54,8 +54,8 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the timerfd cannot be set.
-    pub fn tick_soon(&mut self) -> io::Result<()> {
-        self.ticker.set(BUSY_INTERVAL_MS)
+    pub fn schedule_early_tick(&mut self) -> io::Result<()> {
+        self.ticker.set_interval(BUSY_INTERVAL_MS)
     }
 
     /// Handles one tick of the housekeeping timer.
@@ -64,16 +64,16 @@ impl Reactor {
         let _ = rustix::io::read(&self.ticker.timer, &mut [0u8; 8]);
         let regular_ms = regular_interval_ms(core.server.config.hz);
         let start_us = monotonic_us();
-        self.ticker.set(match core.tick() {
-            Pace::Regular => regular_ms,
-            Pace::Busy => regular_ms.min(BUSY_INTERVAL_MS),
+        self.ticker.set_interval(match core.tick() {
+            NextTick::Regular => regular_ms,
+            NextTick::Busy => regular_ms.min(BUSY_INTERVAL_MS),
         })?;
         // There may be many clients, so check them at most `hz` times per second even when ticks are faster.
         let now_us = core.server.now.monotonic_us;
         if now_us.saturating_sub(self.ticker.clients_checked_us) >= regular_ms * 900 {
             self.ticker.clients_checked_us = now_us;
             core.replication_tick();
-            Self::close_idle(core);
+            Self::close_idle_clients(core);
             self.close_stalled_handshakes(core);
             core.server.reload_tls_if_changed();
             core.server.enforce_output_limits();
@@ -85,7 +85,7 @@ impl Reactor {
     }
 
     /// Closes clients that have been idle for longer than `timeout`.
-    fn close_idle(core: &mut Core) {
+    fn close_idle_clients(core: &mut Core) {
         if core.server.config.timeout <= 0 {
             return;
         }
@@ -95,7 +95,7 @@ impl Reactor {
             .server
             .clients
             .others()
-            .filter(|client| matches!(client.session.waiting, Waiting::No | Waiting::Output))
+            .filter(|client| matches!(client.session.waiting, WaitReason::No | WaitReason::Output))
             .filter(|client| {
                 !client.session.flags.intersects(
                     SessionFlags::MONITOR

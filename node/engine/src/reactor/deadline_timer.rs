@@ -43,7 +43,7 @@ impl DeadlineTimer {
     }
 
     /// Resets the timer after it has fired.
-    pub fn fired(&mut self) {
+    pub fn reset_after_firing(&mut self) {
         // Reading resets the timerfd. An error only means that it was already read.
         let _ = rustix::io::read(&self.timer, &mut [0u8; 8]);
         self.armed_us = None;

@@ -7,7 +7,7 @@ use crate::testing::TestServer;
 /// After the first tick, the next one is a second away.
 const HZ: i64 = 1;
 /// Deadlines have millisecond resolution, so a TTL of 150 ms may end up to 1 ms early.
-const DEADLINE: Duration = Duration::from_millis(149);
+const EARLIEST_EXPIRY: Duration = Duration::from_millis(149);
 
 #[test]
 fn expiry_notifications_are_sent_between_ticks() {
@@ -25,6 +25,6 @@ fn expiry_notifications_are_sent_between_ticks() {
         received += &listener.received();
     }
     let elapsed = start.elapsed();
-    assert!(elapsed >= DEADLINE && elapsed < Duration::from_millis(900), "{elapsed:?}");
+    assert!(elapsed >= EARLIEST_EXPIRY && elapsed < Duration::from_millis(900), "{elapsed:?}");
     assert_eq!(host.core.keyspace.total_len(), 1);
 }

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::Reactor;
-use super::connection::Closed;
+use super::connection::ConnectionClosed;
 use super::poll::Event;
 use crate::clients::{Client, ClientKey, SessionFlags};
 use crate::clock::{ticks, ticks_to_us};
@@ -32,7 +32,7 @@ pub(super) struct PendingHandshakes {
 impl Reactor {
     /// Starts protocol detection for a newly accepted client. Its first byte distinguishes TLS from
     /// plaintext.
-    pub(super) fn begin_detection(&mut self, core: &mut Core, key: ClientKey, transport: Transport) {
+    pub(super) fn begin_protocol_detection(&mut self, core: &mut Core, key: ClientKey, transport: Transport) {
         if let Some(client) = core.server.clients.get_mut(key) {
             client.transport = transport;
             self.handshakes.started.push_back((key, core.server.now.monotonic_us));
@@ -42,7 +42,7 @@ impl Reactor {
     /// Restarts protocol detection after a relay's handshake, for the relayed client. Plaintext from that
     /// client has crossed the network, so the policy for remote hosts applies.
     #[cold]
-    pub(super) fn begin_relayed_detection(&mut self, core: &Core, client: &mut Client) {
+    pub(super) fn detect_relayed_protocol(&mut self, core: &Core, client: &mut Client) {
         if !client.session.flags.contains(SessionFlags::RELAY_HANDSHAKE_DONE) || !client.has_sent_all() {
             return;
         }
@@ -61,7 +61,11 @@ impl Reactor {
     /// Reads from a client in its handshake if this batch's budget allows. Otherwise epoll reports the socket
     /// again.
     #[cold]
-    pub(super) fn read_handshake(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn read_handshake(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+    ) -> Result<(), ConnectionClosed> {
         let batch = core.server.stats.batches;
         if self.handshakes.batch != batch {
             (self.handshakes.batch, self.handshakes.spent_ticks) = (batch, 0);
@@ -83,10 +87,10 @@ impl Reactor {
 
     /// Serves the clients that have decrypted input which did not fit into the last read.
     #[inline]
-    pub(super) fn serve_unread_clients(&mut self, core: &mut Core) {
+    pub(super) fn serve_buffered_tls_input(&mut self, core: &mut Core) {
         if !self.unread.is_empty() {
             for key in std::mem::take(&mut self.unread) {
-                self.client_ready(core, key, Event::input(key));
+                self.handle_client_event(core, key, Event::synthetic_readable(key));
             }
         }
     }

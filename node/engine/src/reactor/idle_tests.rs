@@ -8,7 +8,7 @@ use crate::testing::{TempDir, TestClient, TestServer};
 /// Housekeeping ticks per second.
 const HZ: i64 = 500;
 /// The number of event-loop iterations to time.
-const TURNS: u32 = 25;
+const TIMED_ITERATIONS: u32 = 25;
 /// Long enough for every deadline in the workloads to pass.
 const SETTLE_TIME: Duration = Duration::from_millis(1_050);
 
@@ -87,13 +87,13 @@ fn extra_scenarios(scratch: &TempDir) -> Vec<Scenario> {
     let mut wire = subscribed.host.connect();
     subscribed.host.run(&mut wire, "SUBSCRIBE a\nSSUBSCRIBE s");
     acknowledge_all(&mut subscribed.host);
-    subscribed.host.turn();
+    subscribed.host.run_until_idle();
     subscribed._clients.push(wire);
     let mut ended = Scenario::run("a half-closed client", TestServer::standalone(), &["SETRANGE k 900000 x"]);
     let mut wire = ended.host.connect();
     wire.send("GET k\nGET k\nGET k\nGET k");
     wire.shutdown_write();
-    ended.host.turn();
+    ended.host.run_until_idle();
     ended._clients.push(wire);
     vec![
         Scenario::run("a save", in_scratch(), &["SET k v\nSAVE\nBGSAVE"]),
@@ -119,11 +119,15 @@ fn idle_node_wakes_no_more_often_than_its_timer_ticks() {
     let interval = Duration::from_millis(1_000 / HZ as u64);
     let spinning = all.iter_mut().filter_map(|scenario| {
         let start = Instant::now();
-        (0..TURNS).for_each(|_| scenario.host.wait());
+        (0..TIMED_ITERATIONS).for_each(|_| scenario.host.wait());
         let elapsed = start.elapsed();
         // Missed ticks are coalesced, so a busy machine can only make this take longer.
-        (elapsed < interval * (TURNS - 1) * 3 / 4).then(|| format!("{}: {elapsed:?}", scenario.name))
+        (elapsed < interval * (TIMED_ITERATIONS - 1) * 3 / 4)
+            .then(|| format!("{}: {elapsed:?}", scenario.name))
     });
     let spinning: Vec<String> = spinning.collect();
-    assert!(spinning.is_empty(), "{TURNS} event-loop iterations finished too quickly after {spinning:#?}");
+    assert!(
+        spinning.is_empty(),
+        "{TIMED_ITERATIONS} event-loop iterations finished too quickly after {spinning:#?}"
+    );
 }

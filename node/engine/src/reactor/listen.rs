@@ -79,14 +79,14 @@ impl Reactor {
     fn prepare_to_listen(&mut self, core: &mut Core) -> i32 {
         let config = &mut core.server.config;
         config.maxclients = raise_descriptor_limit(config.maxclients as u64) as i64;
-        self.reserve.fill();
+        self.reserve.reserve();
         config.tcp_backlog.clamp(1, i64::from(i32::MAX)) as i32
     }
 
     /// Closes the listening sockets.
     pub fn stop_listening(&mut self) {
         self.listeners.clear();
-        self.release_plain();
+        self.close_plain_sockets();
         self.socket_files.clear();
     }
 
@@ -137,7 +137,7 @@ impl Reactor {
                             client.use_memcached(db);
                         }
                         if !transport.is_plaintext() {
-                            self.begin_detection(core, key, transport);
+                            self.begin_protocol_detection(core, key, transport);
                         }
                     }
                 }
@@ -147,7 +147,7 @@ impl Reactor {
                     if let Ok(socket) = net::accept_with(listener, flags) {
                         reject_connection(core, &socket, MAX_CLIENTS_ERROR, Some(protocol));
                     }
-                    self.reserve.fill();
+                    self.reserve.reserve();
                 }
                 // The connection was aborted or the queue is empty; continue serving other clients.
                 Err(_) => return,

@@ -1,10 +1,10 @@
 //! Parses pipelined requests ahead of execution so that their cache misses overlap.
 
-use super::READ_BYTES;
+use super::READ_BYTES_MAX;
 use super::protocol::WireProtocol;
 use crate::clients::{Client, SessionFlags};
 use crate::command_table::Flags;
-use crate::dispatch::{self, Prepared};
+use crate::dispatch::{self, PreparedRequest};
 use crate::memory_limit;
 use crate::resp::{Args, Parser, Progress, ProtocolError, RequestLimits};
 use crate::server::Core;
@@ -19,12 +19,12 @@ struct Request {
     parser: Parser,
     start: usize,
     end: usize,
-    prepared: Option<Prepared>,
+    prepared: Option<PreparedRequest>,
 }
 
 /// The state of the input after the parsed requests.
 #[derive(Debug)]
-pub(super) enum Remainder {
+pub(super) enum RemainingInput {
     /// More complete requests may follow.
     More,
     /// An incomplete request follows. This byte range must be retained.
@@ -62,7 +62,9 @@ fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
         return client.parser.large_capacity_bytes() > 0;
     }
     let name = client.parser.args(bytes).iter_from(0).next();
-    let Some(entry) = name.and_then(|name| core.server.command(&client.session, name)) else { return false };
+    let Some(entry) = name.and_then(|name| core.server.lookup_command(&client.session, name)) else {
+        return false;
+    };
     let flags = entry.spec.flags;
     let is_writing_script = flags.contains(Flags::NO_MANDATORY_KEYS) && !flags.contains(Flags::READONLY);
     // The payload of RESTORE is decoded and then freed. Charging it as well would halve the largest value that can be restored.
@@ -78,7 +80,7 @@ impl Lookahead {
         client: &mut Client,
         bytes: &[u8],
         at: usize,
-    ) -> Remainder {
+    ) -> RemainingInput {
         let mut at = at;
         self.len = 0;
         let limits = RequestLimits {
@@ -91,25 +93,25 @@ impl Lookahead {
         let requests_max = if limits.unauthenticated { 1 } else { LOOKAHEAD_REQUESTS };
         while self.len < requests_max {
             if let Some(consumed) = client.pending_request_len.take() {
-                self.take(client, at, at + consumed);
+                self.take_request(client, at, at + consumed);
                 at += consumed;
                 continue;
             }
-            match D::advance(&mut client.parser, &bytes[at..], &limits) {
+            match D::advance_parser(&mut client.parser, &bytes[at..], &limits) {
                 Ok(Progress::Complete { consumed }) => {
-                    self.take(client, at, at + consumed);
+                    self.take_request(client, at, at + consumed);
                     at += consumed;
                 }
                 Ok(Progress::Incomplete { keep }) => {
-                    let is_long = keep >= READ_BYTES || client.parser.large_capacity_bytes() > 0;
+                    let is_long = keep >= READ_BYTES_MAX || client.parser.large_capacity_bytes() > 0;
                     client.long_request_stores =
                         is_long.then(|| may_store_arguments(core, client, &bytes[at..]));
-                    return self.prepare::<D>(core, client, bytes, Remainder::Partial(at..at + keep));
+                    return self.prepare::<D>(core, client, bytes, RemainingInput::Partial(at..at + keep));
                 }
-                Err(error) => return self.prepare::<D>(core, client, bytes, Remainder::Error(error)),
+                Err(error) => return self.prepare::<D>(core, client, bytes, RemainingInput::Error(error)),
             }
         }
-        self.prepare::<D>(core, client, bytes, Remainder::More)
+        self.prepare::<D>(core, client, bytes, RemainingInput::More)
     }
 
     /// Returns the number of parsed requests.
@@ -119,13 +121,13 @@ impl Lookahead {
 
     /// Returns a request's arguments and prepared data, or `None` for an empty line.
     #[inline]
-    pub fn get<'a>(&'a self, index: usize, bytes: &'a [u8]) -> Option<(Args<'a>, &'a Prepared)> {
+    pub fn get<'a>(&'a self, index: usize, bytes: &'a [u8]) -> Option<(Args<'a>, &'a PreparedRequest)> {
         let request = &self.requests[index];
         Some((request.parser.args(&bytes[request.start..]), request.prepared.as_ref()?))
     }
 
     /// Returns the offset at which a request ends.
-    pub fn end(&self, index: usize) -> usize {
+    pub fn request_end(&self, index: usize) -> usize {
         self.requests[index].end
     }
 
@@ -151,7 +153,7 @@ impl Lookahead {
 
     /// Takes the completed request from the client by swapping its parser with an empty one.
     #[inline(always)]
-    fn take(&mut self, client: &mut Client, start: usize, end: usize) {
+    fn take_request(&mut self, client: &mut Client, start: usize, end: usize) {
         if self.len == self.requests.len() {
             self.requests.push(Request { parser: Parser::default(), start, end, prepared: None });
         }
@@ -167,8 +169,8 @@ impl Lookahead {
         core: &Core,
         client: &Client,
         bytes: &[u8],
-        rest: Remainder,
-    ) -> Remainder {
+        rest: RemainingInput,
+    ) -> RemainingInput {
         for request in &mut self.requests[..self.len] {
             let args = request.parser.args(&bytes[request.start..]);
             if !args.is_empty() {

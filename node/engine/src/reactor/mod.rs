@@ -43,7 +43,7 @@ use handshake::PendingHandshakes;
 use links::Links;
 use listen::Listener;
 use lookahead::Lookahead;
-pub(crate) use plain_port::plain_clients_len;
+pub(crate) use plain_port::count_plain_clients;
 use plain_port::{PlainPort, is_drained};
 use poll::{Event, Poll, Source};
 use socket_file::SocketFile;
@@ -52,7 +52,7 @@ pub use socket_file::SocketPermissions;
 /// How long subscription announcements for other nodes are batched while there is traffic.
 const ANNOUNCE_DELAY_US: u64 = 1_000;
 /// Maximum number of bytes per socket read.
-const READ_BYTES: usize = 64 << 10;
+const READ_BYTES_MAX: usize = 64 << 10;
 
 /// The event loop: its sockets, its timers and the buffers that clients share.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl Reactor {
             reserve: SpareFd::default(),
             watched: Vec::new(),
             events: Vec::new(),
-            read_buffer: vec![0; READ_BYTES],
+            read_buffer: vec![0; READ_BYTES_MAX],
             spare_reply: None,
             lookahead: Lookahead::default(),
             yielded: Vec::new(),
@@ -179,23 +179,23 @@ impl Reactor {
             let deferred = std::mem::take(&mut self.yielded);
             let mut traffic = !deferred.is_empty() || !self.unread.is_empty() || self.links.has_unread();
             self.serve_unread_links(core);
-            self.serve_unread_clients(core);
+            self.serve_buffered_tls_input(core);
             if core.server.pressure.was_high() {
                 // Start at a random event, so that clients skipped under memory pressure are not starved.
-                let first = core.server.rng.below(count.max(1) as u64) as usize;
+                let first = core.server.rng.next_below(count.max(1) as u64) as usize;
                 events[..count].rotate_left(first);
             }
             let mut python_ready = false;
             for event in &events[..count] {
                 traffic |= !matches!(event.source(), Source::Timer | Source::Deadline | Source::Waker);
                 match event.source() {
-                    Source::Client(key) => self.client_ready(core, key, *event),
+                    Source::Client(key) => self.handle_client_event(core, key, *event),
                     Source::Listener(index) => self.accept(core, index),
                     Source::Timer => self.tick(core)?,
                     Source::Deadline => {
-                        self.deadline_timer.fired();
-                        if core.expire_slice() {
-                            self.tick_soon()?;
+                        self.deadline_timer.reset_after_firing();
+                        if core.run_expire_slice() {
+                            self.schedule_early_tick()?;
                         }
                     }
                     Source::Waker => {
@@ -205,14 +205,14 @@ impl Reactor {
                     }
                     Source::Python => python_ready = true,
                     Source::Aof => core.handle_aof_events(),
-                    Source::Link(number) => self.link_ready(core, number, *event),
+                    Source::Link(number) => self.handle_link_event(core, number, *event),
                 }
             }
             self.events = events;
-            self.resume_yielded(core, &deferred);
-            core.sync_if_due();
+            self.resume_yielded_clients(core, &deferred);
+            core.start_full_sync_if_due();
             core.save_if_scheduled();
-            let more_snapshot = core.snapshot_turn(traffic) | core.export_turn(traffic);
+            let more_snapshot = core.advance_snapshot(traffic) | core.advance_export(traffic);
             self.run_script_slice(core);
             self.finish_batch(core)?;
             let batch_us = monotonic_us().saturating_sub(batch_start_us);
@@ -227,7 +227,7 @@ impl Reactor {
             if python_ready
                 || changed
                 || has_events
-                || core.server.control.has_outgoing()
+                || core.server.control.has_unfetched_requests()
                 || !(traffic || more)
             {
                 core.server.flush_aof();
@@ -243,7 +243,7 @@ impl Reactor {
             }
             lingers = !has_announcements && !more;
             if lingers {
-                self.limit_lingering(core, start_us.saturating_add(budget_us))?;
+                self.arm_turn_deadline(core, start_us.saturating_add(budget_us))?;
             }
         }
     }
@@ -253,7 +253,7 @@ impl Reactor {
     /// The epoll wait itself has no timeout. A timeout shorter than the kernel's tick would reprogram the CPU
     /// timer twice per request, which in a virtual machine costs as much as the request itself.
     #[inline]
-    fn limit_lingering(&mut self, core: &Core, end_us: u64) -> io::Result<()> {
+    fn arm_turn_deadline(&mut self, core: &Core, end_us: u64) -> io::Result<()> {
         let hand_over_us = core.server.aof.flush_deadline_us(&core.server.stream.log);
         self.deadline_timer.arm(Some(hand_over_us.map_or(end_us, |due_us| due_us.min(end_us))))
     }
@@ -306,11 +306,11 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.
-    pub fn topology_changed(&mut self, core: &mut Core) -> io::Result<()> {
+    pub fn on_topology_changed(&mut self, core: &mut Core) -> io::Result<()> {
         core.set_now(Now::read());
         if core.server.identity.cluster {
             self.redirect_blocked(core);
-            core.server.unsubscribe_lost_shards();
+            core.server.unsubscribe_moved_channels();
         }
         self.run_post_batch(core)
     }

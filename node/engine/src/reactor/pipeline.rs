@@ -1,10 +1,10 @@
 //! Runs a client's pipelined commands until the client must wait or its time slice ends.
 
 use super::Reactor;
-use super::connection::Closed;
-use super::lookahead::{Lookahead, Remainder};
+use super::connection::ConnectionClosed;
+use super::lookahead::{Lookahead, RemainingInput};
 use super::protocol::{Memcached, MemcachedBinary, Redis, WireProtocol};
-use crate::clients::{Client, Session, SessionFlags, Waiting};
+use crate::clients::{Client, Session, SessionFlags, WaitReason};
 use crate::clock::{ticks, ticks_to_us};
 use crate::commands::Outcome;
 use crate::resp::memcached_binary::REQUEST_MAGIC;
@@ -17,26 +17,30 @@ const CLIENT_TIME_SLICE_US: f64 = 300.0;
 
 impl Reactor {
     /// Runs the client's buffered input, then sends its replies.
-    pub(super) fn process_input(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn process_input(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+    ) -> Result<(), ConnectionClosed> {
         if client.session.flags.contains(SessionFlags::PRIMARY) {
             // The primary's buffer only ever holds an incomplete command.
             return self.flush_and_finish(core, client);
         }
-        if client.session.waiting == Waiting::Output {
+        if client.session.waiting == WaitReason::Output {
             if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes / 2 {
                 return Ok(());
             }
-            client.session.waiting = Waiting::No;
+            client.session.waiting = WaitReason::No;
         }
         self.run_input(core, client)?;
         self.flush_and_finish(core, client)
     }
 
-    pub(super) fn run_input(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn run_input(&mut self, core: &mut Core, client: &mut Client) -> Result<(), ConnectionClosed> {
         if client.input.is_empty() && client.backlog.is_empty() {
             return Ok(());
         }
-        core.server.clients.buffers.count(client);
+        core.server.clients.buffers.update_client(client);
         let mut input = std::mem::take(&mut client.input);
         let remaining = self.run(core, client, &input)?;
         input.truncate(remaining.end);
@@ -44,7 +48,7 @@ impl Reactor {
         if !input.is_empty() {
             client.input = input;
         }
-        if client.session.waiting == Waiting::No
+        if client.session.waiting == WaitReason::No
             && !client.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY)
             && let Some(next) = client.backlog.pop()
         {
@@ -65,7 +69,7 @@ impl Reactor {
         core: &mut Core,
         client: &mut Client,
         bytes: &[u8],
-    ) -> Result<std::ops::Range<usize>, Closed> {
+    ) -> Result<std::ops::Range<usize>, ConnectionClosed> {
         core.refresh_time();
         if let Some(spare) = self.spare_reply.take() {
             client.reply.queue.lend_buffer(spare);
@@ -89,7 +93,7 @@ impl Reactor {
         client: &mut Client,
         bytes: &[u8],
         lookahead: &mut Lookahead,
-    ) -> Result<std::ops::Range<usize>, Closed> {
+    ) -> Result<std::ops::Range<usize>, ConnectionClosed> {
         // The first byte of a connection selects the protocol.
         if client.session.is_before_first_request && bytes.first() == Some(&REQUEST_MAGIC) {
             client.session.is_before_first_request = false;
@@ -109,18 +113,18 @@ impl Reactor {
         client: &mut Client,
         bytes: &[u8],
         lookahead: &mut Lookahead,
-    ) -> Result<std::ops::Range<usize>, Closed> {
+    ) -> Result<std::ops::Range<usize>, ConnectionClosed> {
         let (mut at, start) = (0, ticks());
-        while client.session.waiting == Waiting::No {
+        while client.session.waiting == WaitReason::No {
             let rest = lookahead.parse::<D>(core, client, bytes, at);
             if core.server.hot_keys.sampler.is_due(lookahead.len()) {
                 count_keys::<D>(core, &client.session, lookahead, bytes);
             }
             for index in 0..lookahead.len() {
-                if index > 0 && client.session.waiting == Waiting::No && is_time_slice_over(start) {
+                if index > 0 && client.session.waiting == WaitReason::No && is_time_slice_over(start) {
                     self.yield_client(client);
                 }
-                if client.session.waiting != Waiting::No {
+                if client.session.waiting != WaitReason::No {
                     // Discard the parser's progress. The remaining input is retained and will be parsed
                     // again.
                     client.parser.reset();
@@ -130,14 +134,14 @@ impl Reactor {
                     let outcome = D::run(core, &mut client.session, &mut client.reply, args, prepared);
                     self.serve_blocked(core);
                     if outcome == Outcome::Postponed {
-                        if client.session.waiting == Waiting::Turn {
+                        if client.session.waiting == WaitReason::Turn {
                             self.yielded.push(client.key);
                         }
                         client.parser.reset();
                         return Ok(lookahead.postpone(client, index)..bytes.len());
                     }
                 }
-                at = lookahead.end(index);
+                at = lookahead.request_end(index);
                 if client.session.flags.intersects(SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::KILLED) {
                     return Ok(bytes.len()..bytes.len());
                 }
@@ -145,13 +149,17 @@ impl Reactor {
             }
             lookahead.clear();
             match rest {
-                Remainder::More if client.session.waiting == Waiting::No && is_time_slice_over(start) => {
+                RemainingInput::More
+                    if client.session.waiting == WaitReason::No && is_time_slice_over(start) =>
+                {
                     self.yield_client(client);
                 }
-                Remainder::More => {}
-                Remainder::Partial(retained) if client.session.waiting == Waiting::No => return Ok(retained),
-                Remainder::Partial(_) => client.parser.reset(),
-                Remainder::Error(ProtocolError(text)) => {
+                RemainingInput::More => {}
+                RemainingInput::Partial(retained) if client.session.waiting == WaitReason::No => {
+                    return Ok(retained);
+                }
+                RemainingInput::Partial(_) => client.parser.reset(),
+                RemainingInput::Error(ProtocolError(text)) => {
                     client.reply.error_bytes(&[b"ERR ", text.as_ref()].concat());
                     core.server.stats.count_error(b"ERR");
                     client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
@@ -165,18 +173,18 @@ impl Reactor {
     /// Suspends the client until the other clients have been served.
     #[cold]
     fn yield_client(&mut self, client: &mut Client) {
-        client.session.waiting = Waiting::Turn;
+        client.session.waiting = WaitReason::Turn;
         self.yielded.push(client.key);
     }
 
     /// Applies backpressure: pauses the client if its unsent replies exceed the limit even after a flush.
     #[inline]
-    fn apply_backpressure(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    fn apply_backpressure(&mut self, core: &mut Core, client: &mut Client) -> Result<(), ConnectionClosed> {
         if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes {
             self.flush(core, client)?;
             if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes {
                 core.server.stats.clients_paused_for_output += 1;
-                client.session.waiting = Waiting::Output;
+                client.session.waiting = WaitReason::Output;
             }
         }
         Ok(())

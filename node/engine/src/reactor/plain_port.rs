@@ -12,12 +12,12 @@ use rustix::io::ioctl_fionread;
 use super::Reactor;
 use super::poll::Source;
 use crate::changes::UnblockReason;
-use crate::clients::{Client, ClientKey, SessionFlags, Waiting};
+use crate::clients::{Client, ClientKey, SessionFlags, WaitReason};
 use crate::clock::Now;
 use crate::server::Core;
 
 /// The listener index of the first plain-port socket.
-pub(super) const FIRST_INDEX: usize = 1 << 16;
+pub(super) const FIRST_LISTENER_INDEX: usize = 1 << 16;
 /// Maximum number of final reads from a client that is being drained. A client that keeps sending is then
 /// disconnected.
 const DRAIN_READS_MAX: usize = 64;
@@ -38,21 +38,21 @@ pub(super) struct PlainSocket {
 }
 
 impl PlainPort {
-    /// Returns the socket with this listener index, counted from [`FIRST_INDEX`].
+    /// Returns the socket with this listener index, counted from [`FIRST_LISTENER_INDEX`].
     pub fn socket(&self, index: usize) -> Option<&PlainSocket> {
-        self.sockets.get(index.checked_sub(FIRST_INDEX)?)
+        self.sockets.get(index.checked_sub(FIRST_LISTENER_INDEX)?)
     }
 }
 
 impl Reactor {
-    /// Adds a socket that is already listening. No connection is accepted until [`Reactor::accept_plain`] is
+    /// Adds a socket that is already listening. No connection is accepted until [`Reactor::set_plain_accepting`] is
     /// called. If `memcached` is set, its clients use the memcached protocol with that database.
-    pub fn hold_plain(&mut self, socket: OwnedFd, memcached: Option<usize>) {
+    pub fn add_plain_socket(&mut self, socket: OwnedFd, memcached: Option<usize>) {
         self.plain_port.sockets.push(PlainSocket { socket, memcached_db: memcached });
     }
 
     /// Closes this node's descriptors for the plain port. The other nodes keep theirs.
-    pub(super) fn release_plain(&mut self) {
+    pub(super) fn close_plain_sockets(&mut self) {
         for PlainSocket { socket, .. } in std::mem::take(&mut self.plain_port).sockets {
             // Other processes share the socket, so closing it would not remove it from epoll.
             self.poll.remove_before_close(&socket);
@@ -63,14 +63,14 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if a socket cannot be added to epoll.
-    pub fn accept_plain(&mut self, accepts: bool) -> io::Result<()> {
+    pub fn set_plain_accepting(&mut self, accepts: bool) -> io::Result<()> {
         let port = &mut self.plain_port;
         if port.accepts == accepts {
             return Ok(());
         }
         for (index, PlainSocket { socket, .. }) in port.sockets.iter().enumerate() {
             if accepts {
-                self.poll.add(socket, Source::Listener(FIRST_INDEX + index), true, false)?;
+                self.poll.add(socket, Source::Listener(FIRST_LISTENER_INDEX + index), true, false)?;
             } else {
                 self.poll.remove_before_close(socket);
             }
@@ -86,7 +86,7 @@ impl Reactor {
     /// # Errors
     /// Fails if a system call on epoll or on the deadline timer fails.
     pub fn begin_drain(&mut self, core: &mut Core) -> io::Result<()> {
-        self.accept_plain(false)?;
+        self.set_plain_accepting(false)?;
         core.set_now(Now::read());
         for key in plain_clients(core) {
             if let Some(client) = core.server.clients.get_mut(key) {
@@ -108,7 +108,7 @@ impl Reactor {
             self.drain_input(core, key);
             if let Some(mut client) = core.server.clients.take(key) {
                 let result = self.handle_eof(core, &mut client);
-                self.put_back(core, client, result);
+                self.return_or_close_client(core, client, result);
             }
         }
         self.run_post_batch(core)
@@ -119,7 +119,7 @@ impl Reactor {
     /// # Errors
     /// Fails if the deadline timer cannot be set.
     pub fn drop_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
-        self.accept_plain(false)?;
+        self.set_plain_accepting(false)?;
         for key in plain_clients(core) {
             core.server.clients.kill(key);
         }
@@ -131,19 +131,19 @@ impl Reactor {
         let mut reads = 0;
         while reads < DRAIN_READS_MAX {
             let Some(mut client) = core.server.clients.take(key) else { return };
-            if client.session.waiting == Waiting::Turn {
+            if client.session.waiting == WaitReason::Turn {
                 // Do not yield: this client will not be scheduled again.
-                client.session.waiting = Waiting::No;
+                client.session.waiting = WaitReason::No;
             }
             let has_more = has_more_input(&client);
             reads += usize::from(has_more);
             let result =
                 if has_more { self.read(core, &mut client) } else { self.process_input(core, &mut client) };
             let waiting = client.session.waiting;
-            self.put_back(core, client, result);
-            if waiting.depends_on_others() {
+            self.return_or_close_client(core, client, result);
+            if waiting.depends_on_other_clients() {
                 self.force_timeout(core, key);
-            } else if !has_more && waiting != Waiting::Turn {
+            } else if !has_more && waiting != WaitReason::Turn {
                 return;
             }
         }
@@ -151,7 +151,7 @@ impl Reactor {
 
     fn force_timeout(&mut self, core: &mut Core, key: ClientKey) {
         let Some(client) = core.server.clients.get(key) else { return };
-        if client.session.waiting.depends_on_others() {
+        if client.session.waiting.depends_on_other_clients() {
             let id = client.session.id;
             core.server.unblock_client(id, UnblockReason::TimedOut);
             self.serve_blocked(core);
@@ -161,7 +161,7 @@ impl Reactor {
 }
 
 /// Returns the number of clients connected through the plain port.
-pub fn plain_clients_len(core: &Core) -> usize {
+pub fn count_plain_clients(core: &Core) -> usize {
     core.server.clients.others().filter(|client| is_plain_port_client(client.session.flags)).count()
 }
 
@@ -170,7 +170,7 @@ pub fn plain_clients_len(core: &Core) -> usize {
 #[cold]
 pub(super) fn is_drained(client: &Client) -> bool {
     let session = &client.session;
-    session.waiting == Waiting::No
+    session.waiting == WaitReason::No
         && session.transaction.is_none()
         && client.input_bytes() == 0
         && !has_more_input(client)

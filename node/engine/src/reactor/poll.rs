@@ -10,13 +10,13 @@ use crate::clients::ClientKey;
 
 /// Maximum number of events per `epoll_wait` call.
 const EVENTS_MAX: usize = 256;
-const TIMER: u32 = u32::MAX;
-const LISTENER: u32 = u32::MAX - 1;
-const PYTHON: u32 = u32::MAX - 2;
-const DEADLINE: u32 = u32::MAX - 3;
-const WAKER: u32 = u32::MAX - 4;
-const AOF: u32 = u32::MAX - 5;
-const LINK: u32 = u32::MAX - 6;
+const TIMER_TOKEN: u32 = u32::MAX;
+const LISTENER_TOKEN: u32 = u32::MAX - 1;
+const PYTHON_TOKEN: u32 = u32::MAX - 2;
+const DEADLINE_TOKEN: u32 = u32::MAX - 3;
+const WAKER_TOKEN: u32 = u32::MAX - 4;
+const AOF_TOKEN: u32 = u32::MAX - 5;
+const LINK_TOKEN: u32 = u32::MAX - 6;
 
 /// The owner of a descriptor that is registered with epoll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +41,13 @@ impl Source {
     fn to_data(self) -> epoll::EventData {
         let key = match self {
             Self::Client(key) => key,
-            Self::Listener(number) => ClientKey { index: LISTENER, generation: number as u32 },
-            Self::Timer => ClientKey { index: TIMER, generation: 0 },
-            Self::Deadline => ClientKey { index: DEADLINE, generation: 0 },
-            Self::Python => ClientKey { index: PYTHON, generation: 0 },
-            Self::Waker => ClientKey { index: WAKER, generation: 0 },
-            Self::Aof => ClientKey { index: AOF, generation: 0 },
-            Self::Link(number) => ClientKey { index: LINK, generation: number },
+            Self::Listener(number) => ClientKey { index: LISTENER_TOKEN, generation: number as u32 },
+            Self::Timer => ClientKey { index: TIMER_TOKEN, generation: 0 },
+            Self::Deadline => ClientKey { index: DEADLINE_TOKEN, generation: 0 },
+            Self::Python => ClientKey { index: PYTHON_TOKEN, generation: 0 },
+            Self::Waker => ClientKey { index: WAKER_TOKEN, generation: 0 },
+            Self::Aof => ClientKey { index: AOF_TOKEN, generation: 0 },
+            Self::Link(number) => ClientKey { index: LINK_TOKEN, generation: number },
         };
         epoll::EventData::new_u64(key.to_u64())
     }
@@ -55,13 +55,13 @@ impl Source {
     fn from_data(data: epoll::EventData) -> Self {
         let key = ClientKey::from_u64(data.u64());
         match key.index {
-            TIMER => Self::Timer,
-            LISTENER => Self::Listener(key.generation as usize),
-            PYTHON => Self::Python,
-            DEADLINE => Self::Deadline,
-            WAKER => Self::Waker,
-            AOF => Self::Aof,
-            LINK => Self::Link(key.generation),
+            TIMER_TOKEN => Self::Timer,
+            LISTENER_TOKEN => Self::Listener(key.generation as usize),
+            PYTHON_TOKEN => Self::Python,
+            DEADLINE_TOKEN => Self::Deadline,
+            WAKER_TOKEN => Self::Waker,
+            AOF_TOKEN => Self::Aof,
+            LINK_TOKEN => Self::Link(key.generation),
             _ => Self::Client(key),
         }
     }
@@ -76,7 +76,7 @@ pub struct Event {
 
 impl Event {
     /// Creates a synthetic readable event for a client.
-    pub fn input(key: ClientKey) -> Self {
+    pub fn synthetic_readable(key: ClientKey) -> Self {
         Self { source: Source::Client(key), flags: epoll::EventFlags::IN }
     }
 
@@ -126,7 +126,7 @@ impl Poll {
     /// # Errors
     /// Fails if the descriptor cannot be polled.
     pub fn add(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
-        Ok(epoll::add(&self.fd, fd, source.to_data(), interest(read, write))?)
+        Ok(epoll::add(&self.fd, fd, source.to_data(), interest_flags(read, write))?)
     }
 
     /// Changes the events for which a descriptor is registered.
@@ -134,7 +134,7 @@ impl Poll {
     /// # Errors
     /// Fails if the descriptor is not registered.
     pub fn modify(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
-        Ok(epoll::modify(&self.fd, fd, source.to_data(), interest(read, write))?)
+        Ok(epoll::modify(&self.fd, fd, source.to_data(), interest_flags(read, write))?)
     }
 
     /// Deregisters a descriptor.
@@ -173,7 +173,7 @@ impl Poll {
     }
 }
 
-fn interest(read: bool, write: bool) -> epoll::EventFlags {
+fn interest_flags(read: bool, write: bool) -> epoll::EventFlags {
     let mut flags = epoll::EventFlags::empty();
     flags.set(epoll::EventFlags::IN | epoll::EventFlags::RDHUP, read);
     flags.set(epoll::EventFlags::OUT, write);

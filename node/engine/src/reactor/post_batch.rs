@@ -22,15 +22,15 @@ impl Reactor {
     /// and arms the timer for the next deadline.
     pub(super) fn finish_batch(&mut self, core: &mut Core) -> io::Result<()> {
         core.server.dispatch_changes(&mut core.keyspace);
-        core.server.release_deferred();
+        core.server.release_deferred_replies();
         self.handle_timeouts(core);
         self.serve_blocked(core);
         core.server.broadcast_invalidations();
-        core.server.deliver_all_pending();
+        core.server.deliver_pending_pushes();
         self.process_acknowledgements(core);
         loop {
-            self.flush_touched(core);
-            self.wake_sleepers(core);
+            self.flush_touched_clients(core);
+            self.wake_sleeping_clients(core);
             if core.server.aof_reload.is_some() {
                 self.reload_aof(core);
             }
@@ -40,7 +40,7 @@ impl Reactor {
             }
         }
         self.flush_links(core);
-        self.close_killed(core);
+        self.close_killed_clients(core);
         self.append_to_aof(core)?;
         self.deadline_timer.arm(core.server.blocking.next_deadline_us())?;
         self.deadline_timer.arm(core.server.deferred_clients.next_deadline_us())?;
@@ -54,7 +54,7 @@ impl Reactor {
         core.rewrite_if_scheduled();
         core.server.flush_aof_if_due();
         if !self.watches_aof
-            && let Some(fd) = core.server.aof.fd()
+            && let Some(fd) = core.server.aof.event_fd()
         {
             self.poll.add(&fd, Source::Aof, true, false)?;
             self.watches_aof = true;
@@ -63,14 +63,14 @@ impl Reactor {
     }
 
     /// Replies to the sleeping clients whose wake-up time has passed.
-    fn wake_sleepers(&mut self, core: &mut Core) {
+    fn wake_sleeping_clients(&mut self, core: &mut Core) {
         while let Some(key) = core.server.sleepers.pop_due(core.server.now.monotonic_us) {
             let Some(client) = core.server.clients.get_mut(key) else { continue };
             let flags = &mut client.session.flags;
-            if !flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL) {
+            if !flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::SKIP_CONTROL_REPLY) {
                 client.reply.ok();
             }
-            flags.remove(SessionFlags::REPLY_SKIP_CONTROL);
+            flags.remove(SessionFlags::SKIP_CONTROL_REPLY);
             self.resume_client(core, key);
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::clients::Session;
 use crate::commands::Outcome;
-use crate::dispatch::{self, Prepared};
+use crate::dispatch::{self, PreparedRequest};
 use crate::resp::{
     Args, Parser, Progress, ProtocolError, Reply, RequestLimits, advance_memcached, memcached_binary,
 };
@@ -14,10 +14,14 @@ pub(super) trait WireProtocol {
     fn string_bytes_max(core: &Core) -> u64;
 
     /// Continues parsing the request that starts at `bytes[0]`.
-    fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError>;
+    fn advance_parser(
+        parser: &mut Parser,
+        bytes: &[u8],
+        limits: &RequestLimits,
+    ) -> Result<Progress, ProtocolError>;
 
     /// Looks up a request's command and first key before it runs.
-    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared;
+    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest;
 
     /// Runs a request.
     fn run(
@@ -25,11 +29,17 @@ pub(super) trait WireProtocol {
         session: &mut Session,
         reply: &mut Reply,
         args: Args<'_>,
-        prepared: &Prepared,
+        prepared: &PreparedRequest,
     ) -> Outcome;
 
     /// Counts the keys of a sampled request that represents `weight` requests.
-    fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, weight: f64);
+    fn count_keys(
+        core: &mut Core,
+        session: &Session,
+        args: Args<'_>,
+        prepared: &PreparedRequest,
+        weight: f64,
+    );
 }
 
 /// The Redis protocol, RESP.
@@ -48,12 +58,16 @@ impl WireProtocol for Redis {
     }
 
     #[inline]
-    fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
+    fn advance_parser(
+        parser: &mut Parser,
+        bytes: &[u8],
+        limits: &RequestLimits,
+    ) -> Result<Progress, ProtocolError> {
         parser.advance(bytes, limits)
     }
 
     #[inline]
-    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
+    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
         dispatch::prepare(core, session, args)
     }
 
@@ -63,12 +77,18 @@ impl WireProtocol for Redis {
         session: &mut Session,
         reply: &mut Reply,
         args: Args<'_>,
-        prepared: &Prepared,
+        prepared: &PreparedRequest,
     ) -> Outcome {
         dispatch::run(core, session, reply, args, prepared)
     }
 
-    fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, weight: f64) {
+    fn count_keys(
+        core: &mut Core,
+        session: &Session,
+        args: Args<'_>,
+        prepared: &PreparedRequest,
+        weight: f64,
+    ) {
         dispatch::count_keys(core, session, args, prepared, weight);
     }
 }
@@ -80,12 +100,16 @@ impl WireProtocol for Memcached {
     }
 
     #[inline]
-    fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
+    fn advance_parser(
+        parser: &mut Parser,
+        bytes: &[u8],
+        limits: &RequestLimits,
+    ) -> Result<Progress, ProtocolError> {
         advance_memcached(parser, bytes, limits)
     }
 
     #[inline]
-    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
+    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
         dispatch::prepare_memcached(core, session, args)
     }
 
@@ -95,12 +119,18 @@ impl WireProtocol for Memcached {
         session: &mut Session,
         reply: &mut Reply,
         args: Args<'_>,
-        prepared: &Prepared,
+        prepared: &PreparedRequest,
     ) -> Outcome {
         dispatch::run_memcached(core, session, reply, args, prepared)
     }
 
-    fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, weight: f64) {
+    fn count_keys(
+        core: &mut Core,
+        session: &Session,
+        args: Args<'_>,
+        prepared: &PreparedRequest,
+        weight: f64,
+    ) {
         dispatch::count_memcached_keys(core, session, args, prepared, weight);
     }
 }
@@ -112,12 +142,16 @@ impl WireProtocol for MemcachedBinary {
     }
 
     #[inline]
-    fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
-        Ok(memcached_binary::advance(parser, bytes, limits))
+    fn advance_parser(
+        parser: &mut Parser,
+        bytes: &[u8],
+        limits: &RequestLimits,
+    ) -> Result<Progress, ProtocolError> {
+        Ok(memcached_binary::advance_parser(parser, bytes, limits))
     }
 
     #[inline]
-    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
+    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
         dispatch::prepare_memcached_binary(core, session, args)
     }
 
@@ -127,12 +161,18 @@ impl WireProtocol for MemcachedBinary {
         session: &mut Session,
         reply: &mut Reply,
         args: Args<'_>,
-        prepared: &Prepared,
+        prepared: &PreparedRequest,
     ) -> Outcome {
         dispatch::run_memcached_binary(core, session, reply, args, prepared)
     }
 
-    fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, weight: f64) {
+    fn count_keys(
+        core: &mut Core,
+        session: &Session,
+        args: Args<'_>,
+        prepared: &PreparedRequest,
+        weight: f64,
+    ) {
         dispatch::count_memcached_keys(core, session, args, prepared, weight);
     }
 }

@@ -6,28 +6,30 @@ use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags};
 
-use super::connection::Closed;
+use super::connection::ConnectionClosed;
 use super::handshake::log_tls_error;
-use super::{READ_BYTES, Reactor};
-use crate::clients::{Client, SessionFlags, Waiting};
+use super::{READ_BYTES_MAX, Reactor};
+use crate::clients::{Client, SessionFlags, WaitReason};
 use crate::dispatch::evict_for_input;
 use crate::server::Core;
 use crate::tls::{TLS_REQUIRED_ERROR, Transport};
 
 /// The minimum spare capacity in a client's input buffer before a read.
-const INPUT_STEP_BYTES: usize = 16 << 10;
+const INPUT_SPARE_BYTES_MIN: usize = 16 << 10;
 /// The maximum by which an input buffer grows at once.
-const GROWTH_BYTES_MAX: usize = 512 << 10;
+const INPUT_GROWTH_BYTES_MAX: usize = 512 << 10;
 
 impl Reactor {
     /// Reads from the socket once and runs the complete requests.
-    pub(super) fn read(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn read(&mut self, core: &mut Core, client: &mut Client) -> Result<(), ConnectionClosed> {
         if client.session.flags.intersects(SessionFlags::PRIMARY | SessionFlags::CLOSE_AFTER_REPLY) {
             // Input after QUIT is left in the socket.
             let is_upstream = client.session.flags.contains(SessionFlags::PRIMARY);
             return if is_upstream { self.read_upstream(core, client) } else { Ok(()) };
         }
-        if client.input.is_empty() && client.backlog.is_empty() && client.parser.large_in_progress().is_none()
+        if client.input.is_empty()
+            && client.backlog.is_empty()
+            && client.parser.pending_large_bulk().is_none()
         {
             let mut buffer = std::mem::take(&mut self.read_buffer);
             let result = match receive_into(client, &mut buffer) {
@@ -41,18 +43,19 @@ impl Reactor {
             self.read_buffer = buffer;
             return result;
         }
-        if client.parser.is_receiving_large() && core.server.pressure.is_high(core.server.now) {
+        if client.parser.is_receiving_large_bulk() && core.server.pressure.is_high(core.server.now) {
             // Under memory pressure, serve clients with smaller requests first. Epoll reports this socket
             // again in the next batch.
             return Ok(());
         }
         // A waiting client's buffer may hold unparsed bytes of a large argument, which must not be overtaken.
-        let must_queue = client.input.len() >= INPUT_STEP_BYTES || client.parser.is_receiving_large();
-        let waits = client.session.waiting != Waiting::No && must_queue;
+        let must_queue =
+            client.input.len() >= INPUT_SPARE_BYTES_MIN || client.parser.is_receiving_large_bulk();
+        let waits = client.session.waiting != WaitReason::No && must_queue;
         if waits || !client.backlog.is_empty() {
             return self.read_into_backlog(core, client);
         }
-        let count = match client.parser.large_in_progress() {
+        let count = match client.parser.pending_large_bulk() {
             Some((large, missing)) if missing > 0 && !client.transport.is_plaintext() => {
                 let capacity = (large.capacity() - large.len()).min(missing);
                 client
@@ -70,8 +73,9 @@ impl Reactor {
                 result
             }
             _ => {
-                let step_bytes = if client.parser.is_truncated() { READ_BYTES } else { client.input.len() };
-                reserve_input(&mut client.input, step_bytes.clamp(INPUT_STEP_BYTES, READ_BYTES));
+                let step_bytes =
+                    if client.parser.is_truncated() { READ_BYTES_MAX } else { client.input.len() };
+                reserve_input(&mut client.input, step_bytes.clamp(INPUT_SPARE_BYTES_MIN, READ_BYTES_MAX));
                 receive_append(&client.socket, &mut client.transport, &mut client.input)
             }
         };
@@ -83,7 +87,7 @@ impl Reactor {
 
     /// Reads input that cannot run yet into the client's backlog.
     #[cold]
-    fn read_into_backlog(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    fn read_into_backlog(&mut self, core: &mut Core, client: &mut Client) -> Result<(), ConnectionClosed> {
         let (socket, transport) = (&client.socket, &mut client.transport);
         let count = client.backlog.receive(|chunk| receive_append(socket, transport, chunk));
         match count {
@@ -100,7 +104,7 @@ impl Reactor {
         core: &mut Core,
         client: &mut Client,
         error: Errno,
-    ) -> Result<(), Closed> {
+    ) -> Result<(), ConnectionClosed> {
         if ignore_would_block(error).is_ok() {
             return Ok(());
         }
@@ -121,8 +125,8 @@ impl Reactor {
         core: &mut Core,
         client: &mut Client,
         count: usize,
-        body: impl FnOnce(&mut Self, &mut Core, &mut Client) -> Result<(), Closed>,
-    ) -> Result<(), Closed> {
+        body: impl FnOnce(&mut Self, &mut Core, &mut Client) -> Result<(), ConnectionClosed>,
+    ) -> Result<(), ConnectionClosed> {
         if count == 0 {
             return self.handle_eof(core, client);
         }
@@ -135,7 +139,7 @@ impl Reactor {
             client.input_bytes() + client.parser.received_bytes() + client.session.state_bytes();
         if buffered_bytes as u64 > core.server.config.client_query_buffer_limit {
             core.server.stats.query_buffer_limit_disconnections += 1;
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         evict_for_input(core, client);
         self.flush_and_finish(core, client)
@@ -159,7 +163,7 @@ pub(super) fn receive_into(client: &mut Client, buffer: &mut [u8]) -> Result<usi
 /// machine's memory.
 fn reserve_input(input: &mut Vec<u8>, bytes: usize) {
     if input.capacity() - input.len() < bytes {
-        input.reserve_exact(input.len().min(GROWTH_BYTES_MAX).max(bytes));
+        input.reserve_exact(input.len().min(INPUT_GROWTH_BYTES_MAX).max(bytes));
     }
 }
 
@@ -172,7 +176,7 @@ fn receive_append(socket: &OwnedFd, transport: &mut Transport, target: &mut Vec<
     transport.receive(socket, capacity, &mut |chunk| target.extend_from_slice(chunk))
 }
 
-/// Returns `Ok` for EAGAIN and EINTR, and `Closed` for any other error.
-pub(super) fn ignore_would_block(error: Errno) -> Result<(), Closed> {
-    if matches!(error, Errno::AGAIN | Errno::INTR) { Ok(()) } else { Err(Closed) }
+/// Returns `Ok` for EAGAIN and EINTR, and `ConnectionClosed` for any other error.
+pub(super) fn ignore_would_block(error: Errno) -> Result<(), ConnectionClosed> {
+    if matches!(error, Errno::AGAIN | Errno::INTR) { Ok(()) } else { Err(ConnectionClosed) }
 }

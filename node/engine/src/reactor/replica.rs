@@ -6,21 +6,21 @@ use rustix::io::Errno;
 use rustix::net::{self, SendAncillaryBuffer, SendFlags};
 
 use super::Reactor;
-use super::connection::Closed;
+use super::connection::ConnectionClosed;
 use crate::clients::{Client, ReplicaState, SessionFlags};
-use crate::replication::{measure_unsent, ping_padding};
+use crate::replication::{ping_padding, update_unsent_bytes};
 use crate::server::Core;
 use crate::tls::Transport;
 
 /// Maximum number of buffers per `sendmsg` call.
 const IO_SLICES_MAX: usize = 64;
 /// Maximum number of bytes sent to a replica before other clients are served again.
-const SENT_BYTES_MAX: u64 = 4 << 20;
+const BYTES_PER_FLUSH_MAX: u64 = 4 << 20;
 
 impl Reactor {
     /// Sends a replica the new part of the replication stream, directly from the log without copying.
     #[cold]
-    pub(super) fn flush_stream(core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn flush_stream(core: &mut Core, client: &mut Client) -> Result<(), ConnectionClosed> {
         let server = &mut core.server;
         let Some(link) = client.session.replica.as_deref_mut() else { return Ok(()) };
         if client.session.flags.contains(SessionFlags::KILLED) {
@@ -42,7 +42,7 @@ impl Reactor {
         }
         let log = &server.stream.log;
         let start_position = link.position;
-        while link.position < log.end() && link.position - start_position < SENT_BYTES_MAX {
+        while link.position < log.end() && link.position - start_position < BYTES_PER_FLUSH_MAX {
             let record = if link.supports_records { None } else { log.extended_commands.next(link.position) };
             let replaced = record.as_ref().map(|record| ping_padding((record.end - record.start) as usize));
             let slices: Vec<IoSlice<'_>> = match (&record, &replaced) {
@@ -52,11 +52,11 @@ impl Reactor {
                 _ => {
                     let length = record.map_or(u64::MAX, |record| record.start - link.position);
                     let slices = log.chunks_from(link.position).take(IO_SLICES_MAX);
-                    first_bytes(slices, length).map(IoSlice::new).collect()
+                    truncate_slices(slices, length).map(IoSlice::new).collect()
                 }
             };
             if slices.is_empty() {
-                return Err(Closed);
+                return Err(ConnectionClosed);
             }
             let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
             let result = match &mut client.transport {
@@ -70,11 +70,11 @@ impl Reactor {
                 }
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => break,
-                Err(_) => return Err(Closed),
+                Err(_) => return Err(ConnectionClosed),
             }
         }
         let sent = link.position - start_position;
-        measure_unsent(link, log);
+        update_unsent_bytes(link, log);
         server.stats.bytes_out += sent;
         server.stats.replication_bytes_out += sent;
         client.session.bytes_out += sent;
@@ -84,7 +84,7 @@ impl Reactor {
         let now_us = server.now.monotonic_us;
         if link.unsent_bytes > 0 && client.is_over_output_limit(&server.config, now_us) {
             server.record_output_limit_disconnect(client);
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         Ok(())
     }
@@ -110,8 +110,8 @@ impl Reactor {
             let Some(client) = core.server.clients.get_mut(key) else { continue };
             wait.finish(&mut client.session, reached);
             let flags = &mut client.session.flags;
-            let silent = flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL);
-            flags.remove(SessionFlags::REPLY_SKIP_CONTROL);
+            let silent = flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::SKIP_CONTROL_REPLY);
+            flags.remove(SessionFlags::SKIP_CONTROL_REPLY);
             if !silent {
                 wait.write_reply(&mut client.reply, reached);
             }
@@ -121,7 +121,7 @@ impl Reactor {
 }
 
 /// Truncates a sequence of slices to `length` bytes in total.
-fn first_bytes<'p>(
+fn truncate_slices<'p>(
     slices: impl Iterator<Item = &'p [u8]>,
     mut length: u64,
 ) -> impl Iterator<Item = &'p [u8]> {
@@ -141,7 +141,7 @@ mod tests {
     fn primary_with_replica() -> (TestServer, TestClient, String) {
         let mut host = TestServer::standalone();
         let Core { keyspace, server, .. } = &mut host.core;
-        server.begin_backlog(keyspace);
+        server.create_backlog(keyspace);
         server.config.output_limits = server.config.output_limits.updated_from("replica 1mb 0 0").unwrap();
         server.config.replication.backlog_bytes = 16 << 10;
         let id = server.replication.history.id.clone();
@@ -153,9 +153,9 @@ mod tests {
     /// Simulates a write command of `bytes` bytes.
     fn write(host: &mut TestServer, bytes: usize) {
         host.core.server.stream.log.append(&vec![b'x'; bytes]);
-        host.turn();
+        host.run_until_idle();
         host.core.server.enforce_output_limits();
-        host.turn();
+        host.run_until_idle();
     }
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
             let bytes = replica.received_bytes();
             assert!(!bytes.is_empty() && !bytes.ends_with(b"<closed>"), "after {received} bytes");
             received += bytes.len();
-            host.turn();
+            host.run_until_idle();
         }
         assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 0);
         // The log does not retain the large command longer than other commands.
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn replica_without_producer_records_gets_padding_of_equal_length() {
+    fn xidmprecord_is_replaced_by_padding_for_replicas_that_lack_it() {
         let (mut host, mut replica, _) = primary_with_replica();
         let mut ours = host.connect();
         host.run(&mut ours, "REPLCONF capa xidmprecord");
@@ -198,7 +198,7 @@ mod tests {
         replica.received_bytes();
         let mut client = host.connect();
         host.run(&mut client, "XADD s IDMP me one * a b\nXCFGSET s IDMP-MAXSIZE 5\nSET after it");
-        host.turn();
+        host.run_until_idle();
         let (theirs, ours) = (replica.received_bytes(), ours.received_bytes());
         assert_eq!(theirs.len(), ours.len());
         let to_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

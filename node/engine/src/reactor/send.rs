@@ -6,8 +6,8 @@ use rustix::io::Errno;
 use rustix::net::{self, SendAncillaryBuffer, SendFlags, Shutdown};
 
 use super::Reactor;
-use super::connection::Closed;
-use crate::clients::{Client, SessionFlags, Waiting};
+use super::connection::ConnectionClosed;
+use crate::clients::{Client, SessionFlags, WaitReason};
 use crate::server::Core;
 use crate::tls::Transport;
 
@@ -17,56 +17,69 @@ const POST_FLUSH_FLAGS: SessionFlags =
 
 /// Maximum number of bytes sent to a client before others are served again. A fast reader's socket never
 /// fills up.
-const SENT_BYTES_MAX: usize = 256 << 10;
+const BYTES_PER_FLUSH_MAX: usize = 256 << 10;
 /// The same limit for output caused by other clients' commands. It is higher because a subscriber must keep
 /// up with all publishers.
-const PUSHED_BYTES_MAX: usize = 4 << 20;
+const PUSH_BYTES_PER_FLUSH_MAX: usize = 4 << 20;
 
 impl Reactor {
     /// Flushes the client's replies, and closes the connection if they were its last.
     #[inline]
-    pub(super) fn flush_and_finish(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn flush_and_finish(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+    ) -> Result<(), ConnectionClosed> {
         self.flush(core, client)?;
         let half_bytes = core.server.config.client_output_pause_bytes / 2;
-        if client.session.waiting == Waiting::Output && client.reply.queue.len() as u64 <= half_bytes {
+        if client.session.waiting == WaitReason::Output && client.reply.queue.len() as u64 <= half_bytes {
             // The client has caught up since it was paused. Reschedule it explicitly, because with no output
             // left there would be no writable event.
-            client.session.waiting = Waiting::Turn;
+            client.session.waiting = WaitReason::Turn;
             self.yielded.push(client.key);
         }
         if client.session.flags.intersects(POST_FLUSH_FLAGS) {
-            self.begin_relayed_detection(core, client);
+            self.detect_relayed_protocol(core, client);
             if client.session.flags.intersects(SessionFlags::INPUT_CLOSED | SessionFlags::DRAINING) {
                 Self::close_when_drained(core, client)?;
             }
         }
         let closing = client.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY);
         if client.session.flags.contains(SessionFlags::KILLED) || (closing && client.has_sent_all()) {
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         Ok(())
     }
 
-    /// Sends up to `SENT_BYTES_MAX` bytes. The rest follows when epoll reports the socket as writable.
+    /// Sends up to `BYTES_PER_FLUSH_MAX` bytes. The rest follows when epoll reports the socket as writable.
     #[inline]
-    pub(super) fn flush(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
-        self.flush_within(core, client, SENT_BYTES_MAX)
+    pub(super) fn flush(&mut self, core: &mut Core, client: &mut Client) -> Result<(), ConnectionClosed> {
+        self.flush_up_to(core, client, BYTES_PER_FLUSH_MAX)
     }
 
     /// Sends the output that other clients' commands have produced for this client.
     #[inline]
-    pub(super) fn flush_pushed(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
-        self.flush_within(core, client, PUSHED_BYTES_MAX)
+    pub(super) fn flush_push_messages(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+    ) -> Result<(), ConnectionClosed> {
+        self.flush_up_to(core, client, PUSH_BYTES_PER_FLUSH_MAX)
     }
 
     /// Sends as much as the socket accepts to a client that is about to be closed, ignoring errors.
     #[cold]
     pub(super) fn flush_before_close(&mut self, core: &mut Core, client: &mut Client) {
-        let _ = self.flush_within(core, client, usize::MAX);
+        let _ = self.flush_up_to(core, client, usize::MAX);
     }
 
     #[inline]
-    fn flush_within(&mut self, core: &mut Core, client: &mut Client, bytes_max: usize) -> Result<(), Closed> {
+    fn flush_up_to(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+        bytes_max: usize,
+    ) -> Result<(), ConnectionClosed> {
         let mut sent = 0u64;
         let sendable = client.sendable_bytes();
         let mut remaining = sendable.min(bytes_max);
@@ -76,10 +89,10 @@ impl Reactor {
             && core.server.lease.expired_since_refresh()
             && Self::needs_lease(client)
         {
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         if client.transport.has_unsent() {
-            Self::flush_records(client)?;
+            Self::flush_tls_records(client)?;
         }
         while remaining > 0 {
             let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
@@ -128,17 +141,17 @@ impl Reactor {
             && client.is_over_output_limit(&core.server.config, core.server.now.monotonic_us)
         {
             core.server.record_output_limit_disconnect(client);
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         if client.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY) && client.has_sent_all() {
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         Ok(())
     }
 
     /// Sends TLS records that are already encrypted and were waiting for socket space.
     #[cold]
-    fn flush_records(client: &mut Client) -> Result<(), Closed> {
+    fn flush_tls_records(client: &mut Client) -> Result<(), ConnectionClosed> {
         match &mut client.transport {
             Transport::Tls(stream) => match stream.flush(&client.socket) {
                 Ok(()) | Err(Errno::AGAIN) => Ok(()),
@@ -158,11 +171,11 @@ impl Reactor {
     /// Handles a failed write by dropping the sendable replies. Input that was already received is still
     /// executed.
     #[cold]
-    fn handle_write_error(client: &mut Client, sendable_bytes: usize) -> Result<(), Closed> {
+    fn handle_write_error(client: &mut Client, sendable_bytes: usize) -> Result<(), ConnectionClosed> {
         // Only a replica is closed immediately. A dead primary may have left writes in the socket, so its
         // link stays open until they are read.
         if client.session.flags.contains(SessionFlags::REPLICA) {
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         // Shut down the write side, so that the client cannot mistake later replies for the dropped ones.
         let _ = net::shutdown(&client.socket, Shutdown::Write);

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn regular_or_replaced_file_is_never_removed() {
+    fn cleanup_never_removes_a_regular_file_or_a_replaced_socket() {
         let folder = TempDir::new("others");
         let path = folder.0.join("b.sock");
         fs::write(&path, "precious").unwrap();

@@ -2,16 +2,17 @@
 
 use std::time::Instant;
 
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::clock::{Now, ticks_to_us};
 use crate::commands::registry;
 use crate::testing::{TestClient, TestServer};
 
 /// More commands than fit into one read or one time slice.
-const COUNT: usize = 30_000;
+const COMMAND_COUNT: usize = 30_000;
 
 /// Connects over a Unix socket and over TCP, which report a closed peer differently.
-const CONNECT: [fn(&mut TestServer) -> TestClient; 2] = [TestServer::connect, TestServer::connect_over_tcp];
+const CONNECT_FUNCTIONS: [fn(&mut TestServer) -> TestClient; 2] =
+    [TestServer::connect, TestServer::connect_over_tcp];
 
 /// Sends all of `bytes`, running the server whenever the socket is full.
 fn send_all(host: &mut TestServer, wire: &mut TestClient, bytes: &[u8]) {
@@ -52,15 +53,18 @@ fn wait_for_client_count(host: &mut TestServer, left: usize) {
 #[test]
 fn commands_sent_before_half_close_are_executed_and_answered() {
     let mut host = TestServer::standalone();
-    for connect in CONNECT {
+    for connect in CONNECT_FUNCTIONS {
         let mut wire = connect(&mut host);
         let mut last = host.connect();
         host.run(&mut last, "SET n 0");
-        send_all(&mut host, &mut wire, &b"INCR n\r\n".repeat(COUNT));
+        send_all(&mut host, &mut wire, &b"INCR n\r\n".repeat(COMMAND_COUNT));
         wire.shutdown_write();
         let received = receive_to_end(&mut host, &mut wire);
-        assert!(received.starts_with(":1\r\n:2\r\n") && received.ends_with(&format!(":{COUNT}\r\n<closed>")));
-        assert_eq!(host.run(&mut last, "GET n"), format!("$5\r\n{COUNT}\r\n"));
+        assert!(
+            received.starts_with(":1\r\n:2\r\n")
+                && received.ends_with(&format!(":{COMMAND_COUNT}\r\n<closed>"))
+        );
+        assert_eq!(host.run(&mut last, "GET n"), format!("$5\r\n{COMMAND_COUNT}\r\n"));
     }
 }
 
@@ -69,34 +73,36 @@ fn commands_sent_before_close_are_executed() {
     let mut host = TestServer::standalone();
     // A TCP client that closes with unread replies discards its own unsent data, so TCP is tested only with
     // replies off.
-    for (connect, silent) in [(CONNECT[0], false), (CONNECT[0], true), (CONNECT[1], true)] {
+    for (connect, silent) in
+        [(CONNECT_FUNCTIONS[0], false), (CONNECT_FUNCTIONS[0], true), (CONNECT_FUNCTIONS[1], true)]
+    {
         let mut wire = connect(&mut host);
         let mut last = host.connect();
         host.run(&mut last, "SET n 0");
         if silent {
             wire.send("CLIENT REPLY OFF");
         }
-        send_all(&mut host, &mut wire, &b"INCR n\r\n".repeat(COUNT));
+        send_all(&mut host, &mut wire, &b"INCR n\r\n".repeat(COMMAND_COUNT));
         drop(wire);
         wait_for_client_count(&mut host, 1);
-        assert_eq!(host.run(&mut last, "GET n"), format!("$5\r\n{COUNT}\r\n"));
+        assert_eq!(host.run(&mut last, "GET n"), format!("$5\r\n{COMMAND_COUNT}\r\n"));
     }
 }
 
 #[test]
-fn disconnect_while_blocked_consumes_nothing_and_skips_later_commands() {
+fn blocked_client_that_disconnects_has_no_further_effect() {
     let mut host = TestServer::standalone();
     let mut other = host.connect();
     for command in ["BLPOP k 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0", "BLMOVE k to LEFT LEFT 0"] {
         for ends in [true, false] {
-            for connect in CONNECT {
+            for connect in CONNECT_FUNCTIONS {
                 let mut wire = connect(&mut host);
                 wire.send(&format!("SET n 1\n{command}\nSET n 2"));
                 if ends {
                     wire.shutdown_write();
                     assert_eq!(receive_to_end(&mut host, &mut wire), "+OK\r\n<closed>", "{command}");
                 } else {
-                    host.turn();
+                    host.run_until_idle();
                     drop(wire);
                 }
                 wait_for_client_count(&mut host, 1);
@@ -111,7 +117,7 @@ fn disconnect_while_blocked_consumes_nothing_and_skips_later_commands() {
 #[test]
 fn deferred_reply_reaches_a_half_closed_client() {
     let mut host = TestServer::standalone();
-    for connect in CONNECT {
+    for connect in CONNECT_FUNCTIONS {
         let mut wire = connect(&mut host);
         host.core.server.config.replication.ack_timeout_ms = 5;
         wire.send("CLIENT CONSISTENCY ACKNOWLEDGED 1\nSET k v\nCLIENT PAUSE 5 ALL\nPING");
@@ -128,7 +134,7 @@ fn deferred_reply_reaches_a_half_closed_client() {
 fn half_closed_subscriber_gets_its_confirmation_and_is_closed() {
     let mut host = TestServer::standalone();
     let mut other = host.connect();
-    for connect in CONNECT {
+    for connect in CONNECT_FUNCTIONS {
         let mut wire = connect(&mut host);
         wire.send("SUBSCRIBE a");
         wire.shutdown_write();
@@ -142,7 +148,7 @@ fn half_closed_subscriber_gets_its_confirmation_and_is_closed() {
 fn client_can_send_an_entire_pipeline_before_reading_replies() {
     let mut host = TestServer::standalone();
     host.core.server.config.client_output_pause_bytes = 100_000;
-    for connect in CONNECT {
+    for connect in CONNECT_FUNCTIONS {
         let mut wire = connect(&mut host);
         let value = "x".repeat(5_000);
         host.run(&mut wire, &format!("SET k {value}"));
@@ -163,7 +169,7 @@ fn blocked_client_can_keep_sending_up_to_the_query_buffer_limit() {
     let mut host = TestServer::standalone();
     host.core.server.config.client_query_buffer_limit = 3_000_000;
     let mut other = host.connect();
-    for connect in CONNECT {
+    for connect in CONNECT_FUNCTIONS {
         let mut wire = connect(&mut host);
         wire.send("BLPOP k 0");
         send_all(&mut host, &mut wire, &b"INCR n\r\n".repeat(100_000));
@@ -182,7 +188,7 @@ fn blocked_client_can_keep_sending_up_to_the_query_buffer_limit() {
 }
 
 #[test]
-fn cached_time_is_refreshed_after_another_clients_slow_command() {
+fn cached_time_is_refreshed_after_a_slow_command() {
     let mut host = TestServer::standalone();
     let (mut slow, mut other) = (host.connect(), host.connect());
     // BITCOUNT on a value of this size takes a few milliseconds.
@@ -213,25 +219,29 @@ fn client_with_many_subscriptions_or_watches_is_cleaned_up_incrementally() {
     }
     drop((subscriber, watcher));
     host.step();
-    let left =
-        |host: &TestServer| (host.core.server.pubsub.len_of(Topic::Channel), host.core.server.watches.len());
+    let left = |host: &TestServer| {
+        (
+            host.core.server.pubsub.subscribed_name_count(SubscriptionKind::Channel),
+            host.core.server.watches.len(),
+        )
+    };
     let (channels, keys) = left(&host);
     assert!(channels + keys > 8_000, "{channels} channels and {keys} keys are left after a step");
     other.send("PING");
     host.step();
     assert_eq!(other.received(), "+PONG\r\n");
     assert!(left(&host).0 > 3_000);
-    host.turn();
+    host.run_until_idle();
     assert_eq!((left(&host), host.core.server.clients.len()), ((0, 0), 1));
 }
 
 #[test]
 fn large_reply_is_sent_in_chunks_without_blocking_other_clients() {
-    const LENGTH: usize = 8 << 20;
+    const VALUE_BYTES: usize = 8 << 20;
     let mut host = TestServer::standalone();
-    for connect in CONNECT {
+    for connect in CONNECT_FUNCTIONS {
         let (mut reader, mut other) = (connect(&mut host), host.connect());
-        host.run(&mut other, &format!("SETRANGE long {} x", LENGTH - 1));
+        host.run(&mut other, &format!("SETRANGE long {} x", VALUE_BYTES - 1));
         reader.send("GET long\nPING");
         other.send("PING");
         let before = host.core.server.stats.bytes_out;
@@ -240,6 +250,6 @@ fn large_reply_is_sent_in_chunks_without_blocking_other_clients() {
         assert!(sent <= 1 << 20, "{sent}");
         assert_eq!(other.received(), "+PONG\r\n");
         let received = receive_until(&mut host, &mut reader, "x\r\n+PONG\r\n");
-        assert_eq!(received.len(), format!("${LENGTH}\r\n\r\n+PONG\r\n").len() + LENGTH);
+        assert_eq!(received.len(), format!("${VALUE_BYTES}\r\n\r\n+PONG\r\n").len() + VALUE_BYTES);
     }
 }

@@ -3,9 +3,9 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
-use super::connection::Closed;
+use super::connection::ConnectionClosed;
 use super::receive::{ignore_would_block, receive_into};
-use super::{READ_BYTES, Reactor};
+use super::{READ_BYTES_MAX, Reactor};
 use crate::clients::{Client, SessionFlags};
 use crate::clock::Now;
 use crate::dispatch;
@@ -18,7 +18,7 @@ use crate::server::Core;
 use crate::tls::Transport;
 
 /// Maximum number of reads per event, so that clients do not wait for an entire snapshot during a full sync.
-const READS_MAX: usize = 8;
+const READS_PER_EVENT_MAX: usize = 8;
 /// The maximum size of one command, because offsets within a command are 32-bit.
 const COMMAND_BYTES_MAX: usize = u32::MAX as usize;
 
@@ -27,7 +27,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the socket cannot be made non-blocking or added to epoll.
-    pub fn follow(
+    pub fn attach_primary_link(
         &mut self,
         core: &mut Core,
         socket: OwnedFd,
@@ -42,34 +42,38 @@ impl Reactor {
         if let Some(mut client) = core.server.clients.take(key) {
             client.transport = transport;
             core.attach_primary_session(&mut client.session, handshake);
-            let result = self.feed(core, &mut client, received);
-            self.put_back(core, client, result);
+            let result = self.process_upstream_bytes(core, &mut client, received);
+            self.return_or_close_client(core, client, result);
         }
         self.run_post_batch(core)
     }
 
     /// Reads data from the primary and applies it.
     #[cold]
-    pub(super) fn read_upstream(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn read_upstream(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+    ) -> Result<(), ConnectionClosed> {
         if core.server.scripts.is_busy() {
             // A running script must not see the data change, so leave the input in the socket.
             return Ok(());
         }
         let mut buffer = std::mem::take(&mut self.read_buffer);
         let mut result = Ok(0);
-        for _ in 0..READS_MAX {
+        for _ in 0..READS_PER_EVENT_MAX {
             result = match receive_into(client, &mut buffer) {
-                Ok(0) => Err(Closed),
+                Ok(0) => Err(ConnectionClosed),
                 Ok(count) => {
                     core.server.stats.reads += 1;
                     core.server.stats.bytes_in += count as u64;
                     core.server.stats.replication_bytes_in += count as u64;
                     client.session.bytes_in += count as u64;
-                    self.feed(core, client, &buffer[..count]).map(|()| count)
+                    self.process_upstream_bytes(core, client, &buffer[..count]).map(|()| count)
                 }
                 Err(error) => ignore_would_block(error).map(|()| 0),
             };
-            if !matches!(result, Ok(READ_BYTES)) {
+            if !matches!(result, Ok(READ_BYTES_MAX)) {
                 break;
             }
         }
@@ -79,7 +83,12 @@ impl Reactor {
 
     /// Processes bytes from the primary: first the snapshot of a full sync, if any, then the replication
     /// stream.
-    fn feed(&mut self, core: &mut Core, client: &mut Client, mut bytes: &[u8]) -> Result<(), Closed> {
+    fn process_upstream_bytes(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+        mut bytes: &[u8],
+    ) -> Result<(), ConnectionClosed> {
         client.session.last_used_us = core.server.now.monotonic_us;
         // Loading a value of hundreds of megabytes is slow. Mark a command as running on the heartbeat page,
         // so that the node appears busy rather than dead.
@@ -89,7 +98,7 @@ impl Reactor {
         let now_us = core.server.now.monotonic_us;
         let upstream = core.server.replication.upstream.as_mut();
         let Some(upstream) = upstream.filter(|upstream| upstream.client == Some(client.key)) else {
-            return Err(Closed);
+            return Err(ConnectionClosed);
         };
         upstream.last_received_us = now_us;
         if let Some(sync) = &mut upstream.sync {
@@ -98,9 +107,9 @@ impl Reactor {
                 Err(error) => {
                     upstream.close_reason = Some(error.to_string());
                     if let FullSyncError::Snapshot(error) = error {
-                        core.server.replication.report(ReplicationEvent::ApplyFailed(error.to_string()));
+                        core.server.replication.queue_event(ReplicationEvent::ApplyFailed(error.to_string()));
                     }
-                    return Err(Closed);
+                    return Err(ConnectionClosed);
                 }
             }
             if !sync.is_done() {
@@ -112,14 +121,14 @@ impl Reactor {
                     "the primary's stream uses database {db}, but this node has only {count} databases"
                 );
                 upstream.close_reason = Some(what.clone());
-                core.server.replication.report(ReplicationEvent::ApplyFailed(what));
-                return Err(Closed);
+                core.server.replication.queue_event(ReplicationEvent::ApplyFailed(what));
+                return Err(ConnectionClosed);
             }
             if let Some(sync) = upstream.sync.take() {
                 core.complete_sync(&mut client.session, *sync);
             }
         }
-        self.run_stream(core, client, bytes)?;
+        self.apply_replication_stream(core, client, bytes)?;
         let upstream = core.server.replication.upstream.as_mut();
         if upstream.is_some_and(|upstream| std::mem::take(&mut upstream.ack_requested)) {
             client.reply.raw(&core.server.encode_ack());
@@ -128,7 +137,12 @@ impl Reactor {
     }
 
     /// Runs the complete commands of the replication stream and appends their bytes to this node's log.
-    fn run_stream(&mut self, core: &mut Core, client: &mut Client, received: &[u8]) -> Result<(), Closed> {
+    fn apply_replication_stream(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+        received: &[u8],
+    ) -> Result<(), ConnectionClosed> {
         let mut input = std::mem::take(&mut client.input);
         let bytes = if input.is_empty() {
             received
@@ -173,7 +187,7 @@ impl Reactor {
                             // Stop here, because later commands may depend on this one. The data stays as it
                             // was before the failed command.
                             let what = ReplicationEvent::ApplyFailed(not_run.name.clone());
-                            core.server.replication.report(what);
+                            core.server.replication.queue_event(what);
                             break Some(format!(
                                 "could not apply the command at offset {}: {not_run}",
                                 start + at as u64
@@ -196,7 +210,7 @@ impl Reactor {
             }
         };
         let server = &mut core.server;
-        let Some(upstream) = &mut server.replication.upstream else { return Err(Closed) };
+        let Some(upstream) = &mut server.replication.upstream else { return Err(ConnectionClosed) };
         let is_buffered = !input.is_empty();
         if complete_end > 0 {
             server.stream.log.append_from(&mut upstream.executed_bytes);
@@ -215,11 +229,11 @@ impl Reactor {
         upstream.executed_bytes.extend_from_slice(&bytes[complete_end..at]);
         if bytes.len() - at > COMMAND_BYTES_MAX {
             upstream.close_reason = Some("a command from the primary is too large".to_owned());
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         if failed.is_some() {
             upstream.close_reason = failed;
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         if at < bytes.len() {
             client.input = if is_buffered {
@@ -246,7 +260,7 @@ mod tests {
     fn replica_appears_busy_while_processing_data_from_its_primary() {
         let mut host = TestServer::standalone();
         let Server { heartbeat: life, commands, .. } = &mut host.core.server;
-        let page = File::from(life.share(commands).unwrap().try_clone_to_owned().unwrap());
+        let page = File::from(life.share_via_memfd(commands).unwrap().try_clone_to_owned().unwrap());
         let psync = commands.find(b"psync").unwrap().id as u64 + 1;
         let command = || {
             let mut number = [0; 8];
@@ -262,13 +276,13 @@ mod tests {
         };
         let _primary = host.attach_primary(handshake, b"$EOF:");
         assert_eq!(command(), psync);
-        host.turn();
+        host.run_until_idle();
         assert_eq!(command(), 0);
     }
 
     #[test]
     fn data_from_a_dead_primary_is_applied_even_if_the_ack_cannot_be_sent() {
-        const COUNT: usize = 6_000;
+        const COMMAND_COUNT: usize = 6_000;
         let mut host = TestServer::standalone();
         let handshake = Handshake {
             replication_id: "a".repeat(40),
@@ -280,19 +294,19 @@ mod tests {
         let mut primary = host.attach_primary(handshake, b"");
         let mut bytes = Vec::new();
         write_command(&mut bytes, [&b"REPLCONF"[..], b"GETACK", b"*"].into_iter());
-        (0..COUNT).for_each(|_| write_command(&mut bytes, [&b"INCR"[..], b"n"].into_iter()));
-        assert!(bytes.len() > super::READ_BYTES);
+        (0..COMMAND_COUNT).for_each(|_| write_command(&mut bytes, [&b"INCR"[..], b"n"].into_iter()));
+        assert!(bytes.len() > super::READ_BYTES_MAX);
         primary.send_bytes(&bytes);
         drop(primary);
         while !host.core.server.clients.is_empty() {
             host.wait();
         }
         let mut client = host.connect();
-        assert_eq!(host.run(&mut client, "GET n"), format!("$4\r\n{COUNT}\r\n"));
+        assert_eq!(host.run(&mut client, "GET n"), format!("$4\r\n{COMMAND_COUNT}\r\n"));
     }
 
     #[test]
-    fn failed_command_closes_the_link_and_later_commands_are_not_applied() {
+    fn failed_replicated_command_closes_the_primary_link() {
         let encode = |lines: &[&str]| {
             let mut bytes = Vec::new();
             for line in lines {
@@ -316,7 +330,7 @@ mod tests {
                 version_since: 0,
             };
             let _primary = host.attach_primary(handshake, &[&before[..], &after[..]].concat());
-            host.turn();
+            host.run_until_idle();
             assert_eq!(host.run(&mut client, "GET a\nEXISTS b"), "$1\r\n2\r\n:0\r\n");
             let server = &mut host.core.server;
             let log = &server.stream.log;

@@ -7,13 +7,13 @@ const DELAY_MAX_US: u64 = 8_000 * US_PER_MS;
 /// A replica's failure count is reset after this long without a new failure.
 const RESET_AFTER_US: u64 = 60_000 * US_PER_MS;
 /// Maximum number of tracked replicas. The one whose last failure is oldest is dropped first.
-const REPLICAS_MAX: usize = 100;
+const TRACKED_REPLICAS_MAX: usize = 100;
 /// Number of consecutive failures after which backoff starts and a message is logged.
 const BACKOFF_AFTER_FAILURES: u32 = 2;
 
 /// The consecutive failed full syncs of one replica.
 #[derive(Debug)]
-struct Attempts {
+struct FailedSyncs {
     replica: String,
     failures: u32,
     last_failure_us: u64,
@@ -22,7 +22,7 @@ struct Attempts {
 
 /// Failed full syncs, by the replica's listening address.
 #[derive(Debug, Default)]
-pub struct FullSyncBackoff(Vec<Attempts>);
+pub struct FullSyncBackoff(Vec<FailedSyncs>);
 
 /// The backoff for a replica's next full sync.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,12 +41,12 @@ impl FullSyncBackoff {
             attempts.last_failure_us = now_us;
             return;
         }
-        if self.0.len() == REPLICAS_MAX {
-            let oldest = (0..REPLICAS_MAX).min_by_key(|index| self.0[*index].last_failure_us);
+        if self.0.len() == TRACKED_REPLICAS_MAX {
+            let oldest = (0..TRACKED_REPLICAS_MAX).min_by_key(|index| self.0[*index].last_failure_us);
             oldest.map(|index| self.0.swap_remove(index));
         }
         let replica = replica.to_owned();
-        self.0.push(Attempts { replica, failures: 1, last_failure_us: now_us, is_reported: false });
+        self.0.push(FailedSyncs { replica, failures: 1, last_failure_us: now_us, is_reported: false });
     }
 
     /// Resets the backoff of a replica that has loaded the snapshot.
@@ -89,12 +89,13 @@ mod tests {
     }
 
     #[test]
-    fn failures_expire_and_the_number_of_tracked_replicas_is_bounded() {
+    fn failure_records_expire_and_are_bounded() {
         let mut retries = FullSyncBackoff::default();
         retries.record_failure("a:1", 0);
         assert_eq!(retries.next_backoff("a:1", RESET_AFTER_US), None);
-        (0..=REPLICAS_MAX as u64).for_each(|number| retries.record_failure(&format!("a:{number}"), number));
-        assert_eq!(retries.0.len(), REPLICAS_MAX);
+        (0..=TRACKED_REPLICAS_MAX as u64)
+            .for_each(|number| retries.record_failure(&format!("a:{number}"), number));
+        assert_eq!(retries.0.len(), TRACKED_REPLICAS_MAX);
         assert_eq!(retries.next_backoff("a:0", 1_000), None);
         assert!(retries.next_backoff("a:1", 1_000).is_some());
     }

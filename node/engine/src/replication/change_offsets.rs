@@ -7,7 +7,7 @@
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
 /// The offset of a change that is not in the log yet, because its transaction or script is still running.
-pub const NOT_APPENDED: u64 = u64::MAX;
+pub const UNASSIGNED_OFFSET: u64 = u64::MAX;
 
 /// For each slot, the offset at which its latest change ends; 0 for a slot without changes.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub struct ChangeOffsets {
     unkeyed: u64,
     /// The latest change of any kind.
     latest: u64,
-    /// The slots whose offset is [`NOT_APPENDED`], without duplicates.
+    /// The slots whose offset is [`UNASSIGNED_OFFSET`], without duplicates.
     pending: Vec<SlotIndex>,
 }
 
@@ -39,26 +39,26 @@ impl ChangeOffsets {
         self.unkeyed
     }
 
-    /// Records a change to `slot`, or to any key if `slot` is `None`. [`Self::set_appended`] supplies its
+    /// Records a change to `slot`, or to any key if `slot` is `None`. [`Self::assign_pending_offsets`] supplies its
     /// offset later.
     pub fn record(&mut self, slot: Option<SlotIndex>) {
-        self.latest = NOT_APPENDED;
+        self.latest = UNASSIGNED_OFFSET;
         let Some(slot) = slot else {
-            self.unkeyed = NOT_APPENDED;
+            self.unkeyed = UNASSIGNED_OFFSET;
             return;
         };
         if self.slots.is_empty() {
             self.slots = vec![0; usize::from(SLOT_COUNT)];
         }
-        if std::mem::replace(&mut self.slots[slot.index()], NOT_APPENDED) != NOT_APPENDED {
+        if std::mem::replace(&mut self.slots[slot.index()], UNASSIGNED_OFFSET) != UNASSIGNED_OFFSET {
             self.pending.push(slot);
         }
     }
 
     /// Assigns the offset `end` to the changes recorded since the last call, which are now in the log.
     #[inline]
-    pub fn set_appended(&mut self, end: u64) {
-        if self.latest != NOT_APPENDED {
+    pub fn assign_pending_offsets(&mut self, end: u64) {
+        if self.latest != UNASSIGNED_OFFSET {
             return;
         }
         self.latest = end;
@@ -74,25 +74,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_gets_its_offset_when_its_transaction_is_appended() {
+    fn write_offset_is_assigned_when_its_transaction_is_appended() {
         let (first, second) = (SlotIndex::new(1), SlotIndex::new(2));
         let mut offsets = ChangeOffsets::default();
         offsets.record(first);
         offsets.record(first);
-        assert_eq!([first, second, None].map(|slot| offsets.latest(slot)), [NOT_APPENDED, 0, NOT_APPENDED]);
-        offsets.set_appended(40);
-        offsets.set_appended(50);
+        assert_eq!(
+            [first, second, None].map(|slot| offsets.latest(slot)),
+            [UNASSIGNED_OFFSET, 0, UNASSIGNED_OFFSET]
+        );
+        offsets.assign_pending_offsets(40);
+        offsets.assign_pending_offsets(50);
         assert_eq!([first, second, None].map(|slot| offsets.latest(slot)), [40, 0, 40]);
     }
 
     #[test]
-    fn unkeyed_change_affects_every_slot() {
+    fn keyless_write_affects_every_slot() {
         let (first, second) = (SlotIndex::new(1), SlotIndex::new(2));
         let mut offsets = ChangeOffsets::default();
         offsets.record(None);
-        offsets.set_appended(40);
+        offsets.assign_pending_offsets(40);
         offsets.record(first);
-        offsets.set_appended(50);
+        offsets.assign_pending_offsets(50);
         assert_eq!([first, second, None].map(|slot| offsets.latest(slot)), [50, 40, 50]);
     }
 }

@@ -22,7 +22,7 @@ impl DataVersion {
     }
 
     /// Returns the version of data that includes the stream up to `end`.
-    pub fn at(&self, end: u64) -> u64 {
+    pub fn version_at(&self, end: u64) -> u64 {
         if end >= self.since { self.version } else { self.previous }
     }
 
@@ -33,8 +33,8 @@ impl DataVersion {
 
     /// Records that the data, now at `end`, follows a primary with `version` that took over at offset
     /// `since`.
-    pub fn follow(&mut self, version: u64, since: u64, end: u64) {
-        let previous = self.at(end);
+    pub fn adopt_primary_version(&mut self, version: u64, since: u64, end: u64) {
+        let previous = self.version_at(end);
         *self = if end >= since { Self::new(version) } else { Self { version, since, previous } };
     }
 
@@ -58,23 +58,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lagging_replica_keeps_its_previous_version() {
+    fn lagging_replica_keeps_its_previous_data_version() {
         let mut version = DataVersion::new(4);
-        version.follow(5, 1_000, 700);
-        assert_eq!((version.at(700), version.at(999), version.at(1_000)), (4, 4, 5));
+        version.adopt_primary_version(5, 1_000, 700);
+        assert_eq!((version.version_at(700), version.version_at(999), version.version_at(1_000)), (4, 4, 5));
         version.update(6);
-        assert_eq!((version.at(999), version.at(1_000)), (4, 6));
+        assert_eq!((version.version_at(999), version.version_at(1_000)), (4, 6));
         // The primary fails, and another one takes over at a later offset.
-        version.follow(7, 1_200, 800);
-        assert_eq!((version.at(1_100), version.at(1_200)), (4, 7));
+        version.adopt_primary_version(7, 1_200, 800);
+        assert_eq!((version.version_at(1_100), version.version_at(1_200)), (4, 7));
         assert!(!version.advance(1_199) && version.advance(1_200) && !version.advance(1_201));
         assert_eq!(version, DataVersion::new(7));
     }
 
     #[test]
-    fn caught_up_replica_gets_the_new_version_immediately() {
+    fn caught_up_replica_gets_the_new_data_version_immediately() {
         let mut version = DataVersion::new(4);
-        version.follow(5, 1_000, 1_000);
+        version.adopt_primary_version(5, 1_000, 1_000);
         assert_eq!(version, DataVersion::new(5));
     }
 }

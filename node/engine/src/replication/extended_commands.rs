@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_are_found_from_any_retained_offset() {
+    fn next_extended_command_is_found_from_any_retained_offset() {
         let mut index = ExtendedCommands::default();
         [10..20, 30..40, 50..60].into_iter().for_each(|range| index.add(range));
         assert_eq!(

@@ -117,7 +117,7 @@ impl FullSync {
             at += self.step(&bytes[at..])?;
         }
         if self.is_done() {
-            self.loader.log_skipped("full sync");
+            self.loader.log_skipped_module_data("full sync");
             let value = self.loader.aux_value(b"repl-stream-db");
             let text = value.and_then(|value| std::str::from_utf8(value).ok());
             self.stream_db = text.and_then(|text| text.parse().ok());

@@ -12,12 +12,12 @@ pub type ReplicationId = String;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
     pub id: ReplicationId,
-    pub second: Option<SecondHistory>,
+    pub second: Option<PreviousHistory>,
 }
 
 /// The previous history of this node's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SecondHistory {
+pub struct PreviousHistory {
     pub id: ReplicationId,
     /// The offset of the first byte that may differ. As in Redis, it is one more than the number of shared
     /// bytes.
@@ -37,9 +37,9 @@ impl History {
     }
 
     /// Switches to a new id at `offset`, the current stream length, and keeps the old id as the second one.
-    pub fn shift(&mut self, id: ReplicationId, offset: u64) {
+    pub fn shift_replication_id(&mut self, id: ReplicationId, offset: u64) {
         let id = std::mem::replace(&mut self.id, id);
-        self.second = Some(SecondHistory { id, end: offset + 1 });
+        self.second = Some(PreviousHistory { id, end: offset + 1 });
     }
 
     /// Returns the offset at which the current history started.
@@ -49,7 +49,7 @@ impl History {
 
     /// Returns whether a replica that followed `id` and requests the stream from the 1-based offset `next`
     /// shares this node's history.
-    pub fn includes(&self, id: &[u8], next: u64) -> bool {
+    pub fn can_partial_resync(&self, id: &[u8], next: u64) -> bool {
         id == self.id.as_bytes()
             || self.second.as_ref().is_some_and(|second| id == second.id.as_bytes() && next <= second.end)
     }
@@ -60,16 +60,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn previous_id_is_valid_up_to_the_switch_offset() {
+    fn previous_replication_id_is_valid_up_to_the_switch_offset() {
         let mut history = History::new("a".repeat(40));
-        assert!(history.includes(&[b'a'; 40], 1) && history.includes(&[b'a'; 40], 1_000));
-        history.shift("b".repeat(40), 100);
-        assert!(history.includes(&[b'a'; 40], 1) && history.includes(&[b'a'; 40], 101));
-        assert!(!history.includes(&[b'a'; 40], 102));
-        assert!(history.includes(&[b'b'; 40], 102) && history.includes(&[b'b'; 40], 1));
-        assert!(!history.includes(b"?", 0) && !history.includes(&[b'c'; 40], 1));
-        history.shift("c".repeat(40), 200);
-        assert!(!history.includes(&[b'a'; 40], 1) && history.includes(&[b'b'; 40], 201));
+        assert!(history.can_partial_resync(&[b'a'; 40], 1) && history.can_partial_resync(&[b'a'; 40], 1_000));
+        history.shift_replication_id("b".repeat(40), 100);
+        assert!(history.can_partial_resync(&[b'a'; 40], 1) && history.can_partial_resync(&[b'a'; 40], 101));
+        assert!(!history.can_partial_resync(&[b'a'; 40], 102));
+        assert!(history.can_partial_resync(&[b'b'; 40], 102) && history.can_partial_resync(&[b'b'; 40], 1));
+        assert!(!history.can_partial_resync(b"?", 0) && !history.can_partial_resync(&[b'c'; 40], 1));
+        history.shift_replication_id("c".repeat(40), 200);
+        assert!(!history.can_partial_resync(&[b'a'; 40], 1) && history.can_partial_resync(&[b'b'; 40], 201));
     }
 
     #[test]

@@ -38,7 +38,7 @@ struct Block {
 
 impl Log {
     /// Creates an empty log that starts at `offset`.
-    pub fn at(offset: u64) -> Self {
+    pub fn starting_at(offset: u64) -> Self {
         Self { end: offset, ..Self::default() }
     }
 
@@ -84,7 +84,7 @@ impl Log {
 
     /// Returns the number of bytes from `offset` to the end, excluding the largest oversized command, which
     /// has to be buffered in full. Commands that fit in a block are not excluded.
-    pub fn excess_from(&self, offset: u64) -> u64 {
+    pub fn bytes_excluding_largest(&self, offset: u64) -> u64 {
         let bytes = self.end.saturating_sub(offset);
         if bytes <= BLOCK_BYTES as u64 {
             return bytes;
@@ -186,22 +186,22 @@ mod tests {
     #[test]
     fn retained_bytes_are_readable_from_any_offset() {
         let mut rng = Rng::from_seed(5);
-        let mut log = Log::at(1_000);
+        let mut log = Log::starting_at(1_000);
         let mut all: Vec<u8> = Vec::new();
         let mut retained_from = 0;
         for step in 0..2_000u64 {
-            let length = rng.below(if step % 100 == 0 { 200_000 } else { 300 }) as usize;
+            let length = rng.next_below(if step % 100 == 0 { 200_000 } else { 300 }) as usize;
             let bytes = vec![step as u8; length];
             log.append(&bytes);
             all.extend(&bytes);
             assert_eq!(log.end(), 1_000 + all.len() as u64);
             if step % 50 == 0 {
-                retained_from = rng.below(all.len() as u64 + 1).max(retained_from);
+                retained_from = rng.next_below(all.len() as u64 + 1).max(retained_from);
                 log.trim_before(1_000 + retained_from);
             }
             // Only whole blocks are dropped, so more may be retained than was requested.
             assert!(log.start() <= 1_000 + retained_from && log.contains_offset(1_000 + retained_from));
-            let from = retained_from + rng.below(all.len() as u64 - retained_from + 1);
+            let from = retained_from + rng.next_below(all.len() as u64 - retained_from + 1);
             assert_eq!(log.chunks_from(1_000 + from).collect::<Vec<_>>().concat(), all[from as usize..]);
         }
         assert!(log.memory_bytes() < all.len());
@@ -209,26 +209,30 @@ mod tests {
 
     #[test]
     fn large_appends_do_not_waste_block_capacity() {
-        let mut log = Log::at(0);
+        let mut log = Log::starting_at(0);
         (0..100).for_each(|_| log.append(&[1; 40_000]));
         assert!(log.memory_bytes() < 4_000_000 + BLOCK_BYTES, "{}", log.memory_bytes());
     }
 
     #[test]
-    fn excess_excludes_only_the_largest_oversized_command() {
-        let mut log = Log::at(5);
+    fn output_limit_accounting_exempts_only_the_largest_command() {
+        let mut log = Log::starting_at(5);
         log.append(&[1; 10]);
-        assert_eq!((log.excess_from(5), log.excess_from(12)), (10, 3));
+        assert_eq!((log.bytes_excluding_largest(5), log.bytes_excluding_largest(12)), (10, 3));
         log.append(&[2; 1_000_000]);
         let mut long = vec![3; 2_000_000];
         log.append_from(&mut long);
         assert!(long.is_empty());
         log.append(&[4; 20]);
         assert_eq!(
-            (log.excess_from(5), log.excess_from(15), log.excess_from(500_015)),
+            (
+                log.bytes_excluding_largest(5),
+                log.bytes_excluding_largest(15),
+                log.bytes_excluding_largest(500_015)
+            ),
             (1_000_030, 1_000_020, 500_020)
         );
-        assert_eq!(log.excess_from(1_000_015), 20);
+        assert_eq!(log.bytes_excluding_largest(1_000_015), 20);
         assert_eq!(
             log.chunks_from(3_000_013).collect::<Vec<_>>().concat(),
             [[3; 2].as_slice(), &[4; 20]].concat()
@@ -236,8 +240,8 @@ mod tests {
     }
 
     #[test]
-    fn oversized_block_is_trimmed_to_its_needed_tail() {
-        let mut log = Log::at(0);
+    fn oversized_block_is_trimmed_to_the_retained_bytes() {
+        let mut log = Log::starting_at(0);
         log.append(&vec![1; 10 << 20]);
         log.trim_before(5 << 20);
         assert_eq!(log.start(), 0);
@@ -247,8 +251,8 @@ mod tests {
     }
 
     #[test]
-    fn resume_is_refused_at_or_before_a_forbidden_offset() {
-        let mut log = Log::at(0);
+    fn partial_resync_is_refused_below_the_minimum_resume_offset() {
+        let mut log = Log::starting_at(0);
         log.append(b"0123456789");
         assert!(log.can_resume_from(0));
         log.forbid_resume_through(4);
@@ -264,7 +268,7 @@ mod tests {
 
     #[test]
     fn out_of_range_offset_yields_no_bytes() {
-        let mut log = Log::at(10);
+        let mut log = Log::starting_at(10);
         assert!(
             log.is_empty() && log.contains_offset(10) && !log.contains_offset(9) && !log.contains_offset(11)
         );

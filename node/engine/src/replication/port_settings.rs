@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-const TAG: &str = "pycluster-settings";
+const MESSAGE_TAG: &str = "pycluster-settings";
 
 /// A setting that was changed through the plain port.
 #[derive(Debug)]
@@ -42,12 +42,12 @@ impl PortSettings {
     }
 
     /// Iterates over the overridden settings, each with this node's original value.
-    pub fn originals(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn original_values(&self) -> impl Iterator<Item = (&str, &str)> {
         self.overrides.iter().map(|(name, entry)| (*name, entry.original.as_str()))
     }
 
     /// Schedules the set to be sent again, for a replica that has just connected.
-    pub fn resend(&mut self) {
+    pub fn schedule_resend(&mut self) {
         self.is_unsent = self.is_used;
     }
 
@@ -61,14 +61,14 @@ impl PortSettings {
     pub fn take_message(&mut self) -> String {
         self.is_unsent = false;
         let pairs = self.overrides.iter().flat_map(|(name, entry)| [*name, entry.value.as_str()]);
-        [TAG, self.shard.as_str()].into_iter().chain(pairs).collect::<Vec<_>>().join("\0")
+        [MESSAGE_TAG, self.shard.as_str()].into_iter().chain(pairs).collect::<Vec<_>>().join("\0")
     }
 
     /// Decodes the names and values in a message. Returns `None` unless it is a settings message for this
     /// node's shard.
     pub fn parse<'m>(&self, message: &'m [u8]) -> Option<Vec<(&'m str, &'m str)>> {
         let mut parts = std::str::from_utf8(message).ok()?.split('\0');
-        if parts.next()? != TAG || parts.next()? != self.shard || self.shard.is_empty() {
+        if parts.next()? != MESSAGE_TAG || parts.next()? != self.shard || self.shard.is_empty() {
             return None;
         }
         Some(std::iter::from_fn(|| parts.next().zip(parts.next())).collect())

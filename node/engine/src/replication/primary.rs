@@ -5,10 +5,10 @@ use super::Replication;
 use crate::clients::{Client, Clients, ReplicaLink, ReplicaState, Session, SessionFlags};
 
 /// Updates how many bytes of the stream have yet to be sent to a replica.
-pub fn measure_unsent(link: &mut ReplicaLink, log: &Log) {
-    let reads_log = link.reads_log();
+pub fn update_unsent_bytes(link: &mut ReplicaLink, log: &Log) {
+    let reads_log = link.needs_log_retention();
     link.unsent_bytes = if reads_log { log.end().saturating_sub(link.position) } else { 0 };
-    link.excess_bytes = if reads_log { log.excess_from(link.position) } else { 0 };
+    link.excess_bytes = if reads_log { log.bytes_excluding_largest(link.position) } else { 0 };
 }
 
 impl Replication {
@@ -19,7 +19,7 @@ impl Replication {
     }
 
     /// Counts the replicas that are up to date and have acknowledged within `min-replicas-max-lag`.
-    pub fn good_replicas(&self, clients: &Clients, lag_max_s: u64, now_us: u64) -> usize {
+    pub fn count_good_replicas(&self, clients: &Clients, lag_max_s: u64, now_us: u64) -> usize {
         let good = |link: &ReplicaLink| {
             self.progress.is_up_to_date(link) && (lag_max_s == 0 || link.lag_s(now_us) <= lag_max_s)
         };

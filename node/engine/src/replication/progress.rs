@@ -80,15 +80,15 @@ impl ReplicaProgress {
     }
 
     /// Returns the end offset of the stream, excluding trailing commands that carry no data.
-    fn data_end(&self, log: &Log) -> u64 {
+    fn data_end_offset(&self, log: &Log) -> u64 {
         if log.end() == self.non_data_range.1 { self.non_data_range.0 } else { log.end() }
     }
 
     /// Appends a command that carries no data, such as a heartbeat.
-    pub fn append_non_data(&mut self, log: &mut Log, args: &[&[u8]]) {
+    pub fn append_control_command(&mut self, log: &mut Log, args: &[&[u8]]) {
         let mut bytes = Vec::new();
         write_command(&mut bytes, args.iter().copied());
-        let data_end = self.data_end(log);
+        let data_end = self.data_end_offset(log);
         log.append(&bytes);
         self.non_data_range = (data_end, log.end());
     }
@@ -112,7 +112,7 @@ impl ReplicaProgress {
             .back()
             .is_none_or(|(sampled_us, _)| self.awake_us - sampled_us >= SAMPLE_INTERVAL_US)
         {
-            self.offset_samples.push_back((self.awake_us, self.data_end(log)));
+            self.offset_samples.push_back((self.awake_us, self.data_end_offset(log)));
         }
         let cutoff_us = self.awake_us.saturating_sub(IN_SYNC_LAG_MAX_MS * 1_000);
         while self.offset_samples.get(1).is_some_and(|(sampled_us, _)| *sampled_us <= cutoff_us) {
@@ -130,7 +130,7 @@ impl Replication {
         progress.tick(now_us, TICK_GAP_US_MAX.max(2 * interval_us), log);
         if progress.awake_us - progress.last_getack_us >= GETACK_INTERVAL_US {
             progress.last_getack_us = progress.awake_us;
-            let end = progress.data_end(log);
+            let end = progress.data_end_offset(log);
             let lacks_data = |link: &ReplicaLink| {
                 link.state == ReplicaState::Online && link.uses_psync && link.acknowledged < end
             };
@@ -172,7 +172,7 @@ impl Replication {
         self.progress.disconnected = disconnected;
         if up_to_date != self.progress.up_to_date {
             self.progress.up_to_date = up_to_date;
-            self.report(ReplicationEvent::UpToDateSetChanged);
+            self.queue_event(ReplicationEvent::UpToDateSetChanged);
         }
     }
 
@@ -185,7 +185,7 @@ impl Replication {
         }
         if let Err(index) = progress.up_to_date.binary_search(&link.run_id) {
             progress.up_to_date.insert(index, link.run_id.clone());
-            self.report(ReplicationEvent::UpToDateSetChanged);
+            self.queue_event(ReplicationEvent::UpToDateSetChanged);
         }
     }
 
@@ -224,7 +224,7 @@ mod tests {
         fn new() -> Self {
             let mut host = TestServer::standalone();
             let Core { keyspace, server, .. } = &mut host.core;
-            server.begin_backlog(keyspace);
+            server.create_backlog(keyspace);
             // Run an hour ahead, so that ticks of the real timer have no effect.
             let (client, now_us) = (host.connect(), Now::read().monotonic_us + 3_600_000_000);
             host.core.server.replication.progress.last_tick_us = now_us;
@@ -252,7 +252,7 @@ mod tests {
 
         fn acknowledge(&mut self, wire: &mut TestClient, offset: u64) {
             wire.send(&format!("REPLCONF ACK {offset}"));
-            self.host.turn();
+            self.host.run_until_idle();
         }
 
         /// Writes a key and returns the new end offset of the stream.
@@ -276,7 +276,7 @@ mod tests {
             String::from_utf8(self.host.core.server.replication.progress.up_to_date().join(&b' ')).unwrap()
         }
 
-        fn set_changed(&mut self) -> bool {
+        fn take_set_changed_event(&mut self) -> bool {
             self.host.core.server.replication.take_events().contains(&ReplicationEvent::UpToDateSetChanged)
         }
     }
@@ -287,15 +287,15 @@ mod tests {
         primary.write();
         primary.advance_ms(2_000);
         let mut replica = primary.connect("r");
-        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("r", true));
+        assert_eq!((primary.up_to_date().as_str(), primary.take_set_changed_event()), ("r", true));
         let end = primary.write();
         primary.advance_ms(1_000);
-        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("r", false));
+        assert_eq!((primary.up_to_date().as_str(), primary.take_set_changed_event()), ("r", false));
         primary.advance_ms(200);
-        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("", true));
+        assert_eq!((primary.up_to_date().as_str(), primary.take_set_changed_event()), ("", true));
         assert_eq!(
             (
-                primary.host.core.server.good_replicas(),
+                primary.host.core.server.count_good_replicas(),
                 primary.host.core.server.replication.count_acknowledged(&primary.host.core.server.clients, 0)
             ),
             (0, 0)
@@ -305,10 +305,10 @@ mod tests {
         primary.acknowledge(&mut replica, end - 1);
         assert_eq!(primary.up_to_date(), "");
         primary.acknowledge(&mut replica, end);
-        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("r", true));
+        assert_eq!((primary.up_to_date().as_str(), primary.take_set_changed_event()), ("r", true));
         assert_eq!(
             (
-                primary.host.core.server.good_replicas(),
+                primary.host.core.server.count_good_replicas(),
                 primary.host.core.server.replication.count_acknowledged(&primary.host.core.server.clients, 0)
             ),
             (1, 1)
@@ -321,7 +321,7 @@ mod tests {
         let replica = primary.connect("r");
         primary.write();
         drop(replica);
-        primary.host.turn();
+        primary.host.run_until_idle();
         primary.advance_ms(1_000);
         assert_eq!(
             (primary.up_to_date().as_str(), primary.host.core.server.replication.replicas.len()),
@@ -340,7 +340,7 @@ mod tests {
         let mut primary = Primary::new();
         let mut replica = primary.connect("r");
         drop(primary.connect("gone"));
-        primary.host.turn();
+        primary.host.run_until_idle();
         assert_eq!(primary.up_to_date(), "gone r");
         primary.advance_ms(2_000);
         primary.acknowledge(&mut replica, 0);
@@ -351,12 +351,12 @@ mod tests {
     }
 
     #[test]
-    fn getack_is_sent_only_while_replicas_lack_data_and_is_not_itself_data() {
+    fn getack_is_sent_only_while_writes_are_unacknowledged() {
         let mut primary = Primary::new();
         let mut replica = primary.connect("r");
         let getack_count = |primary: &mut Primary, replica: &mut TestClient| {
             primary.advance_ms(1_000);
-            primary.host.turn();
+            primary.host.run_until_idle();
             replica.received().matches("GETACK").count()
         };
         assert_eq!(getack_count(&mut primary, &mut replica), 0);

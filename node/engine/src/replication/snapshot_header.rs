@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn header_is_a_length_or_eof_marker_after_keepalives() {
+    fn snapshot_header_is_parsed_as_a_length_or_eof_marker() {
         assert_eq!(read(b"\n\n$5\r\nREDIS"), Ok((Some(SnapshotHeader::LengthPrefixed(5)), 5)));
         let eof_marked = [b"\n$EOF:", &[b'x'; 40][..], b"\r\nR"].concat();
         assert_eq!(read(&eof_marked), Ok((Some(SnapshotHeader::EofMarked([b'x'; 40])), 1)));

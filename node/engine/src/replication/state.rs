@@ -118,7 +118,7 @@ impl Replication {
     }
 
     /// Queues an event for Python.
-    pub fn report(&mut self, event: ReplicationEvent) {
+    pub fn queue_event(&mut self, event: ReplicationEvent) {
         self.events.push(event);
     }
 

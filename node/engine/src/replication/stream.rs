@@ -40,29 +40,29 @@ pub struct Stream {
 impl Stream {
     /// Returns whether commands must be replicated. Checked once per command.
     #[inline]
-    pub fn is_wanted(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.wanted
     }
 
     /// Enables or disables the stream.
-    pub fn set_wanted(&mut self, wanted: bool) {
+    pub fn set_enabled(&mut self, wanted: bool) {
         self.wanted = wanted;
     }
 
     /// Returns whether published messages are replicated. Replicas need them for their subscribers, but the
     /// AOF does not.
     #[inline]
-    pub fn are_messages_wanted(&self) -> bool {
+    pub fn replicates_pubsub(&self) -> bool {
         self.messages_wanted
     }
 
     /// Enables or disables the replication of published messages.
-    pub fn set_messages_wanted(&mut self, wanted: bool) {
+    pub fn set_replicates_pubsub(&mut self, wanted: bool) {
         self.messages_wanted = wanted;
     }
 
     /// Returns the database selected in the stream, or `None` if the next command will emit SELECT.
-    pub fn selected(&self) -> Option<usize> {
+    pub fn selected_db(&self) -> Option<usize> {
         self.selected
     }
 
@@ -106,11 +106,11 @@ impl Stream {
 
     /// Marks the start of a command. Calls may nest.
     #[inline]
-    pub fn begin(&mut self) {
+    pub fn begin_command(&mut self) {
         self.depth += 1;
     }
 
-    /// Adds a command that changed database `db`. Must be called between `begin` and `end`.
+    /// Adds a command that changed database `db`. Must be called between `begin_command` and `end`.
     pub fn add<'a>(&mut self, db: usize, args: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.select(db);
         let start = self.buffer.len();
@@ -120,11 +120,11 @@ impl Stream {
         if is_extended {
             self.extended_ranges.push(start..self.buffer.len());
         }
-        self.on_buffered(start);
+        self.on_command_buffered(start);
     }
 
     /// Counts the command buffered at `start` and passes it to the tap.
-    fn on_buffered(&mut self, start: usize) {
+    fn on_command_buffered(&mut self, start: usize) {
         self.buffered_count += 1;
         if let Some(tap) = &mut self.tap {
             tap.capture(&self.buffer[start..]);
@@ -142,7 +142,7 @@ impl Stream {
 
     /// Adds the innermost running command verbatim, and ends it.
     #[inline]
-    pub fn end_with(&mut self, db: usize, args: Args<'_>) {
+    pub fn end_command_verbatim(&mut self, db: usize, args: Args<'_>) {
         if self.depth == 1 && self.buffered_count == 0 && self.fast_path_db == Some(db) {
             self.depth = 0;
             self.log.append_with(command_bytes_max(args), |out| write_args(out, args));
@@ -151,13 +151,13 @@ impl Stream {
         self.select(db);
         let start = self.buffer.len();
         write_args(&mut self.buffer, args);
-        self.on_buffered(start);
-        self.end();
+        self.on_command_buffered(start);
+        self.end_command();
     }
 
     /// Marks the end of the innermost running command. The outermost one flushes the buffer to the log.
     #[inline]
-    pub fn end(&mut self) {
+    pub fn end_command(&mut self) {
         self.depth -= 1;
         if self.depth == 0 && self.buffered_count > 0 {
             self.flush();
@@ -240,7 +240,7 @@ mod tests {
         stream.add(db, line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
     }
 
-    fn written(stream: &Stream) -> String {
+    fn stream_text(stream: &Stream) -> String {
         let bytes = stream.log.chunks_from(stream.log.start()).collect::<Vec<_>>().concat();
         let text = String::from_utf8(bytes).unwrap();
         let args = text.split("\r\n").filter(|line| !line.starts_with('$') && !line.is_empty());
@@ -250,20 +250,20 @@ mod tests {
     #[test]
     fn multiple_effects_are_wrapped_in_multi_exec() {
         let mut stream = Stream::default();
-        stream.begin();
+        stream.begin_command();
         add(&mut stream, 0, "SET a 1");
-        stream.end();
-        stream.begin();
-        stream.end();
-        stream.begin();
+        stream.end_command();
+        stream.begin_command();
+        stream.end_command();
+        stream.begin_command();
         for line in ["DEL b", "SET b 2"] {
-            stream.begin();
+            stream.begin_command();
             add(&mut stream, 0, line);
-            stream.end();
+            stream.end_command();
         }
-        stream.end();
+        stream.end_command();
         let expected = "; SELECT 0 ; SET a 1 ; MULTI ; DEL b ; SET b 2 ; EXEC";
-        assert_eq!(written(&stream), expected);
+        assert_eq!(stream_text(&stream), expected);
     }
 
     #[test]
@@ -273,11 +273,11 @@ mod tests {
             if forget {
                 stream.force_select();
             }
-            stream.begin();
+            stream.begin_command();
             add(&mut stream, db, "DEL k");
-            stream.end();
+            stream.end_command();
         }
         let expected = "; SELECT 3 ; DEL k ; DEL k ; SELECT 4 ; DEL k ; SELECT 4 ; DEL k";
-        assert_eq!(written(&stream), expected);
+        assert_eq!(stream_text(&stream), expected);
     }
 }

@@ -75,7 +75,7 @@ impl Tap {
     }
 
     /// Appends shared bytes without copying them.
-    pub fn share(&mut self, bytes: &Arc<Vec<u8>>) {
+    pub fn write_shared(&mut self, bytes: &Arc<Vec<u8>>) {
         self.finish_chunk();
         self.push(Chunk::Shared(Arc::clone(bytes)));
     }
@@ -174,30 +174,30 @@ mod tests {
     }
 
     fn add(stream: &mut Stream, line: &str) {
-        stream.begin();
+        stream.begin_command();
         stream.add(0, line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
-        stream.end();
+        stream.end_command();
     }
 
-    fn captured(stream: &mut Stream) -> String {
+    fn take_captured_text(stream: &mut Stream) -> String {
         let chunks = stream.tap_mut().map(Tap::take).unwrap_or_default();
         let bytes = chunks.iter().map(AsRef::as_ref).collect::<Vec<_>>().concat();
         RespArgs(&bytes).map(|arg| String::from_utf8_lossy(arg).into_owned()).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn tap_captures_commands_on_its_slots_at_any_key_position() {
+    fn stream_tap_captures_every_command_with_a_key_in_its_slots() {
         let mut stream = stream_with([key_slot(b"a")]);
         for line in
             ["SET b 1", "SET a 1", "XGROUP CREATE b g 0", "XGROUP CREATE a g 0", "BITOP NOT b b", "PING"]
         {
             add(&mut stream, line);
         }
-        assert_eq!(captured(&mut stream), "SET a 1 XGROUP CREATE a g 0");
+        assert_eq!(take_captured_text(&mut stream), "SET a 1 XGROUP CREATE a g 0");
         for line in ["BITOP NOT a a", "MSETEX 1 b v PXAT 1", "MSETEX 1 a v PXAT 1", "FUNCTION LOAD x"] {
             add(&mut stream, line);
         }
-        assert_eq!(captured(&mut stream), "BITOP NOT a a MSETEX 1 a v PXAT 1");
+        assert_eq!(take_captured_text(&mut stream), "BITOP NOT a a MSETEX 1 a v PXAT 1");
         assert!(!stream.tap_mut().unwrap().is_flushed);
         add(&mut stream, "FLUSHALL");
         assert!(stream.tap_mut().unwrap().is_flushed);
@@ -213,7 +213,7 @@ mod tests {
         }
         let bytes = |stream: &Stream| stream.log.chunks_from(0).collect::<Vec<_>>().concat();
         assert_eq!(bytes(&plain), bytes(&tapped));
-        assert_eq!(captured(&mut tapped), "SET a 1 DEL a");
+        assert_eq!(take_captured_text(&mut tapped), "SET a 1 DEL a");
     }
 
     #[test]

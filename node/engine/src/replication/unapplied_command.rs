@@ -41,8 +41,8 @@ impl UnappliedCommand {
             None => String::from_utf8_lossy(error.as_bytes()).into_owned(),
         };
         Self {
-            name: printable(name).to_uppercase(),
-            key: key.map(|index| printable(args.get(index))),
+            name: to_printable(name).to_uppercase(),
+            key: key.map(|index| to_printable(args.get(index))),
             reason,
         }
     }
@@ -58,7 +58,7 @@ impl fmt::Display for UnappliedCommand {
     }
 }
 
-fn printable(arg: &[u8]) -> String {
+fn to_printable(arg: &[u8]) -> String {
     let truncated = &arg[..arg.len().min(SHOWN_BYTES_MAX)];
     let dots = if truncated.len() < arg.len() { "..." } else { "" };
     format!("{}{dots}", truncated.escape_ascii())
@@ -71,11 +71,11 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn message_names_the_command_its_key_and_the_reason() {
+    fn apply_error_names_the_command_key_and_reason() {
         let node = Node::standalone();
         let text = |line: &str| {
             let args: Vec<Arg> = line.split(' ').map(|arg| Arg::from(arg.as_bytes().to_vec())).collect();
-            node.core.server.describe_unapplied(Args::owned(&args), &CommandError::SYNTAX).to_string()
+            node.core.server.describe_unapplied(Args::from_owned(&args), &CommandError::SYNTAX).to_string()
         };
         assert_eq!(text("vadd v VALUES 1 1 e"), "VADD on key v can't be run: pycluster has no vector sets");
         assert_eq!(text("ARSET a 1 x"), "ARSET on key a can't be run: pycluster has no arrays");

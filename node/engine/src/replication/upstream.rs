@@ -120,7 +120,7 @@ impl Replication {
         }
         let reason =
             upstream.close_reason.take().unwrap_or_else(|| "the primary closed the connection".to_owned());
-        self.report(ReplicationEvent::LinkDown(reason));
+        self.queue_event(ReplicationEvent::LinkDown(reason));
     }
 }
 

@@ -1,15 +1,16 @@
 //! WAIT and WAITAOF: clients blocked until their writes are acknowledged by replicas or fsynced.
 
 use super::Replication;
-use crate::changes::{UNBLOCKED, UnblockReason};
-use crate::clients::{ClientKey, Clients, Session, SessionFlags, UnconfirmedWrites, Waiting};
+use crate::changes::{UNBLOCKED_ERROR, UnblockReason};
+use crate::clients::{ClientKey, Clients, Session, SessionFlags, UnconfirmedWrites, WaitReason};
 use crate::resp::Reply;
 
 /// The error for a WAITAOF that requires a local fsync while the AOF is disabled.
-pub const NO_AOF: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
+pub const AOF_DISABLED_ERROR: &str =
+    "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 /// The error for WAIT and WAITAOF on a connection whose writes belong to an earlier replication history.
-const WRITES_LOST: &str =
+const WRITES_LOST_ERROR: &str =
     "NOACK a full sync has replaced this node's data since this connection's writes; they may be lost";
 
 /// A client blocked in WAIT or WAITAOF.
@@ -43,7 +44,7 @@ impl ReplicaWaits {
         self.0.len()
     }
 
-    pub fn deadlines_len(&self) -> usize {
+    pub fn deadline_count(&self) -> usize {
         self.0.iter().filter(|wait| wait.deadline_us.is_some()).count()
     }
 
@@ -101,8 +102,8 @@ impl ReplicaWait {
     /// Writes the reply of a finished wait.
     pub fn write_reply(&self, reply: &mut Reply, progress: WaitProgress) {
         match self.released {
-            Some(UnblockReason::Error) => return reply.error(UNBLOCKED),
-            Some(UnblockReason::AofOff) => return reply.error(NO_AOF),
+            Some(UnblockReason::Error) => return reply.error(UNBLOCKED_ERROR),
+            Some(UnblockReason::AofOff) => return reply.error(AOF_DISABLED_ERROR),
             _ => {}
         }
         if self.on_disk.is_some() {
@@ -126,7 +127,7 @@ impl Replication {
     ) {
         if session.unconfirmed_writes == UnconfirmedWrites::Lost {
             session.unconfirmed_writes = UnconfirmedWrites::None;
-            return reply.error(WRITES_LOST);
+            return reply.error(WRITES_LOST_ERROR);
         }
         let progress = self.progress(clients, &wait, synced);
         if wait.is_satisfied(progress) || session.flags.contains(SessionFlags::IN_EXEC) {
@@ -134,7 +135,7 @@ impl Replication {
             wait.write_reply(reply, progress);
             return;
         }
-        session.waiting = Waiting::Replicas;
+        session.waiting = WaitReason::Replicas;
         self.waits.0.push(wait);
         self.acknowledgement_wanted = true;
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 /// Truncates a client's string at its first NUL, as Redis's C string handling does.
-pub fn until_nul(text: &[u8]) -> &[u8] {
+pub fn truncate_at_nul(text: &[u8]) -> &[u8] {
     memchr::memchr(0, text).map_or(text, |end| &text[..end])
 }
 
@@ -24,7 +24,7 @@ pub struct Args<'a> {
 
 impl<'a> Args<'a> {
     /// Wraps arguments that own their bytes, for commands that were not parsed from a connection.
-    pub fn owned(args: &'a [Arg]) -> Self {
+    pub fn from_owned(args: &'a [Arg]) -> Self {
         Self { buffer: &[], args }
     }
 
@@ -51,7 +51,7 @@ impl<'a> Args<'a> {
 
     /// Returns the allocation of argument `index`, if it has its own.
     #[inline]
-    pub fn large(&self, index: usize) -> Option<&'a Arc<Vec<u8>>> {
+    pub fn large_arg(&self, index: usize) -> Option<&'a Arc<Vec<u8>>> {
         self.args.get(index)?.owned.as_ref()
     }
 
@@ -67,7 +67,7 @@ impl<'a> Args<'a> {
     }
 
     /// Returns a view of the first `count` arguments.
-    pub fn first(&self, count: usize) -> Args<'a> {
+    pub fn first_n(&self, count: usize) -> Args<'a> {
         Args { buffer: self.buffer, args: &self.args[..count.min(self.args.len())] }
     }
 
@@ -106,7 +106,7 @@ impl<'a> Args<'a> {
     }
 
     /// Returns the command name and argument `index` as a two-argument command.
-    pub fn name_with(&self, index: usize) -> [Arg; 2] {
+    pub fn name_and_arg(&self, index: usize) -> [Arg; 2] {
         [0, index].map(|index| self.args.get(index).cloned().unwrap_or_default())
     }
 
@@ -119,7 +119,7 @@ impl<'a> Args<'a> {
 
     /// Returns the first `count` arguments, with argument 1 replaced by `key`.
     pub fn with_key(&self, key: Vec<u8>, count: usize) -> Vec<Arg> {
-        let mut args = self.first(count).args.to_vec();
+        let mut args = self.first_n(count).args.to_vec();
         if let Some(arg) = args.get_mut(1) {
             *arg = Arg::from(key);
         }

@@ -6,7 +6,7 @@ use super::args::{Arg, Args};
 
 /// Arguments of at least this size get their own allocation, which the keyspace can take over without
 /// copying.
-const OWN_BYTES_MIN: usize = 32 << 10;
+const LARGE_ARG_BYTES_MIN: usize = 32 << 10;
 
 /// A reusable buffer for the arguments of one command.
 ///
@@ -28,7 +28,7 @@ impl ArgsBuilder {
     /// Appends an argument.
     #[inline]
     pub fn push(&mut self, arg: &[u8]) {
-        if arg.len() >= OWN_BYTES_MIN || self.bytes.len() + arg.len() > u32::MAX as usize {
+        if arg.len() >= LARGE_ARG_BYTES_MIN || self.bytes.len() + arg.len() > u32::MAX as usize {
             self.args.push(Arg::from(arg.to_vec()));
             return;
         }
@@ -68,11 +68,11 @@ mod tests {
         }
         assert_eq!(builder.args().raw_bytes(), Some(&b"SET\r\n$3\r\nkey\r\n$0\r\n"[..]));
         builder.clear();
-        let large = vec![b'x'; OWN_BYTES_MIN];
+        let large = vec![b'x'; LARGE_ARG_BYTES_MIN];
         for arg in [&b"SET"[..], b"key", &large] {
             builder.push(arg);
         }
         assert_eq!(builder.args().to_vec(), [b"SET".to_vec(), b"key".to_vec(), large.clone()]);
-        assert!(builder.args().raw_bytes().is_none() && builder.args().large(2).is_some());
+        assert!(builder.args().raw_bytes().is_none() && builder.args().large_arg(2).is_some());
     }
 }

@@ -1,9 +1,9 @@
 //! Discards the rest of an oversized command in constant memory.
 
-use super::protocol_error::{INVALID_CRLF, ProtocolError};
+use super::protocol_error::{INVALID_CRLF_ERROR, ProtocolError};
 
 /// The terminator of a bulk string.
-const LINE_BREAK: &[u8] = b"\r\n";
+const CRLF: &[u8] = b"\r\n";
 
 /// Tracks how much of an oversized command remains to be discarded.
 #[derive(Debug)]
@@ -27,11 +27,11 @@ impl Discarder {
     pub fn skip_block(&mut self, bytes: &[u8]) -> Option<(usize, bool)> {
         let mut at = self.bytes.min(bytes.len() as u64) as usize;
         self.bytes -= at as u64;
-        while self.line.len() < LINE_BREAK.len() {
+        while self.line.len() < CRLF.len() {
             self.line.push(*bytes.get(at)?);
             at += 1;
         }
-        Some((at, self.line.starts_with(LINE_BREAK)))
+        Some((at, self.line.starts_with(CRLF)))
     }
 
     /// Skips the received part of a value that has no terminator. Returns its end offset, or `None` if more
@@ -55,7 +55,7 @@ impl Discarder {
             let Some((consumed, is_terminated)) = self.skip_block(&bytes[at..]) else { return Ok(None) };
             at += consumed;
             if !is_terminated {
-                return Err(INVALID_CRLF);
+                return Err(INVALID_CRLF_ERROR);
             }
             if self.strings == 1 {
                 return Ok(Some(at));
@@ -64,7 +64,7 @@ impl Discarder {
             self.line.push(*byte);
             at += 1;
             if (*byte == b'\n' || self.line.len().is_power_of_two())
-                && let Some((length, _)) = header(&self.line[LINE_BREAK.len()..])?
+                && let Some((length, _)) = header(&self.line[CRLF.len()..])?
             {
                 (self.bytes, self.strings) = (length, self.strings - 1);
                 self.line.clear();

@@ -60,7 +60,7 @@ pub fn push_shortest(out: &mut Vec<u8>, value: f64) {
         if value < 0.0 {
             out.push(b'-');
         }
-        Decimal::of(value.abs()).push_to(out, value < 0.0);
+        Decimal::from_f64(value.abs()).push_to(out, value < 0.0);
     }
 }
 
@@ -73,12 +73,12 @@ pub fn format_double(value: f64) -> String {
 
 /// A floating-point number with a 64-bit significand: `significand * 2^exponent`.
 #[derive(Clone, Copy)]
-struct Binary {
+struct ExtendedFloat {
     significand: u64,
     exponent: i32,
 }
 
-impl Binary {
+impl ExtendedFloat {
     /// Returns the same number with the significand's top bit set.
     fn normalized(self) -> Self {
         let shift = self.significand.leading_zeros();
@@ -86,7 +86,7 @@ impl Binary {
     }
 
     /// Returns the product, rounded to 64 bits.
-    fn times(self, other: Self) -> Self {
+    fn multiply(self, other: Self) -> Self {
         let product = u128::from(self.significand) * u128::from(other.significand);
         let significand = ((product + (1 << 63)) >> 64) as u64;
         Self { significand, exponent: self.exponent + other.exponent + 64 }
@@ -94,9 +94,9 @@ impl Binary {
 }
 
 /// The range and step of the decimal exponents of the cached powers of ten.
-const POWER_FIRST: i32 = -348;
-const POWER_LAST: i32 = 340;
-const POWER_STEP: i32 = 8;
+const CACHED_EXPONENT_MIN: i32 = -348;
+const CACHED_EXPONENT_MAX: i32 = 340;
+const CACHED_EXPONENT_STEP: i32 = 8;
 
 /// The target range for the binary exponent after scaling by a power of ten. It makes the integer part fit 32
 /// bits and have at least one digit.
@@ -104,32 +104,35 @@ const SCALED_EXPONENT_MIN: i32 = -60;
 const SCALED_EXPONENT_MAX: i32 = -32;
 
 /// Returns the cached powers of ten: every eighth power, rounded to 64 bits.
-fn powers() -> &'static [Binary] {
-    static POWERS: OnceLock<Vec<Binary>> = OnceLock::new();
+fn cached_powers() -> &'static [ExtendedFloat] {
+    static POWERS: OnceLock<Vec<ExtendedFloat>> = OnceLock::new();
     POWERS.get_or_init(|| {
         let power = |exponent| {
             let text = format!("1e{exponent}");
-            let parts = LongDouble::parse(text.as_bytes()).and_then(LongDouble::parts);
+            let parts = LongDouble::parse(text.as_bytes()).and_then(LongDouble::significand_and_exponent);
             let (significand, exponent) =
                 parts.expect("a long double can represent powers of ten up to 1e4932");
-            Binary { significand, exponent }
+            ExtendedFloat { significand, exponent }
         };
-        (POWER_FIRST..=POWER_LAST).step_by(POWER_STEP as usize).map(power).collect()
+        (CACHED_EXPONENT_MIN..=CACHED_EXPONENT_MAX)
+            .step_by(CACHED_EXPONENT_STEP as usize)
+            .map(power)
+            .collect()
     })
 }
 
 /// Returns the cached power of ten that scales a normalized number with this exponent into the target range,
 /// and its decimal exponent.
-fn power_for(exponent: i32) -> (Binary, i32) {
+fn cached_power_for(exponent: i32) -> (ExtendedFloat, i32) {
     // Estimate the starting index. It affects the result: if two powers qualify, the first one found is used.
-    let wanted = f64::from(-(exponent + powers().len() as i32)) * std::f64::consts::LOG10_2;
-    let mut index = ((wanted as i32 - POWER_FIRST) / POWER_STEP) as usize;
+    let wanted = f64::from(-(exponent + cached_powers().len() as i32)) * std::f64::consts::LOG10_2;
+    let mut index = ((wanted as i32 - CACHED_EXPONENT_MIN) / CACHED_EXPONENT_STEP) as usize;
     loop {
-        let power = powers()[index];
+        let power = cached_powers()[index];
         match exponent + power.exponent + 64 {
             ..SCALED_EXPONENT_MIN => index += 1,
             SCALED_EXPONENT_MIN..=SCALED_EXPONENT_MAX => {
-                return (power, POWER_FIRST + index as i32 * POWER_STEP);
+                return (power, CACHED_EXPONENT_MIN + index as i32 * CACHED_EXPONENT_STEP);
             }
             _ => index -= 1,
         }
@@ -148,32 +151,32 @@ impl Decimal {
     /// shortest possible in all but a few cases per thousand.
     ///
     /// Source: F. Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with Integers" (2010).
-    fn of(value: f64) -> Self {
-        const HIDDEN: u64 = 1 << 52;
+    fn from_f64(value: f64) -> Self {
+        const HIDDEN_BIT: u64 = 1 << 52;
         let bits = value.to_bits();
-        let (fraction, biased) = (bits & (HIDDEN - 1), (bits >> 52) as i32);
+        let (fraction, biased) = (bits & (HIDDEN_BIT - 1), (bits >> 52) as i32);
         let (significand, exponent) =
-            if biased == 0 { (fraction, -1074) } else { (fraction | HIDDEN, biased - 1075) };
+            if biased == 0 { (fraction, -1074) } else { (fraction | HIDDEN_BIT, biased - 1075) };
         // The boundaries are halfway to the adjacent doubles. The lower one is closer if the exponent changes
         // there.
-        let upper = Binary { significand: 2 * significand + 1, exponent: exponent - 1 }.normalized();
-        let below = if significand == HIDDEN { 2 } else { 1 };
-        let lower = Binary { significand: (significand << below) - 1, exponent: exponent - below };
+        let upper = ExtendedFloat { significand: 2 * significand + 1, exponent: exponent - 1 }.normalized();
+        let below = if significand == HIDDEN_BIT { 2 } else { 1 };
+        let lower = ExtendedFloat { significand: (significand << below) - 1, exponent: exponent - below };
         let lower = lower.significand << (lower.exponent - upper.exponent);
-        let (power, power_exponent) = power_for(upper.exponent);
-        let scaled = Binary { significand, exponent }.normalized().times(power);
-        let lower = Binary { significand: lower, exponent: upper.exponent }.times(power);
-        let upper = upper.times(power);
+        let (power, power_exponent) = cached_power_for(upper.exponent);
+        let scaled = ExtendedFloat { significand, exponent }.normalized().multiply(power);
+        let lower = ExtendedFloat { significand: lower, exponent: upper.exponent }.multiply(power);
+        let upper = upper.multiply(power);
         // The products may be off by one, so narrow the interval by one on each side.
         let (lower, upper_significand) = (lower.significand + 1, upper.significand - 1);
         let mut decimal = Self { digits: [0; 18], count: 0, exponent: -power_exponent };
-        decimal.generate(scaled.significand, lower, upper_significand, -upper.exponent as u32);
+        decimal.generate_digits(scaled.significand, lower, upper_significand, -upper.exponent as u32);
         decimal
     }
 
     /// Generates digits of `upper`, which has `point` fractional bits, until the remainder is smaller than
     /// `upper - lower`. Then rounds the last digit towards `value`.
-    fn generate(&mut self, value: u64, lower: u64, upper: u64, point: u32) {
+    fn generate_digits(&mut self, value: u64, lower: u64, upper: u64, point: u32) {
         let (to_value, mut width) = (upper - value, upper - lower);
         let one = 1u64 << point;
         let (mut integer, mut rest) = (upper >> point, upper & (one - 1));

@@ -39,16 +39,18 @@ fn unquote(text: &[u8], quote: u8, arg: &mut Vec<u8>) -> Option<usize> {
     loop {
         match (text.get(at)?, text.get(at + 1)) {
             (byte, _) if *byte == quote => return Some(at + 1),
-            (b'\\', Some(b'x')) if quote == b'"' => match (hex(text.get(at + 2)), hex(text.get(at + 3))) {
-                (Some(high), Some(low)) => {
-                    arg.push(high << 4 | low);
-                    at += 4;
+            (b'\\', Some(b'x')) if quote == b'"' => {
+                match (parse_hex_digit(text.get(at + 2)), parse_hex_digit(text.get(at + 3))) {
+                    (Some(high), Some(low)) => {
+                        arg.push(high << 4 | low);
+                        at += 4;
+                    }
+                    _ => {
+                        arg.push(b'x');
+                        at += 2;
+                    }
                 }
-                _ => {
-                    arg.push(b'x');
-                    at += 2;
-                }
-            },
+            }
             (b'\\', Some(escaped)) if quote == b'"' => {
                 arg.push(match escaped {
                     b'n' => b'\n',
@@ -72,7 +74,7 @@ fn unquote(text: &[u8], quote: u8, arg: &mut Vec<u8>) -> Option<usize> {
     }
 }
 
-fn hex(byte: Option<&u8>) -> Option<u8> {
+fn parse_hex_digit(byte: Option<&u8>) -> Option<u8> {
     char::from(*byte?).to_digit(16).map(|digit| digit as u8)
 }
 
@@ -85,7 +87,7 @@ fn is_space(byte: u8) -> bool {
 mod tests {
     use super::*;
 
-    fn args(line: &str) -> Option<Vec<String>> {
+    fn split_to_strings(line: &str) -> Option<Vec<String>> {
         split_args(line.as_bytes())
             .map(|args| args.into_iter().map(|arg| String::from_utf8_lossy(&arg).into_owned()).collect())
     }
@@ -93,20 +95,23 @@ mod tests {
     #[test]
     fn arguments_are_split_at_whitespace_outside_quotes() {
         assert_eq!(
-            args("  SET  key \"a b\"\t'c d' "),
+            split_to_strings("  SET  key \"a b\"\t'c d' "),
             Some(vec!["SET".into(), "key".into(), "a b".into(), "c d".into()])
         );
-        assert_eq!(args(r#"x "\x41\n\"" 'it\'s'"#), Some(vec!["x".into(), "A\n\"".into(), "it's".into()]));
-        assert_eq!(args(""), Some(vec![]));
-        assert_eq!(args("a\"\" \"\""), Some(vec!["a".into(), String::new()]));
-        assert_eq!(args("\"a\"b'c d'e"), Some(vec!["abc de".into()]));
-        assert_eq!(args(" \x0b a\x0bb \x0c"), Some(vec!["a\x0bb".into()]));
+        assert_eq!(
+            split_to_strings(r#"x "\x41\n\"" 'it\'s'"#),
+            Some(vec!["x".into(), "A\n\"".into(), "it's".into()])
+        );
+        assert_eq!(split_to_strings(""), Some(vec![]));
+        assert_eq!(split_to_strings("a\"\" \"\""), Some(vec!["a".into(), String::new()]));
+        assert_eq!(split_to_strings("\"a\"b'c d'e"), Some(vec!["abc de".into()]));
+        assert_eq!(split_to_strings(" \x0b a\x0bb \x0c"), Some(vec!["a\x0bb".into()]));
     }
 
     #[test]
     fn unbalanced_quotes_are_rejected() {
         for line in ["\"abc", "'abc", "a\"", "'a'b'", "\"abc\\"] {
-            assert_eq!(args(line), None, "{line}");
+            assert_eq!(split_to_strings(line), None, "{line}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Parses RESP length headers such as `*3` and `$12` from possibly incomplete input.
 
 use super::number::parse_i64;
-use super::protocol_error::{BULK_COUNT_TOO_LONG, INVALID_CRLF, ProtocolError};
+use super::protocol_error::{BULK_COUNT_TOO_LONG_ERROR, INVALID_CRLF_ERROR, ProtocolError};
 
 /// The maximum length of an inline command or a length header.
 pub(super) const LINE_BYTES_MAX: usize = 64 << 10;
@@ -9,24 +9,24 @@ pub(super) const LINE_BYTES_MAX: usize = 64 << 10;
 /// Handles input that is not the expected bulk string header. The error is returned only once the line is
 /// complete, so that no part of it stays unread.
 #[cold]
-pub(super) fn unexpected_bulk_header(bytes: &[u8]) -> Result<Option<(u64, usize)>, ProtocolError> {
+pub(super) fn reject_bulk_header(bytes: &[u8]) -> Result<Option<(u64, usize)>, ProtocolError> {
     match memchr::memchr(b'\r', bytes) {
-        Some(end) if end > LINE_BYTES_MAX => Err(ProtocolError::text(BULK_COUNT_TOO_LONG)),
+        Some(end) if end > LINE_BYTES_MAX => Err(ProtocolError::from_static(BULK_COUNT_TOO_LONG_ERROR)),
         Some(end) if end + 1 < bytes.len() => {
             Err(ProtocolError([b"Protocol error: expected '$', got '", &bytes[..1], b"'"].concat().into()))
         }
-        None if bytes.len() > LINE_BYTES_MAX => Err(ProtocolError::text(BULK_COUNT_TOO_LONG)),
+        None if bytes.len() > LINE_BYTES_MAX => Err(ProtocolError::from_static(BULK_COUNT_TOO_LONG_ERROR)),
         _ => Ok(None),
     }
 }
 
-/// The largest length that [`short_length`] parses.
+/// The largest length that [`parse_short_length`] parses.
 pub(super) const SHORT_LENGTH_MAX: usize = 9_999;
 
 /// Parses a complete header at `start` that has the type byte `kind` and up to four digits. Returns the
 /// length and the offset after the CRLF.
 #[inline(always)]
-pub(super) fn short_length(bytes: &[u8], start: usize, kind: u8) -> Option<(usize, usize)> {
+pub(super) fn parse_short_length(bytes: &[u8], start: usize, kind: u8) -> Option<(usize, usize)> {
     let digit = |byte: &u8| usize::from(byte - b'0');
     let (number, digits) = match bytes.get(start..)?.strip_prefix(&[kind])? {
         [a @ b'0'..=b'9', b'\r', b'\n', ..] => (digit(a), 1),
@@ -80,16 +80,16 @@ fn read_long_length(
     let line = &bytes[start..];
     let Some(end) = memchr::memchr(b'\r', line) else {
         if line.len() > LINE_BYTES_MAX {
-            return Err(ProtocolError::text(too_long));
+            return Err(ProtocolError::from_static(too_long));
         }
         return Ok(None);
     };
     if end > LINE_BYTES_MAX {
-        return Err(ProtocolError::text(too_long));
+        return Err(ProtocolError::from_static(too_long));
     }
     match line.get(end + 1) {
         None => Ok(None),
         Some(b'\n') => Ok(Some((parse_i64(&line[1..end]), start + end + 2))),
-        Some(_) => Err(INVALID_CRLF),
+        Some(_) => Err(INVALID_CRLF_ERROR),
     }
 }

@@ -8,18 +8,18 @@ use super::protocol_error::ProtocolError;
 /// The maximum key length.
 pub const KEY_BYTES_MAX: usize = 250;
 /// Errors that have their own status in the binary protocol.
-pub const TOO_LARGE: &str = "SERVER_ERROR object too large for cache";
-pub const NOT_A_NUMBER: &str = "CLIENT_ERROR cannot increment or decrement non-numeric value";
+pub const TOO_LARGE_ERROR: &str = "SERVER_ERROR object too large for cache";
+pub const NOT_A_NUMBER_ERROR: &str = "CLIENT_ERROR cannot increment or decrement non-numeric value";
 
-/// The maximum line length. Retrieval commands, which may list many keys, use `KEYS_BYTES_MAX`.
+/// The maximum line length. Retrieval commands, which may list many keys, use `RETRIEVAL_LINE_BYTES_MAX`.
 const LINE_BYTES_MAX: usize = 2 << 10;
-const KEYS_BYTES_MAX: usize = 4 << 20;
+const RETRIEVAL_LINE_BYTES_MAX: usize = 4 << 20;
 /// The maximum data block length that a command may declare.
 const BLOCK_BYTES_MAX: u64 = i32::MAX as u64 - 2;
 /// Error messages that replace the command name of a malformed request. They contain spaces, so no client can
 /// send them as a name.
-const BAD_CHUNK: &[u8] = b"bad data chunk";
-const BAD_FORMAT: &[u8] = b"bad command line format";
+const BAD_CHUNK_ERROR: &[u8] = b"bad data chunk";
+const BAD_FORMAT_ERROR: &[u8] = b"bad command line format";
 
 /// Continues parsing the request that starts at `bytes[0]`. The tokens of the line become the arguments, and
 /// the data block is inserted as the third.
@@ -28,24 +28,28 @@ const BAD_FORMAT: &[u8] = b"bad command line format";
 /// Fails if the input is not the memcached text protocol or exceeds a limit. The connection must then be
 /// closed.
 #[inline]
-pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
+pub fn advance_parser(
+    parser: &mut Parser,
+    bytes: &[u8],
+    limits: &RequestLimits,
+) -> Result<Progress, ProtocolError> {
     if !parser.is_in_block() {
         if matches!(bytes.first(), Some(&REQUEST_MAGIC | b'*')) {
-            return Err(other_protocol(bytes));
+            return Err(wrong_protocol_error(bytes));
         }
         let Some(line) = parser.take_line(bytes) else {
             return if is_line_too_long(bytes, limits) {
-                Err(TOO_LONG)
+                Err(LINE_TOO_LONG_ERROR)
             } else {
                 Ok(Progress::Incomplete { keep: bytes.len() })
             };
         };
-        split(parser, line);
-        match block(parser, bytes) {
+        tokenize_line(parser, line);
+        match expected_data_block(parser, bytes) {
             DataBlock::Length(length)
                 if limits.unauthenticated && length > UNAUTHENTICATED_BULK_BYTES_MAX =>
             {
-                return Err(UNAUTHENTICATED);
+                return Err(UNAUTHENTICATED_ERROR);
             }
             DataBlock::Length(length) => parser.expect_block(length, limits),
             DataBlock::Invalid(reason) => {
@@ -53,22 +57,22 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Res
                 return Ok(Progress::Complete { consumed: parser.line_bytes() });
             }
             DataBlock::None if line.first().is_some_and(u8::is_ascii_uppercase) && is_http(parser, bytes) => {
-                return Err(HTTP);
+                return Err(HTTP_REQUEST_ERROR);
             }
             DataBlock::None => return Ok(Progress::Complete { consumed: parser.line_bytes() }),
         }
     }
-    Ok(parser.advance_block(bytes, BAD_CHUNK))
+    Ok(parser.advance_block(bytes, BAD_CHUNK_ERROR))
 }
 
-const TOO_LONG: ProtocolError = ProtocolError::text("CLIENT_ERROR line too long");
-const UNAUTHENTICATED: ProtocolError = ProtocolError::text("CLIENT_ERROR unauthenticated");
-const HTTP: ProtocolError =
-    ProtocolError::text("CLIENT_ERROR this port speaks memcached's protocol, not HTTP");
+const LINE_TOO_LONG_ERROR: ProtocolError = ProtocolError::from_static("CLIENT_ERROR line too long");
+const UNAUTHENTICATED_ERROR: ProtocolError = ProtocolError::from_static("CLIENT_ERROR unauthenticated");
+const HTTP_REQUEST_ERROR: ProtocolError =
+    ProtocolError::from_static("CLIENT_ERROR this port speaks memcached's protocol, not HTTP");
 
 #[cold]
-fn other_protocol(bytes: &[u8]) -> ProtocolError {
-    ProtocolError::text(match bytes.first() {
+fn wrong_protocol_error(bytes: &[u8]) -> ProtocolError {
+    ProtocolError::from_static(match bytes.first() {
         Some(b'*') => "CLIENT_ERROR this port speaks memcached's protocol, not Redis's",
         _ => "CLIENT_ERROR binary request on a connection that began with the text protocol",
     })
@@ -78,7 +82,8 @@ fn other_protocol(bytes: &[u8]) -> ProtocolError {
 #[cold]
 fn is_line_too_long(bytes: &[u8], limits: &RequestLimits) -> bool {
     let is_retrieval = [&b"get "[..], b"gets ", b"gat ", b"gats "].iter().any(|name| bytes.starts_with(name));
-    bytes.len() > if is_retrieval && !limits.unauthenticated { KEYS_BYTES_MAX } else { LINE_BYTES_MAX }
+    bytes.len()
+        > if is_retrieval && !limits.unauthenticated { RETRIEVAL_LINE_BYTES_MAX } else { LINE_BYTES_MAX }
 }
 
 #[cold]
@@ -87,7 +92,7 @@ fn is_http(parser: &Parser, bytes: &[u8]) -> bool {
 }
 
 #[inline]
-fn split(parser: &mut Parser, line: &[u8]) {
+fn tokenize_line(parser: &mut Parser, line: &[u8]) {
     let mut at = 0;
     while let Some(byte) = line.get(at) {
         if *byte == b' ' {
@@ -113,11 +118,11 @@ enum DataBlock {
 }
 
 #[inline]
-fn block(parser: &Parser, bytes: &[u8]) -> DataBlock {
+fn expected_data_block(parser: &Parser, bytes: &[u8]) -> DataBlock {
     let word = match (parser.token(bytes, 0), parser.token_count()) {
         (b"set" | b"add" | b"replace" | b"append" | b"prepend", 5 | 6) | (b"cas", 6 | 7) => 4,
         (b"ms", 3..) => 2,
-        (b"ms", 2) => return DataBlock::Invalid(BAD_FORMAT),
+        (b"ms", 2) => return DataBlock::Invalid(BAD_FORMAT_ERROR),
         (b"set" | b"add" | b"replace" | b"append" | b"prepend" | b"cas" | b"ms", _) => {
             return DataBlock::Invalid(b"");
         }
@@ -125,7 +130,7 @@ fn block(parser: &Parser, bytes: &[u8]) -> DataBlock {
     };
     match parse_u64(parser.token(bytes, word)) {
         Some(length) if length <= BLOCK_BYTES_MAX => DataBlock::Length(length),
-        _ => DataBlock::Invalid(BAD_FORMAT),
+        _ => DataBlock::Invalid(BAD_FORMAT_ERROR),
     }
 }
 
@@ -165,14 +170,14 @@ mod tests {
 
     /// Parses input that arrives in chunks, as the reactor does. Returns each request's arguments and any
     /// protocol error.
-    fn requests(chunks: &[&[u8]]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
+    fn parse_requests(chunks: &[&[u8]]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
         let limits = RequestLimits { bulk_bytes_max: 100_000, ..RequestLimits::default() };
         let (mut parser, mut buffer, mut found) = (Parser::default(), Vec::new(), Vec::new());
         for chunk in chunks {
             buffer.extend_from_slice(chunk);
             let mut at = 0;
             loop {
-                match advance(&mut parser, &buffer[at..], &limits) {
+                match advance_parser(&mut parser, &buffer[at..], &limits) {
                     Ok(Progress::Complete { consumed }) => {
                         let args: Args<'_> = parser.args(&buffer[at..]);
                         found.push(args.to_vec());
@@ -197,7 +202,7 @@ mod tests {
     #[test]
     fn data_block_follows_the_key_and_is_binary_safe() {
         let (found, error) =
-            requests(&[b"set k 1 0 4 noreply\r\n\r\n\0x\r\nget  a b \n\nms k 2 T0\r\nxy\r\nmn\r\n"]);
+            parse_requests(&[b"set k 1 0 4 noreply\r\n\r\n\0x\r\nget  a b \n\nms k 2 T0\r\nxy\r\nmn\r\n"]);
         let expected = [
             args(&["set", "k", "\r\n\0x", "1", "0", "4", "noreply"]),
             args(&["get", "a", "b"]),
@@ -210,17 +215,17 @@ mod tests {
 
     #[test]
     fn wrong_data_length_is_reported_and_parsing_continues() {
-        let (found, _) = requests(&[b"set k 0 0 3 noreply\r\nabcd\r\nget a\r\n"]);
+        let (found, _) = parse_requests(&[b"set k 0 0 3 noreply\r\nabcd\r\nget a\r\n"]);
         assert_eq!(found, [args(&["bad data chunk", "noreply"]), args(&[""]), args(&["get", "a"])]);
     }
 
     #[test]
     fn invalid_length_is_reported_and_no_data_block_is_read() {
         for length in ["-1", "x", "2147483646", "99999999999999999999"] {
-            let (found, _) = requests(&[format!("set k 5 0 {length} 1\r\nget a\r\n").as_bytes()]);
+            let (found, _) = parse_requests(&[format!("set k 5 0 {length} 1\r\nget a\r\n").as_bytes()]);
             assert_eq!(found, [args(&["bad command line format", "1"]), args(&["get", "a"])], "{length}");
         }
-        assert_eq!(requests(&[b"set k 0 0\r\n"]).0, [args(&["", "0"])]);
+        assert_eq!(parse_requests(&[b"set k 0 0\r\n"]).0, [args(&["", "0"])]);
     }
 
     #[test]
@@ -231,13 +236,13 @@ mod tests {
             (b"GET / HTTP/1.1\r\n", "HTTP"),
             (&[b'x'; 3_000], "too long"),
         ] {
-            let (found, error) = requests(&[sent]);
+            let (found, error) = parse_requests(&[sent]);
             let error = String::from_utf8(error.unwrap().0.into_owned()).unwrap();
             assert!(found.is_empty() && error.contains(expected), "{error}");
         }
         let keys = format!("get {}\r\n", "key ".repeat(10_000));
         let chunks: Vec<&[u8]> = keys.as_bytes().chunks(1_000).collect();
-        assert_eq!(requests(&chunks).0[0].len(), 10_001);
+        assert_eq!(parse_requests(&chunks).0[0].len(), 10_001);
     }
 
     #[test]
@@ -257,7 +262,7 @@ mod tests {
         }
     }
 
-    fn requests_text() -> impl Strategy<Value = Vec<u8>> {
+    fn request_bytes_strategy() -> impl Strategy<Value = Vec<u8>> {
         let data = prop_oneof![Just(0usize), 1..40usize, Just(33_000usize), Just(110_000usize)];
         let set = (data, any::<bool>()).prop_map(|(length, right)| {
             let mut text = format!("set key 0 0 {length}\r\n").into_bytes();
@@ -272,15 +277,15 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn requests_do_not_depend_on_how_the_input_is_split(
-            text in requests_text(),
+        fn request_parsing_is_independent_of_chunk_boundaries(
+            text in request_bytes_strategy(),
             cuts in proptest::collection::vec(any::<proptest::sample::Index>(), 0..6),
         ) {
             let mut offsets: Vec<usize> = cuts.iter().map(|cut| cut.index(text.len())).collect();
             offsets.extend([0, text.len()]);
             offsets.sort_unstable();
             let chunks: Vec<&[u8]> = offsets.windows(2).map(|pair| &text[pair[0]..pair[1]]).collect();
-            prop_assert_eq!(requests(&chunks), requests(&[&text]));
+            prop_assert_eq!(parse_requests(&chunks), parse_requests(&[&text]));
         }
     }
 }

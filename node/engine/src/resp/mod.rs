@@ -18,11 +18,13 @@ mod reply;
 mod send_queue;
 
 pub use arg_store::{ArgStore, StoredArgs};
-pub use args::{Arg, Args, until_nul};
+pub use args::{Arg, Args, truncate_at_nul};
 pub use args_builder::ArgsBuilder;
 pub use double::{as_integer, format_double, parse_double, parse_score, push_double, push_shortest};
 pub use inline::split_args;
-pub use memcached::{KEY_BYTES_MAX, NOT_A_NUMBER, TOO_LARGE, advance as advance_memcached, parse_u64};
+pub use memcached::{
+    KEY_BYTES_MAX, NOT_A_NUMBER_ERROR, TOO_LARGE_ERROR, advance_parser as advance_memcached, parse_u64,
+};
 pub use number::{parse_i64, push_i64};
 pub use parser::{Parser, Progress, RequestLimits};
 pub use protocol_error::ProtocolError;

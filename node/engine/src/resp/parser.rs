@@ -3,9 +3,10 @@
 use super::args::{Arg, Args};
 use super::discard::Discarder;
 use super::inline::split_args;
-use super::length::{LINE_BYTES_MAX, SHORT_LENGTH_MAX, read_length, short_length, unexpected_bulk_header};
+use super::length::{LINE_BYTES_MAX, SHORT_LENGTH_MAX, parse_short_length, read_length, reject_bulk_header};
 use super::protocol_error::{
-    BULK_COUNT_TOO_LONG, INLINE_TOO_LONG, INVALID_CRLF, MULTIBULK_COUNT_TOO_LONG, ProtocolError,
+    BULK_COUNT_TOO_LONG_ERROR, INLINE_TOO_LONG_ERROR, INVALID_CRLF_ERROR, MULTIBULK_COUNT_TOO_LONG_ERROR,
+    ProtocolError,
 };
 
 /// Redis's default maximum bulk string length (`proto-max-bulk-len`).
@@ -61,8 +62,8 @@ pub enum Progress {
 }
 
 /// The maximum argument count and size of a command on the fast path.
-const SHORT_ARGS_MAX: usize = 16;
-const SHORT_BYTES_MAX: u64 = (SHORT_ARGS_MAX * (SHORT_LENGTH_MAX + size_of::<Arg>())) as u64;
+const FAST_PATH_ARGS_MAX: usize = 16;
+const FAST_PATH_BYTES_MAX: u64 = (FAST_PATH_ARGS_MAX * (SHORT_LENGTH_MAX + size_of::<Arg>())) as u64;
 const _: () = assert!((SHORT_LENGTH_MAX as u64) < LARGE_BULK_BYTES);
 
 /// Parses the requests of one connection. The caller owns the buffer; offsets are relative to the command's
@@ -94,7 +95,7 @@ impl Parser {
     #[inline]
     pub fn advance(&mut self, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
         if self.remaining.is_none() {
-            if let Some(consumed) = self.parse_short(bytes, limits) {
+            if let Some(consumed) = self.parse_fast_path(bytes, limits) {
                 return Ok(Progress::Complete { consumed });
             }
             self.args.clear();
@@ -103,14 +104,14 @@ impl Parser {
                 Some(b'*') => {}
                 Some(_) => return self.parse_inline(bytes),
             }
-            let Some((count, next)) = read_length(bytes, 0, MULTIBULK_COUNT_TOO_LONG)? else {
+            let Some((count, next)) = read_length(bytes, 0, MULTIBULK_COUNT_TOO_LONG_ERROR)? else {
                 return Ok(Progress::Incomplete { keep: bytes.len() });
             };
             let count = count
                 .filter(|count| *count <= ARGS_MAX)
-                .ok_or(ProtocolError::text("Protocol error: invalid multibulk length"))?;
+                .ok_or(ProtocolError::from_static("Protocol error: invalid multibulk length"))?;
             if limits.unauthenticated && count > UNAUTHENTICATED_ARGS_MAX {
-                return Err(ProtocolError::text("Protocol error: unauthenticated multibulk length"));
+                return Err(ProtocolError::from_static("Protocol error: unauthenticated multibulk length"));
             }
             self.cursor = next;
             if count <= 0 {
@@ -148,7 +149,7 @@ impl Parser {
 
     /// Returns the large bulk string that is being received and the number of bytes still missing. Grows its
     /// allocation if it is full.
-    pub fn large_in_progress(&mut self) -> Option<(&mut Vec<u8>, usize)> {
+    pub fn pending_large_bulk(&mut self) -> Option<(&mut Vec<u8>, usize)> {
         let total = self.bulk_bytes? as usize;
         let large = self.large.as_mut()?;
         if large.capacity() == large.len() {
@@ -161,7 +162,7 @@ impl Parser {
 
     /// Returns whether a large bulk string is being received.
     #[inline]
-    pub fn is_receiving_large(&self) -> bool {
+    pub fn is_receiving_large_bulk(&self) -> bool {
         self.large.is_some()
     }
 
@@ -185,18 +186,18 @@ impl Parser {
 
     /// Returns the bytes allocated for the argument offsets.
     #[inline]
-    pub fn index_bytes(&self) -> usize {
+    pub fn arg_index_bytes(&self) -> usize {
         self.args.capacity() * size_of::<Arg>()
     }
 
-    /// Returns an upper bound on [`Parser::index_bytes`] for a request with `args_len` arguments.
-    pub fn index_bytes_max(args_len: usize) -> usize {
+    /// Returns an upper bound on [`Parser::arg_index_bytes`] for a request with `args_len` arguments.
+    pub fn arg_index_bytes_max(args_len: usize) -> usize {
         2 * args_len * size_of::<Arg>()
     }
 
     /// Returns the bytes allocated by the parser itself.
     pub fn memory_bytes(&self) -> usize {
-        self.index_bytes()
+        self.arg_index_bytes()
             + self.large.as_ref().map_or(0, Vec::capacity)
             + self
                 .args
@@ -209,14 +210,18 @@ impl Parser {
     /// Fast path for the common case: parses a complete command with a few short arguments, without saving
     /// intermediate state. Returns its length, or `None` if it must be parsed incrementally from the start.
     #[inline(always)]
-    fn parse_short(&mut self, bytes: &[u8], limits: &RequestLimits) -> Option<usize> {
-        let (count, mut at) = short_length(bytes, 0, b'*')?;
+    fn parse_fast_path(&mut self, bytes: &[u8], limits: &RequestLimits) -> Option<usize> {
+        let (count, mut at) = parse_short_length(bytes, 0, b'*')?;
         let limit_bytes = limits.bulk_bytes_max.min(limits.request_bytes_max);
-        if count == 0 || count > SHORT_ARGS_MAX || limits.unauthenticated || limit_bytes < SHORT_BYTES_MAX {
+        if count == 0
+            || count > FAST_PATH_ARGS_MAX
+            || limits.unauthenticated
+            || limit_bytes < FAST_PATH_BYTES_MAX
+        {
             return None;
         }
         for _ in 0..count {
-            let (length, start) = short_length(bytes, at, b'$')?;
+            let (length, start) = parse_short_length(bytes, at, b'$')?;
             at = start + length + 2;
             if bytes.get(at - 2..at)? != b"\r\n" {
                 return None;
@@ -234,7 +239,7 @@ impl Parser {
         while self.remaining.is_some_and(|remaining| remaining > 0) {
             let length = match self.bulk_bytes {
                 Some(length) => length,
-                None => match bulk_header(bytes, self.cursor, limits)? {
+                None => match parse_bulk_header(bytes, self.cursor, limits)? {
                     Some((length, next)) => {
                         self.cursor = next;
                         self.declared_bytes += length + size_of::<Arg>() as u64;
@@ -249,7 +254,7 @@ impl Parser {
             };
             let available = bytes.len() - self.cursor;
             if length >= LARGE_BULK_BYTES && limits.allocates_large_bulks {
-                if !self.take_large(bytes, length as usize) {
+                if !self.take_large_bulk(bytes, length as usize) {
                     return Ok(Progress::Incomplete { keep: self.cursor });
                 }
                 if bytes.len() < self.cursor + 2 {
@@ -267,7 +272,7 @@ impl Parser {
                 self.cursor += length as usize;
             }
             if bytes[self.cursor..self.cursor + 2] != *b"\r\n" {
-                return Err(INVALID_CRLF);
+                return Err(INVALID_CRLF_ERROR);
             }
             self.cursor += 2;
             self.bulk_bytes = None;
@@ -311,7 +316,7 @@ impl Parser {
         limits: &RequestLimits,
     ) -> Result<Progress, ProtocolError> {
         let Some(discarder) = &mut self.discarder else { return Ok(Progress::Complete { consumed: from }) };
-        let end = discarder.skip_command(&bytes[from..], |line| bulk_header(line, 0, limits))?;
+        let end = discarder.skip_command(&bytes[from..], |line| parse_bulk_header(line, 0, limits))?;
         Ok(match end {
             Some(end) => Progress::Complete { consumed: from + end },
             None => Progress::Incomplete { keep: self.cursor },
@@ -320,7 +325,7 @@ impl Parser {
 
     /// Moves the received part of a large bulk string out of the buffer. Returns true once the string is
     /// complete.
-    fn take_large(&mut self, bytes: &[u8], length: usize) -> bool {
+    fn take_large_bulk(&mut self, bytes: &[u8], length: usize) -> bool {
         // For a very large string, allocate only for the data that has arrived.
         let available = bytes.len() - self.cursor;
         let first_bytes = if length > LARGE_BULK_FIRST_BYTES { length.min(available) } else { length };
@@ -340,17 +345,17 @@ impl Parser {
         // As in Redis, the search stops at a NUL, so a line that contains one is never complete.
         let Some(end) = memchr::memchr2(b'\n', 0, bytes).filter(|end| bytes[*end] == b'\n') else {
             if bytes.len() > LINE_BYTES_MAX {
-                return Err(INLINE_TOO_LONG);
+                return Err(INLINE_TOO_LONG_ERROR);
             }
             return Ok(Progress::Incomplete { keep: bytes.len() });
         };
         // Apply the limit even if the entire line arrived in one read.
         if end > LINE_BYTES_MAX {
-            return Err(INLINE_TOO_LONG);
+            return Err(INLINE_TOO_LONG_ERROR);
         }
         let line = bytes[..end].strip_suffix(b"\r").unwrap_or(&bytes[..end]);
-        let args =
-            split_args(line).ok_or(ProtocolError::text("Protocol error: unbalanced quotes in request"))?;
+        let args = split_args(line)
+            .ok_or(ProtocolError::from_static("Protocol error: unbalanced quotes in request"))?;
         self.args.extend(args.into_iter().map(Arg::from));
         Ok(Progress::Complete { consumed: end + 1 })
     }
@@ -361,7 +366,7 @@ mod lines;
 
 /// Parses `$<length>\r\n` at offset `at`. Returns the length and the offset after the header.
 #[inline]
-fn bulk_header(
+fn parse_bulk_header(
     bytes: &[u8],
     at: usize,
     limits: &RequestLimits,
@@ -369,17 +374,17 @@ fn bulk_header(
     match bytes.get(at) {
         None => return Ok(None),
         Some(b'$') => {}
-        Some(_) => return unexpected_bulk_header(&bytes[at..]),
+        Some(_) => return reject_bulk_header(&bytes[at..]),
     }
-    let Some((length, next)) = read_length(bytes, at, BULK_COUNT_TOO_LONG)? else {
+    let Some((length, next)) = read_length(bytes, at, BULK_COUNT_TOO_LONG_ERROR)? else {
         return Ok(None);
     };
     let length = length
         .and_then(|length| u64::try_from(length).ok())
         .filter(|length| *length <= limits.bulk_bytes_max)
-        .ok_or(ProtocolError::text("Protocol error: invalid bulk length"))?;
+        .ok_or(ProtocolError::from_static("Protocol error: invalid bulk length"))?;
     if limits.unauthenticated && length > UNAUTHENTICATED_BULK_BYTES_MAX {
-        return Err(ProtocolError::text("Protocol error: unauthenticated bulk length"));
+        return Err(ProtocolError::from_static("Protocol error: unauthenticated bulk length"));
     }
     Ok(Some((length, next)))
 }

@@ -68,7 +68,7 @@ impl Reply {
     }
 
     #[inline]
-    fn header(&mut self, kind: u8, count: i64) {
+    fn write_header(&mut self, kind: u8, count: i64) {
         let out = self.out();
         out.push(kind);
         if (0..10).contains(&count) {
@@ -95,7 +95,7 @@ impl Reply {
 
     /// Like [`Reply::simple`], for client-supplied text. Line breaks are replaced by spaces.
     pub fn simple_bytes(&mut self, text: &[u8]) {
-        self.line(b'+', text);
+        self.write_line(b'+', text);
     }
 
     /// Writes an error. `text` starts with the error code; line breaks are replaced by spaces.
@@ -106,7 +106,7 @@ impl Reply {
     /// Like [`Reply::error`], for a message that quotes client-supplied bytes.
     pub fn error_bytes(&mut self, text: &[u8]) {
         match self.protocol {
-            Protocol::Resp2 | Protocol::Resp3 => return self.line(b'-', text),
+            Protocol::Resp2 | Protocol::Resp3 => return self.write_line(b'-', text),
             Protocol::MemcachedBinary => return Response::from_error(text).write(self),
             Protocol::Memcached => {}
         }
@@ -116,7 +116,7 @@ impl Reply {
         self.raw(b"\r\n");
     }
 
-    fn line(&mut self, kind: u8, text: &[u8]) {
+    fn write_line(&mut self, kind: u8, text: &[u8]) {
         let out = self.out();
         out.push(kind);
         out.extend(text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
@@ -126,14 +126,14 @@ impl Reply {
     /// Writes an integer.
     #[inline]
     pub fn integer(&mut self, value: i64) {
-        self.header(b':', value);
+        self.write_header(b':', value);
     }
 
     /// Writes a bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.out().reserve(bytes.len() + 32);
-        self.header(b'$', bytes.len() as i64);
+        self.write_header(b'$', bytes.len() as i64);
         let out = self.out();
         out.extend_from_slice(bytes);
         out.extend_from_slice(b"\r\n");
@@ -149,7 +149,7 @@ impl Reply {
         if value.len() < SHARED_BYTES_MIN {
             return self.bulk(value);
         }
-        self.header(b'$', value.len() as i64);
+        self.write_header(b'$', value.len() as i64);
         self.queue.push_shared(value);
         self.out().extend_from_slice(b"\r\n");
     }
@@ -170,22 +170,26 @@ impl Reply {
     /// Starts an array of `count` elements.
     #[inline]
     pub fn array(&mut self, count: usize) {
-        self.header(b'*', count as i64);
+        self.write_header(b'*', count as i64);
     }
 
     /// Starts a map of `pairs` key-value pairs (a flat array in RESP2).
     pub fn map(&mut self, pairs: usize) {
-        if self.is_resp3() { self.header(b'%', pairs as i64) } else { self.header(b'*', 2 * pairs as i64) }
+        if self.is_resp3() {
+            self.write_header(b'%', pairs as i64)
+        } else {
+            self.write_header(b'*', 2 * pairs as i64)
+        }
     }
 
     /// Starts a set (an array in RESP2).
     pub fn set(&mut self, count: usize) {
-        self.header(if self.is_resp3() { b'~' } else { b'*' }, count as i64);
+        self.write_header(if self.is_resp3() { b'~' } else { b'*' }, count as i64);
     }
 
     /// Starts an out-of-band push message (an array in RESP2).
     pub fn push(&mut self, count: usize) {
-        self.header(if self.is_resp3() { b'>' } else { b'*' }, count as i64);
+        self.write_header(if self.is_resp3() { b'>' } else { b'*' }, count as i64);
     }
 
     /// Writes a boolean (1 or 0 in RESP2).
@@ -215,7 +219,7 @@ impl Reply {
     /// Writes a big number from its digits (a bulk string in RESP2).
     pub fn big_number(&mut self, digits: &[u8]) {
         if self.is_resp3() {
-            self.line(b'(', digits);
+            self.write_line(b'(', digits);
         } else {
             self.bulk(digits);
         }
@@ -233,7 +237,7 @@ impl Reply {
         }
         let mut name = [b' '; 3];
         name.iter_mut().zip(format).for_each(|(letter, given)| *letter = *given);
-        self.header(b'=', text.len() as i64 + 4);
+        self.write_header(b'=', text.len() as i64 + 4);
         let out = self.out();
         out.extend_from_slice(&name);
         out.push(b':');
@@ -243,7 +247,7 @@ impl Reply {
 
     /// Returns the output buffer, for writing replies that are not RESP.
     #[inline]
-    pub fn text(&mut self) -> &mut Vec<u8> {
+    pub fn raw_buffer(&mut self) -> &mut Vec<u8> {
         self.out()
     }
 
@@ -257,31 +261,31 @@ impl Reply {
         if bytes.len() < SHARED_BYTES_MIN { self.raw(bytes) } else { self.queue.push_shared(bytes) }
     }
 
-    /// Starts an aggregate of unknown length. [`Reply::end`] writes its header later.
-    pub fn begin(&mut self) -> DeferredLength {
+    /// Starts an aggregate of unknown length. [`Reply::end_aggregate`] writes its header later.
+    pub fn begin_aggregate(&mut self) -> DeferredLength {
         DeferredLength(self.mark())
     }
 
-    /// Writes the header of an array started with [`Reply::begin`].
+    /// Writes the header of an array started with [`Reply::begin_aggregate`].
     pub fn end_array(&mut self, placeholder: DeferredLength, count: usize) {
-        self.end(placeholder, b'*', count as i64);
+        self.end_aggregate(placeholder, b'*', count as i64);
     }
 
-    /// Writes the header of a map of `pairs` pairs started with [`Reply::begin`].
+    /// Writes the header of a map of `pairs` pairs started with [`Reply::begin_aggregate`].
     pub fn end_map(&mut self, placeholder: DeferredLength, pairs: usize) {
         if self.is_resp3() {
-            self.end(placeholder, b'%', pairs as i64)
+            self.end_aggregate(placeholder, b'%', pairs as i64)
         } else {
-            self.end(placeholder, b'*', 2 * pairs as i64)
+            self.end_aggregate(placeholder, b'*', 2 * pairs as i64)
         }
     }
 
-    /// Writes the header of a set started with [`Reply::begin`].
+    /// Writes the header of a set started with [`Reply::begin_aggregate`].
     pub fn end_set(&mut self, placeholder: DeferredLength, count: usize) {
-        self.end(placeholder, if self.is_resp3() { b'~' } else { b'*' }, count as i64);
+        self.end_aggregate(placeholder, if self.is_resp3() { b'~' } else { b'*' }, count as i64);
     }
 
-    fn end(&mut self, placeholder: DeferredLength, kind: u8, count: i64) {
+    fn end_aggregate(&mut self, placeholder: DeferredLength, kind: u8, count: i64) {
         let mut header = vec![kind];
         push_i64(&mut header, count);
         header.extend_from_slice(b"\r\n");
@@ -324,7 +328,7 @@ impl Reply {
 mod tests {
     use super::*;
 
-    fn sent(mut reply: Reply) -> Vec<u8> {
+    fn drain_output(mut reply: Reply) -> Vec<u8> {
         let mut bytes = Vec::new();
         while !reply.queue.is_empty() {
             let piece: Vec<u8> = reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
@@ -339,7 +343,7 @@ mod tests {
     fn write(protocol: Protocol, body: impl FnOnce(&mut Reply)) -> String {
         let mut reply = Reply::new(protocol);
         body(&mut reply);
-        String::from_utf8(sent(reply)).unwrap()
+        String::from_utf8(drain_output(reply)).unwrap()
     }
 
     #[test]
@@ -359,7 +363,7 @@ mod tests {
         let large = Arc::new(vec![b'x'; 20_000]);
         let text = write(Protocol::Resp2, |reply| {
             reply.integer(1);
-            let placeholder = reply.begin();
+            let placeholder = reply.begin_aggregate();
             reply.integer(2);
             reply.bulk_shared(&large);
             reply.end_array(placeholder, 2);
@@ -368,7 +372,7 @@ mod tests {
         assert_eq!(text.len(), 4 + 4 + 4 + 8 + 20_000 + 2);
         let first = write(Protocol::Resp2, |reply| {
             reply.bulk_shared(&large);
-            let placeholder = reply.begin();
+            let placeholder = reply.begin_aggregate();
             reply.integer(2);
             reply.end_array(placeholder, 1);
         });

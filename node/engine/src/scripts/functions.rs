@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::{Libraries, Library, ScriptFlags};
 use crate::command_table::CommandError;
 use crate::log_lines;
-use crate::lua::{Compiled, Interpreter};
+use crate::lua::{CompiledRef, Interpreter};
 use crate::version::Version;
 
 /// The memory limit for loading one library.
-const LOADING_BYTES_MAX: usize = 512 << 20;
+const LOAD_MEMORY_BYTES_MAX: usize = 512 << 20;
 
 /// A compiled, callable function.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct Function {
     pub name: Vec<u8>,
     pub description: Option<Vec<u8>>,
     pub flags: ScriptFlags,
-    pub compiled: Compiled,
+    pub compiled: CompiledRef,
 }
 
 /// A library that has been executed to register its functions.
@@ -47,12 +47,12 @@ impl Functions {
     }
 
     /// Returns the memory used by the interpreter, in bytes.
-    pub fn machine_bytes(&self) -> usize {
+    pub fn interpreter_bytes(&self) -> usize {
         self.machine.as_ref().map_or(0, |machine| machine.used_bytes())
     }
 
     /// Returns the functions of a library.
-    pub fn of_library(&self, name: &[u8]) -> &[Function] {
+    pub fn library_functions(&self, name: &[u8]) -> &[Function] {
         self.loaded.get(name).map_or(&[], |library| &library.functions)
     }
 
@@ -116,14 +116,14 @@ impl Functions {
         let machine = match &mut self.machine {
             Some(machine) => machine,
             none => {
-                none.insert(Box::new(Interpreter::for_libraries(LOADING_BYTES_MAX).map_err(|error| {
+                none.insert(Box::new(Interpreter::for_libraries(LOAD_MEMORY_BYTES_MAX).map_err(|error| {
                     CommandError::new(format!(
                         "ERR Not enough memory to create the Lua interpreter for functions: {error}"
                     ))
                 })?))
             }
         };
-        machine.set_memory_limit(machine.used_bytes() + LOADING_BYTES_MAX);
+        machine.set_memory_limit(machine.used_bytes() + LOAD_MEMORY_BYTES_MAX);
         if let Some(version) = self.redis_version {
             machine.set_redis_version(version);
         }
@@ -170,7 +170,7 @@ impl Functions {
             let other_functions = self.loaded.iter().filter(|(other, _)| **other != library.name);
             let mut other_functions = other_functions.flat_map(|(_, loaded)| &loaded.functions);
             if other_functions.any(|other| other.name.eq_ignore_ascii_case(name)) {
-                return Err(CommandError::quoting("ERR Function ", name, " already exists"));
+                return Err(CommandError::with_quoted_input("ERR Function ", name, " already exists"));
             }
         }
         Ok(())

@@ -20,7 +20,7 @@ pub struct Library {
 pub struct LibraryError(pub Cow<'static, str>);
 
 impl LibraryError {
-    const fn text(text: &'static str) -> Self {
+    const fn from_static(text: &'static str) -> Self {
         Self(Cow::Borrowed(text))
     }
 }
@@ -31,9 +31,12 @@ impl Library {
     /// # Errors
     /// The line does not specify a valid engine and library name.
     pub fn parse(code: &[u8]) -> Result<Self, LibraryError> {
-        let rest = code.strip_prefix(b"#!").ok_or(LibraryError::text("ERR Missing library metadata"))?;
-        let end = memchr::memchr(b'\n', rest).ok_or(LibraryError::text("ERR Invalid library metadata"))?;
-        let args = split_args(&rest[..end]).ok_or(LibraryError::text("ERR Invalid library metadata"))?;
+        let rest =
+            code.strip_prefix(b"#!").ok_or(LibraryError::from_static("ERR Missing library metadata"))?;
+        let end =
+            memchr::memchr(b'\n', rest).ok_or(LibraryError::from_static("ERR Invalid library metadata"))?;
+        let args =
+            split_args(&rest[..end]).ok_or(LibraryError::from_static("ERR Invalid library metadata"))?;
         let mut args = args.iter();
         let engine = String::from_utf8_lossy(args.next().map_or(b"", |arg| arg)).into_owned();
         let mut names = args.map(|arg| match arg.split_at_checked(b"name=".len()) {
@@ -43,15 +46,15 @@ impl Library {
                 Err(LibraryError(format!("ERR Invalid metadata value given: {arg}").into()))
             }
         });
-        let name = names.next().ok_or(LibraryError::text("ERR Library name was not given"))??;
+        let name = names.next().ok_or(LibraryError::from_static("ERR Library name was not given"))??;
         if names.next().transpose()?.is_some() {
-            return Err(LibraryError::text(
+            return Err(LibraryError::from_static(
                 "ERR Invalid metadata value, name argument was given multiple times",
             ));
         }
         let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
         if name.is_empty() || !name.iter().all(is_name) {
-            return Err(LibraryError::text(
+            return Err(LibraryError::from_static(
                 "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one \
                  character long",
             ));
@@ -157,7 +160,7 @@ mod tests {
             ("#!lua what\n", "ERR Invalid metadata value given: what"),
             ("#!lua name=a name=b\n", "ERR Invalid metadata value, name argument was given multiple times"),
         ] {
-            assert_eq!(Library::parse(code.as_bytes()), Err(LibraryError::text(reason)), "{code}");
+            assert_eq!(Library::parse(code.as_bytes()), Err(LibraryError::from_static(reason)), "{code}");
         }
         assert!(Library::parse(b"#!lua name=a-b\n").is_err());
         for code in ["#!lua name='a'\n", "#!lua \"NAME=a\"\n", "#! lua  name=a \r\n"] {

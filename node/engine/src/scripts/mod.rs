@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 use crate::clients::Session;
 use crate::command_table::{CommandError, CommandSpec, Flags};
-use crate::lua::{Compiled, Interpreter, sha1_hex};
+use crate::lua::{CompiledRef, Interpreter, sha1_hex};
 use crate::resp::Args;
 
 /// Maximum number of cached EVAL scripts, because a client may send a new one with every call. Scripts from
@@ -29,7 +29,7 @@ pub type Sha = [u8; 40];
 pub struct Script {
     pub code: Box<[u8]>,
     pub flags: ScriptFlags,
-    pub compiled: Compiled,
+    pub compiled: CompiledRef,
     /// The LRU sequence number of the last use. `None` for a script from SCRIPT LOAD, which is never evicted.
     last_used: Option<u64>,
 }
@@ -65,7 +65,7 @@ impl Scripts {
     }
 
     /// Returns the memory used by the interpreter, in bytes.
-    pub fn machine_bytes(&self) -> usize {
+    pub fn interpreter_bytes(&self) -> usize {
         self.machine.as_ref().map_or(0, |machine| machine.used_bytes())
     }
 
@@ -101,8 +101,8 @@ impl Scripts {
         // Skip the shebang, which Lua cannot parse, but keep its newline so that line numbers stay correct.
         let line_bytes =
             if code.starts_with(b"#!") { memchr::memchr(b'\n', code).unwrap_or_default() } else { 0 };
-        let compiled = self.machine()?.compile(&code[line_bytes..], c"@user_script").map_err(|text| {
-            CommandError::quoting("ERR Error compiling script (new function): ", &text, "")
+        let compiled = self.interpreter()?.compile(&code[line_bytes..], c"@user_script").map_err(|text| {
+            CommandError::with_quoted_input("ERR Error compiling script (new function): ", &text, "")
         })?;
         if !pinned {
             self.evict_if_full();
@@ -137,7 +137,7 @@ impl Scripts {
     ///
     /// # Errors
     /// There is not enough memory to create it.
-    pub fn machine(&mut self) -> Result<&mut Interpreter, CommandError> {
+    pub fn interpreter(&mut self) -> Result<&mut Interpreter, CommandError> {
         if self.machine.is_none() {
             let machine = Interpreter::new(MEMORY_BYTES_MAX).map_err(|error| {
                 CommandError::new(format!(
@@ -163,7 +163,7 @@ const MEMORY_BYTES_MAX: usize = 512 << 20;
 /// Returns the effective flags of a command that runs a script or function, taking the script's declared
 /// flags into account.
 #[cold]
-pub fn flags_of_script(
+pub fn script_command_flags(
     scripts: &Scripts,
     functions: &Functions,
     spec: &CommandSpec,

@@ -65,10 +65,10 @@ pub struct ExecProgress {
 }
 
 /// The errors that other clients get while a script is busy.
-const BUSY_SCRIPT: CommandError = CommandError::from_static(
+const BUSY_SCRIPT_ERROR: CommandError = CommandError::from_static(
     "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
 );
-const BUSY_FUNCTION: CommandError = CommandError::from_static(
+const BUSY_FUNCTION_ERROR: CommandError = CommandError::from_static(
     "BUSY Valkey is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.",
 );
 
@@ -98,7 +98,7 @@ impl Scripts {
             && let ControlRequestState::Pending(_) = running.control_request
         {
             running.control_request = ControlRequestState::Answered;
-            value.write(&mut running.machine.request().1);
+            value.write(&mut running.machine.request_and_reply_buffers().1);
         }
     }
 
@@ -111,7 +111,7 @@ impl Scripts {
     #[cold]
     pub fn busy_error(&self) -> CommandError {
         let is_function = self.running.as_ref().is_some_and(|running| running.function.is_some());
-        if is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }
+        if is_function { BUSY_FUNCTION_ERROR } else { BUSY_SCRIPT_ERROR }
     }
 
     /// Handles SCRIPT KILL, or FUNCTION KILL if `is_function` is set.

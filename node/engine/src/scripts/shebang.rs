@@ -26,7 +26,7 @@ bitflags! {
 }
 
 /// The flags and their names.
-const NAMES: [(&str, ScriptFlags); 5] = [
+const FLAG_NAMES: [(&str, ScriptFlags); 5] = [
     ("no-writes", ScriptFlags::NO_WRITES),
     ("allow-oom", ScriptFlags::ALLOW_OOM),
     ("allow-stale", ScriptFlags::ALLOW_STALE),
@@ -37,12 +37,12 @@ const NAMES: [(&str, ScriptFlags); 5] = [
 impl ScriptFlags {
     /// Looks up a flag by name.
     pub fn from_shebang_name(name: &[u8]) -> Option<Self> {
-        NAMES.iter().find(|(known, _)| known.as_bytes() == name).map(|(_, flag)| *flag)
+        FLAG_NAMES.iter().find(|(known, _)| known.as_bytes() == name).map(|(_, flag)| *flag)
     }
 
     /// Returns the names of the flags that are set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
-        NAMES.iter().filter(move |(_, flag)| self.contains(*flag)).map(|(name, _)| *name)
+        FLAG_NAMES.iter().filter(move |(_, flag)| self.contains(*flag)).map(|(name, _)| *name)
     }
 
     /// Parses the flags in a script's shebang line.
@@ -60,19 +60,19 @@ impl ScriptFlags {
         let engine = &args[0][b"#!".len()..];
         let mut flags = Self::empty();
         for arg in &args[1..] {
-            let names = arg
-                .strip_prefix(b"flags=")
-                .ok_or_else(|| CommandError::quoting("ERR Unknown lua shebang option: ", arg, ""))?;
+            let names = arg.strip_prefix(b"flags=").ok_or_else(|| {
+                CommandError::with_quoted_input("ERR Unknown lua shebang option: ", arg, "")
+            })?;
             for name in names.split(|byte| *byte == b',').filter(|name| !name.is_empty()) {
                 flags |= Self::from_shebang_name(name).ok_or_else(|| {
-                    CommandError::quoting("ERR Unexpected flag in script shebang: ", name, "")
+                    CommandError::with_quoted_input("ERR Unexpected flag in script shebang: ", name, "")
                 })?;
             }
         }
         if engine.eq_ignore_ascii_case(b"lua") {
             Ok(flags)
         } else {
-            Err(CommandError::quoting("ERR Could not find scripting engine '", engine, "'"))
+            Err(CommandError::with_quoted_input("ERR Could not find scripting engine '", engine, "'"))
         }
     }
 

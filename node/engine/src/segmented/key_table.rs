@@ -22,7 +22,7 @@ impl KeyName {
     }
 
     /// Returns the key in the form used for lookups.
-    pub fn hashed(&self) -> HashedKey<'_> {
+    pub fn as_hashed_key(&self) -> HashedKey<'_> {
         HashedKey { bytes: &self.bytes, slot: self.slot, hash: self.hash }
     }
 

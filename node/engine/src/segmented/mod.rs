@@ -71,13 +71,13 @@ impl<T: Hashed> SegmentedTable<T> {
     /// Returns the entry that has this hash and satisfies `matches`.
     #[inline]
     pub fn find(&self, hash: u64, matches: impl FnMut(&T) -> bool) -> Option<&T> {
-        self.segments.get(index(hash, self.segments.len()))?.find(hash, matches)
+        self.segments.get(segment_index(hash, self.segments.len()))?.find(hash, matches)
     }
 
     /// Like `find`, but returns a mutable reference.
     #[inline]
     pub fn find_mut(&mut self, hash: u64, matches: impl FnMut(&T) -> bool) -> Option<&mut T> {
-        let index = index(hash, self.segments.len());
+        let index = segment_index(hash, self.segments.len());
         self.segments.get_mut(index)?.find_mut(hash, matches)
     }
 
@@ -92,7 +92,7 @@ impl<T: Hashed> SegmentedTable<T> {
         if self.len >= self.segments.len() * SEGMENT_LEN {
             self.add_segment();
         }
-        let index = index(hash, self.segments.len());
+        let index = segment_index(hash, self.segments.len());
         match self.segments[index].entry(hash, matches, T::hash) {
             Entry::Occupied(entry) => (entry.into_mut(), false),
             Entry::Vacant(entry) => {
@@ -104,7 +104,7 @@ impl<T: Hashed> SegmentedTable<T> {
 
     /// Removes and returns the entry that has this hash and satisfies `matches`.
     pub fn remove(&mut self, hash: u64, matches: impl FnMut(&T) -> bool) -> Option<T> {
-        let index = index(hash, self.segments.len());
+        let index = segment_index(hash, self.segments.len());
         let found = self.segments.get_mut(index)?.find_entry(hash, matches).ok()?;
         self.len -= 1;
         let (removed, _) = found.remove();
@@ -147,7 +147,7 @@ impl<T: Hashed> SegmentedTable<T> {
             // The new segment splits off from the segment that has the same index without its highest bit.
             let source = &mut self.segments[count - (1 << count.ilog2())];
             segment.reserve(source.len() / 2, T::hash);
-            for entry in source.extract_if(|entry| index(entry.hash(), count + 1) == count) {
+            for entry in source.extract_if(|entry| segment_index(entry.hash(), count + 1) == count) {
                 segment.insert_unique(entry.hash(), entry, T::hash);
             }
         }
@@ -165,7 +165,7 @@ impl<T: Hashed> SegmentedTable<T> {
 
 /// Returns the index of the segment for `hash` in a table with `count` segments.
 #[inline]
-fn index(hash: u64, count: usize) -> usize {
+fn segment_index(hash: u64, count: usize) -> usize {
     let mask = count.next_power_of_two() - 1;
     // Use the middle bits, because the inner tables use the lowest and highest bits.
     let index = (hash >> 32) as usize & mask;

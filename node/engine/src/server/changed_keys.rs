@@ -1,6 +1,6 @@
 //! Dispatches key changes to WATCH, blocked clients, client-side caching and keyspace notifications.
 //!
-//! Every change to a key, whether by a command, expiry or eviction, ends up in [`Server::key_changed`].
+//! Every change to a key, whether by a command, expiry or eviction, ends up in [`Server::on_key_changed`].
 
 use super::Server;
 use crate::changes::Change;
@@ -18,7 +18,7 @@ impl Server {
 
     #[inline(never)]
     fn publish_changes(&mut self, keyspace: &mut Keyspace) {
-        self.take_effects(keyspace);
+        self.collect_side_effects(keyspace);
         let mut changes = self.changes.take();
         let mut is_invalidated = false;
         for change in changes.drain(..) {
@@ -30,16 +30,16 @@ impl Server {
             is_invalidated = is_database_event;
             match change {
                 Change::Key { name, class, event, altered: true } => {
-                    self.key_changed(name.db, class, event, &name.hashed());
+                    self.on_key_changed(name.db, class, event, &name.as_hashed_key());
                 }
                 Change::Key { name, class, event, altered: false } => {
                     self.notify(name.db, class, event, &name.bytes);
                 }
                 Change::Effect(effect) => self.publish_effect(keyspace, effect),
-                Change::Flushed { db } => self.database_changed(keyspace, db),
+                Change::Flushed { db } => self.on_database_changed(keyspace, db),
                 Change::Swapped { first, second } => {
-                    self.database_changed(keyspace, first);
-                    self.database_changed(keyspace, second);
+                    self.on_database_changed(keyspace, first);
+                    self.on_database_changed(keyspace, second);
                 }
             }
         }
@@ -48,7 +48,7 @@ impl Server {
     }
 
     /// Collects side effects such as expiries, so that they are ordered before the next command's changes.
-    pub fn take_effects(&mut self, keyspace: &mut Keyspace) {
+    pub fn collect_side_effects(&mut self, keyspace: &mut Keyspace) {
         if !keyspace.effects.is_empty() {
             self.replicate_effects(keyspace);
             self.effects_replicated = 0;
@@ -59,14 +59,14 @@ impl Server {
     fn publish_effect(&mut self, keyspace: &Keyspace, effect: Effect) {
         match effect {
             Effect::Expired { db, key } => {
-                self.key_changed(db, EventClass::EXPIRED, "expired", &keyspace.hash_key(&key));
+                self.on_key_changed(db, EventClass::EXPIRED, "expired", &keyspace.hash_key(&key));
             }
             Effect::Evicted { db, key } => {
-                self.key_changed(db, EventClass::EVICTED, "evicted", &keyspace.hash_key(&key));
+                self.on_key_changed(db, EventClass::EVICTED, "evicted", &keyspace.hash_key(&key));
             }
             Effect::FieldsExpired { db, key, emptied, .. } => {
                 let key = keyspace.hash_key(&key);
-                self.key_changed(db, EventClass::HASH, "hexpired", &key);
+                self.on_key_changed(db, EventClass::HASH, "hexpired", &key);
                 if emptied {
                     self.notify(db, EventClass::GENERIC, "del", key.bytes);
                 }
@@ -83,34 +83,34 @@ impl Server {
         self.reconcile_foreign_slots(keyspace);
         self.invalidate_all();
         for db in keyspace.database_numbers() {
-            self.database_changed(keyspace, db);
+            self.on_database_changed(keyspace, db);
         }
         self.update_effect_recording(keyspace);
     }
 
-    fn key_changed(&mut self, db: usize, class: EventClass, event: &str, key: &HashedKey<'_>) {
+    fn on_key_changed(&mut self, db: usize, class: EventClass, event: &str, key: &HashedKey<'_>) {
         self.watches.touch(db, key);
-        self.blocking.touch(db, key);
+        self.blocking.signal_key_ready(db, key);
         self.invalidate(key);
         self.notify(db, class, event, key.bytes);
     }
 
     /// Signals that a database was flushed or swapped.
-    fn database_changed(&mut self, keyspace: &Keyspace, db: usize) {
+    fn on_database_changed(&mut self, keyspace: &Keyspace, db: usize) {
         let now_ms = self.now.unix_ms();
         self.watches.touch_all(db, |name| {
-            keyspace.database(db).find(&name.hashed()).is_some_and(|entry| !entry.is_expired(now_ms))
+            keyspace.database(db).find(&name.as_hashed_key()).is_some_and(|entry| !entry.is_expired(now_ms))
         });
-        self.blocking.touch_all(db);
+        self.blocking.signal_all_keys_ready(db);
     }
 
     /// Configures which side effects the keyspace records, depending on the current consumers.
     pub(super) fn update_effect_recording(&self, keyspace: &mut Keyspace) {
-        keyspace.effects.track_removals = self.changes.are_wanted() || self.stream.is_wanted();
+        keyspace.effects.track_removals = self.changes.has_consumers() || self.stream.is_enabled();
         keyspace.effects.track_overwritten_expired =
-            self.changes.are_published(EventClass::EXPIRED | EventClass::NEW);
-        keyspace.effects.track_misses = self.changes.are_published(EventClass::KEY_MISS);
-        keyspace.effects.track_creations = self.changes.are_published(EventClass::NEW);
+            self.changes.is_class_published(EventClass::EXPIRED | EventClass::NEW);
+        keyspace.effects.track_misses = self.changes.is_class_published(EventClass::KEY_MISS);
+        keyspace.effects.track_creations = self.changes.is_class_published(EventClass::NEW);
         keyspace.effects.expiries_are_local = self.replication.is_replica();
     }
 }

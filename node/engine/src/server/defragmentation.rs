@@ -43,7 +43,7 @@ impl Core {
         let unused_percent = 100 * unused / used.max(1);
         let is_urgent = is_idle || pace.is_forced;
         pace.percent =
-            if is_urgent { settings.cycle_max as u64 } else { settings.time_percent(unused_percent) };
+            if is_urgent { settings.cycle_max as u64 } else { settings.cpu_percent(unused_percent) };
         let limit_us = settings.cycle_us.unsigned_abs();
         let more = keyspace.defragment_step(|| monotonic_us() - start_us < limit_us);
         let elapsed_us = monotonic_us() - start_us;
@@ -59,7 +59,7 @@ impl Core {
 
 impl DefragmentationPace {
     /// Makes the current round run to completion regardless of the settings.
-    pub fn force(&mut self) {
+    pub fn force_full_round(&mut self) {
         self.is_forced = true;
     }
 }
@@ -67,7 +67,7 @@ impl DefragmentationPace {
 #[cfg(test)]
 mod tests {
     use crate::memory::DrainSelection;
-    use crate::server::Pace;
+    use crate::server::NextTick;
     use crate::testing::Node;
 
     /// Stores keys with values of `size` bytes.
@@ -76,7 +76,7 @@ mod tests {
         keys.for_each(|index| drop(node.run(&format!("SET key:{index} {value}"))));
     }
 
-    fn thin_out(node: &mut Node, keys: usize) {
+    fn delete_most_keys(node: &mut Node, keys: usize) {
         (0..keys)
             .filter(|index| index % 8 != 0)
             .for_each(|index| drop(node.run(&format!("DEL key:{index}"))));
@@ -87,10 +87,10 @@ mod tests {
         let mut node = Node::standalone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
         fill(&mut node, 0..40_000, 300);
-        thin_out(&mut node, 40_000);
+        delete_most_keys(&mut node, 40_000);
         let (resident, used) = (node.core.keyspace.slab_resident_bytes(), node.core.keyspace.slab_bytes());
         assert!(resident > 4 * used, "{resident} for {used}");
-        while node.core.tick() == Pace::Busy {}
+        while node.core.tick() == NextTick::Busy {}
         let resident = node.core.keyspace.slab_resident_bytes();
         assert!(resident < used + used / 2, "{resident} for {used}");
         assert_eq!(node.core.keyspace.slab_bytes(), used);
@@ -99,12 +99,12 @@ mod tests {
         }
         assert!(node.run("INFO stats").contains("active_defrag_key_hits:4"));
         // Nothing is left to do.
-        assert_eq!(node.core.tick(), Pace::Regular);
+        assert_eq!(node.core.tick(), NextTick::Regular);
         assert!(node.run("INFO memory").contains("active_defrag_running:0\r\n"));
     }
 
     #[test]
-    fn deletions_during_an_empty_round_trigger_the_next_round() {
+    fn deletions_during_a_defrag_pass_trigger_another_pass() {
         let mut node = Node::standalone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
         fill(&mut node, 0..40_000, 300);
@@ -112,7 +112,7 @@ mod tests {
         keyspace.begin_defragmentation(DrainSelection::Emptiest);
         // Slabs are counted and chosen in the first few steps.
         (0..20).for_each(|_| assert!(keyspace.defragment_step(|| false)));
-        thin_out(&mut node, 40_000);
+        delete_most_keys(&mut node, 40_000);
         while node.core.keyspace.defragment_step(|| true) {}
         assert!(node.core.keyspace.is_fragmented(1 << 20, 10));
     }
@@ -127,25 +127,25 @@ mod tests {
         };
         (0..2_000).for_each(|key| add(&mut node, key));
         let entries = node.run("XRANGE key:8 - +");
-        thin_out(&mut node, 2_000);
+        delete_most_keys(&mut node, 2_000);
         let (_, unused) = node.core.keyspace.slab_usage();
         assert!(unused > 10 << 20, "{unused}");
         assert_eq!(node.run("MEMORY PURGE"), "+OK\r\n");
-        while node.core.tick() == Pace::Busy {}
+        while node.core.tick() == NextTick::Busy {}
         assert!(node.core.keyspace.slab_usage().1 < unused / 3);
         assert_eq!(node.run("XRANGE key:8 - +"), entries);
     }
 
     #[test]
-    fn with_activedefrag_off_only_memory_purge_defragments() {
+    fn defragmentation_needs_memory_purge_when_activedefrag_is_off() {
         let mut node = Node::standalone();
         node.run("CONFIG SET activedefrag no active-defrag-ignore-bytes 1mb");
         fill(&mut node, 0..20_000, 300);
-        thin_out(&mut node, 20_000);
-        assert_eq!(node.core.tick(), Pace::Regular);
+        delete_most_keys(&mut node, 20_000);
+        assert_eq!(node.core.tick(), NextTick::Regular);
         let resident = node.core.keyspace.slab_resident_bytes();
         assert_eq!(node.run("MEMORY PURGE"), "+OK\r\n");
-        while node.core.tick() == Pace::Busy {}
+        while node.core.tick() == NextTick::Busy {}
         assert!(node.core.keyspace.slab_resident_bytes() < resident / 3);
     }
 }

@@ -2,14 +2,14 @@
 
 use super::Core;
 use crate::changes::Change;
-use crate::keyspace::flush_record;
+use crate::keyspace::encode_flush_record;
 
 impl Core {
     /// Runs the delayed flushes that are due. Must be called before clients are served, so that their later
     /// writes survive even if the flush fell due while the shard had no primary.
     #[inline]
     pub fn run_due_flushes(&mut self) {
-        while let Some(db) = self.keyspace.scheduled_flushes.due(self.server.now.unix_ms()) {
+        while let Some(db) = self.keyspace.scheduled_flushes.next_due_database(self.server.now.unix_ms()) {
             let server = &self.server;
             let owns_data = !server.is_member || server.serves_plain_port;
             if !owns_data || !self.may_expire() || server.lease.is_expired() {
@@ -26,14 +26,14 @@ impl Core {
         keyspace.scheduled_flushes.schedule(db, None);
         keyspace.stats.dirty += keyspace.database(db).len() + 1;
         keyspace.clear_lazily(db);
-        if server.changes.are_wanted() {
+        if server.changes.has_consumers() {
             server.changes.record_database_event(Change::Flushed { db });
         }
-        if server.stream.is_wanted() {
-            server.stream.begin();
+        if server.stream.is_enabled() {
+            server.stream.begin_command();
             server.stream.add(db, [&b"FLUSHDB"[..]].into_iter());
-            server.stream.add(db, [b"ECHO".as_slice(), &flush_record(db, None)].into_iter());
-            server.stream.end();
+            server.stream.add(db, [b"ECHO".as_slice(), &encode_flush_record(db, None)].into_iter());
+            server.stream.end_command();
             server.record_change(|| None);
         }
         server.dispatch_changes(keyspace);

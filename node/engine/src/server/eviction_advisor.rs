@@ -7,13 +7,13 @@ use crate::evict::{CacheConditions, Policy};
 /// The length of a time slice in microseconds.
 const SLICE_US: u64 = 250;
 /// Accesses replayed between clock checks.
-const ACCESSES_PER_CHECK: usize = 16;
+const ACCESSES_PER_CLOCK_CHECK: usize = 16;
 /// Below this `maxmemory`, the shadow caches would use too large a share of the memory.
 const MAXMEMORY_MIN: u64 = 256 << 20;
 
 impl Core {
     /// Replays recorded accesses in the shadow caches for one time slice. Returns true if more remain.
-    pub(super) fn advisor_slice(&mut self) -> bool {
+    pub(super) fn run_advisor_slice(&mut self) -> bool {
         let Self { keyspace, server, .. } = self;
         let config = &server.config;
         let wanted = config.eviction_advice
@@ -40,7 +40,7 @@ impl Core {
         let start_us = monotonic_us();
         let mut elapsed_us = 0;
         while elapsed_us < SLICE_US {
-            let accesses = keyspace.effects.access_log.take(ACCESSES_PER_CHECK);
+            let accesses = keyspace.effects.access_log.take(ACCESSES_PER_CLOCK_CHECK);
             if accesses.is_empty() {
                 break;
             }

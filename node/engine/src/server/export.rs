@@ -8,18 +8,18 @@ use crate::keyspace::{HashedKey, Keyspace};
 use crate::replication::{ReplicationEvent, Tap};
 
 /// Bytes written between clock checks.
-const STEP_BYTES: usize = 16 << 10;
+const BYTES_PER_CLOCK_CHECK: usize = 16 << 10;
 
 impl Core {
     /// Advances the running export for one time slice. Returns true if more work is ready immediately.
     /// `has_traffic` is whether clients were just served.
     #[inline]
-    pub fn export_turn(&mut self, has_traffic: bool) -> bool {
-        self.server.export.is_some() && self.export_slice(has_traffic)
+    pub fn advance_export(&mut self, has_traffic: bool) -> bool {
+        self.server.export.is_some() && self.run_export_slice(has_traffic)
     }
 
     #[cold]
-    fn export_slice(&mut self, has_traffic: bool) -> bool {
+    fn run_export_slice(&mut self, has_traffic: bool) -> bool {
         let Self { keyspace, server, .. } = self;
         // Replicate pending expiries before sending keys that were written later.
         server.dispatch_changes(keyspace);
@@ -32,7 +32,7 @@ impl Core {
         if let Some(export) = server.export.as_deref_mut()
             && std::mem::replace(&mut export.was_caught_up, is_caught_up) != is_caught_up
         {
-            server.replication.report(ReplicationEvent::ExportChanged);
+            server.replication.queue_event(ReplicationEvent::ExportChanged);
         }
         more
     }
@@ -50,7 +50,7 @@ impl Server {
         }
         self.stream.open_tap(tap);
         self.export = Some(Box::new(export));
-        self.update_stream(keyspace);
+        self.update_stream_enabled(keyspace);
     }
 
     /// Returns the progress of the export, if there is one.
@@ -70,13 +70,13 @@ impl Server {
     pub fn pause_exported_slots(&mut self, keyspace: &mut Keyspace) {
         if let Some(export) = self.export.as_deref_mut() {
             export.record_pause();
-            self.pauses.pause_writes(WritePause::SLOTS, keyspace);
+            self.pauses.pause_writes(WritePause::SLOT_MIGRATION, keyspace);
         }
     }
 
     /// Resumes writes to the exported slots.
     pub fn resume_exported_slots(&mut self, keyspace: &mut Keyspace) {
-        self.pauses.resume_writes(WritePause::SLOTS, &mut self.clients, keyspace);
+        self.pauses.resume_writes(WritePause::SLOT_MIGRATION, &mut self.clients, keyspace);
     }
 
     /// Ends the export and resumes paused clients.
@@ -95,12 +95,12 @@ impl Server {
         let Some(export) = self.export.as_deref_mut().filter(|export| !export.is_closed()) else { return };
         export.close(error);
         if error.is_some() {
-            self.replication.report(ReplicationEvent::ExportChanged);
+            self.replication.queue_event(ReplicationEvent::ExportChanged);
         }
         self.stream.close_tap();
         self.migrations.set_slot_partially_sent(false);
-        self.update_stream(keyspace);
-        self.snapshots.release_waiting(&mut self.clients);
+        self.update_stream_enabled(keyspace);
+        self.snapshots.release_waiters(&mut self.clients);
     }
 
     /// Stops the export if the cluster map has moved any of its slots to another shard. Later changes to the
@@ -142,7 +142,7 @@ impl Server {
             if !export.has_capacity(tap) {
                 return false;
             }
-            more = !self.write_exported(keyspace, STEP_BYTES);
+            more = !self.write_exported_keys(keyspace, BYTES_PER_CLOCK_CHECK);
             now_us = monotonic_us();
         }
         if let Some(export) = self.export.as_deref_mut() {
@@ -152,14 +152,14 @@ impl Server {
     }
 
     /// Serializes about `bytes_max` bytes of the exported keys. Returns true when all have been written.
-    pub fn write_exported(&mut self, keyspace: &Keyspace, bytes_max: usize) -> bool {
+    pub fn write_exported_keys(&mut self, keyspace: &Keyspace, bytes_max: usize) -> bool {
         let (Some(export), Some(tap)) = (self.export.as_deref_mut(), self.stream.tap_mut()) else {
             return true;
         };
         let progress = export.write(keyspace, tap, bytes_max);
         self.migrations.set_slot_partially_sent(export.is_mid_slot());
         if progress.unblocks_clients {
-            self.snapshots.release_waiting(&mut self.clients);
+            self.snapshots.release_waiters(&mut self.clients);
         }
         progress.is_complete
     }

@@ -15,13 +15,13 @@ impl Server {
     /// Applies the topology to the slots of other shards. See [`crate::ownership::Imports::apply_topology`].
     pub(crate) fn reconcile_foreign_slots(&mut self, keyspace: &mut Keyspace) {
         self.imports.apply_topology(&mut self.clients, &self.topology, keyspace);
-        self.snapshots.release_waiting(&mut self.clients);
+        self.snapshots.release_waiters(&mut self.clients);
     }
 }
 
 impl Core {
     /// Deletes keys of foreign slots for one time slice. Returns true if more remain.
-    pub(crate) fn remove_foreign_slice(&mut self) -> bool {
+    pub(crate) fn remove_foreign_keys_step(&mut self) -> bool {
         let server = &self.server;
         if !server.imports.has_slots_to_purge()
             || server.replication.is_replica()
@@ -43,7 +43,7 @@ impl Core {
             return true;
         }
         // Wake the import links that were waiting for these slots to be empty.
-        self.server.snapshots.release_waiting(&mut self.server.clients);
+        self.server.snapshots.release_waiters(&mut self.server.clients);
         false
     }
 
@@ -53,12 +53,12 @@ impl Core {
         let Self { keyspace, server, .. } = self;
         let mut keys: Vec<Box<[u8]>> = Vec::new();
         keyspace.database(0).keys_in_slot(slot, REMOVE_BATCH_KEYS, |entry| keys.push(entry.key().into()));
-        if server.stream.is_wanted() && !keys.is_empty() {
+        if server.stream.is_enabled() && !keys.is_empty() {
             let args: Vec<&[u8]> =
                 std::iter::once(b"UNLINK".as_slice()).chain(keys.iter().map(|key| &**key)).collect();
-            server.stream.begin();
+            server.stream.begin_command();
             server.stream.add(0, args.into_iter());
-            server.stream.end();
+            server.stream.end_command();
         }
         for key in &keys {
             let key = keyspace.hash_key(key);

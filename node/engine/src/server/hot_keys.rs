@@ -9,18 +9,19 @@ use crate::hot_keys::ExecutedCommand;
 use crate::slot::key_slot;
 
 /// Microseconds spent measuring keys every 100 ms, under load and when idle.
-const SCAN_US: u64 = 100;
-const SCAN_IDLE_US: u64 = 1_000;
+const SCAN_BUDGET_US: u64 = 100;
+const IDLE_SCAN_BUDGET_US: u64 = 1_000;
 
 impl Core {
     /// Decays the hot-key counters and measures some keys.
-    pub(super) fn hot_keys_slice(&mut self, is_idle: bool) {
+    pub(super) fn run_hot_keys_slice(&mut self, is_idle: bool) {
         let Self { keyspace, server, .. } = self;
         if !server.hot_keys.tick(server.now.monotonic_us) {
             return;
         }
         server.update_command_recording();
-        let (start_us, limit_us) = (monotonic_us(), if is_idle { SCAN_IDLE_US } else { SCAN_US });
+        let (start_us, limit_us) =
+            (monotonic_us(), if is_idle { IDLE_SCAN_BUDGET_US } else { SCAN_BUDGET_US });
         server.hot_keys.big_keys.measure_if_due(keyspace, server.now.unix_ms());
         server.hot_keys.big_keys.scan(keyspace, || monotonic_us() - start_us < limit_us);
     }
@@ -40,7 +41,7 @@ impl Server {
             return;
         }
         let is_large =
-            spec.flags.contains(Flags::WRITE) && (0..args.len()).any(|at| args.large(at).is_some());
+            spec.flags.contains(Flags::WRITE) && (0..args.len()).any(|at| args.large_arg(at).is_some());
         // As in Redis, a script is counted instead of the commands that it runs.
         let is_counted = !session.is_script
             && self.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(self.now));
@@ -62,7 +63,7 @@ impl Server {
         if let Some(tally) = self.hot_keys.session.as_mut().filter(|_| is_counted) {
             let slot = keys.first().filter(|_| tally.options.slots.is_some()).map(|key| key_slot(key));
             let bytes = args.wire_bytes() + command.reply_bytes;
-            tally.count(
+            tally.record_command(
                 &ExecutedCommand { keys: &keys, slot, duration_us: ticks_to_us(command.ticks), bytes },
                 &mut self.rng,
             );

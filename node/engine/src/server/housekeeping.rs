@@ -13,21 +13,21 @@ use crate::observe::LatencyEvent;
 /// Milliseconds between slices while work remains.
 pub const BUSY_INTERVAL_MS: u64 = 1;
 /// The length of a lazy-free slice in microseconds, under load and when idle.
-const FREE_SLICE_US: u64 = 250;
-const FREE_SLICE_IDLE_US: u64 = 500;
+const LAZY_FREE_SLICE_US: u64 = 250;
+const LAZY_FREE_SLICE_IDLE_US: u64 = 500;
 /// Keys or members freed between clock checks.
-const FREED_PER_CHECK: usize = 64;
+const FREES_PER_CLOCK_CHECK: usize = 64;
 /// Minimum interval between expiry slices, unless expiry is behind. Keys that expire in between are removed
 /// together.
 const EXPIRE_INTERVAL_US: u64 = 4_000;
 /// The share of time for expiry at the lowest `active-expire-effort`.
-const EXPIRE_SHARE: f64 = 0.25;
+const EXPIRE_TIME_FRACTION: f64 = 0.25;
 /// The increase of that share per level of `active-expire-effort`.
-const EXPIRE_SHARE_STEP: f64 = 0.02;
+const EXPIRE_FRACTION_PER_EFFORT: f64 = 0.02;
 
 /// When housekeeping must run next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
+pub enum NextTick {
     /// At the next regular timer tick.
     Regular,
     /// After [`BUSY_INTERVAL_MS`].
@@ -55,15 +55,15 @@ impl Default for Housekeeping {
 
 impl Core {
     /// Runs one timer tick.
-    pub fn tick(&mut self) -> Pace {
+    pub fn tick(&mut self) -> NextTick {
         self.take_samples();
         if self.server.scripts.is_busy() {
             // A running script's partial changes must not be saved or exposed.
-            return Pace::Regular;
+            return NextTick::Regular;
         }
         if self.server.imports.is_active() {
             // Import links may have been blocked by a script.
-            self.server.snapshots.release_waiting(&mut self.server.clients);
+            self.server.snapshots.release_waiters(&mut self.server.clients);
         }
         if !self.server.loading.is_active() {
             self.save_if_due();
@@ -73,20 +73,20 @@ impl Core {
         let is_idle = self.server.housekeeping.commands_seen == commands;
         self.server.housekeeping.commands_seen = commands;
         if self.server.loading.is_active() {
-            return if self.load_slice() { Pace::Busy } else { Pace::Regular };
+            return if self.run_load_slice() { NextTick::Busy } else { NextTick::Regular };
         }
-        self.hot_keys_slice(is_idle);
+        self.run_hot_keys_slice(is_idle);
         let busy = [
-            self.expire_slice(),
-            self.expire_local_slice(),
-            self.free_slice(is_idle),
-            self.evict_slice(),
+            self.run_expire_slice(),
+            self.run_local_expire_slice(),
+            self.run_lazy_free_slice(is_idle),
+            self.run_eviction_slice(),
             self.defragment_slice(is_idle),
-            self.advisor_slice(),
-            self.remove_foreign_slice(),
-            self.peer_cleanup_slice(),
+            self.run_advisor_slice(),
+            self.remove_foreign_keys_step(),
+            self.run_peer_cleanup_slice(),
         ];
-        if busy.contains(&true) { Pace::Busy } else { Pace::Regular }
+        if busy.contains(&true) { NextTick::Busy } else { NextTick::Regular }
     }
 
     fn take_samples(&mut self) {
@@ -105,7 +105,7 @@ impl Core {
     }
 
     /// Removes expired keys and hash fields. Returns true if the slice ran out of time.
-    pub(crate) fn expire_slice(&mut self) -> bool {
+    pub(crate) fn run_expire_slice(&mut self) -> bool {
         let now = self.server.now;
         let is_due =
             self.keyspace.earliest_expiry_ms().is_some_and(|earliest_ms| earliest_ms <= now.unix_ms());
@@ -114,7 +114,7 @@ impl Core {
             return false;
         }
         let effort = (self.server.config.active_expire_effort - 1).clamp(0, 9) as f64;
-        let share = EXPIRE_SHARE + EXPIRE_SHARE_STEP * effort;
+        let share = EXPIRE_TIME_FRACTION + EXPIRE_FRACTION_PER_EFFORT * effort;
         let limit_us = (BUSY_INTERVAL_MS as f64 * 1_000.0 * share) as u64;
         let start_us = monotonic_us();
         let keys_left = self.keyspace.expire_step(now.unix_ms(), || monotonic_us() - start_us < limit_us);
@@ -132,7 +132,7 @@ impl Core {
         unfinished
     }
 
-    /// Returns when [`expire_slice`](Self::expire_slice) must run next, in microseconds on the monotonic
+    /// Returns when [`run_expire_slice`](Self::expire_slice) must run next, in microseconds on the monotonic
     /// clock. Regular ticks are too far apart for timely expiry. While expiry is behind, busy ticks drive it,
     /// and no extra timer is needed.
     #[inline]
@@ -150,12 +150,12 @@ impl Core {
 
     /// On a writable replica, removes expired keys written by its own clients. Returns true if the slice
     /// removed keys and ran out of time.
-    fn expire_local_slice(&mut self) -> bool {
+    fn run_local_expire_slice(&mut self) -> bool {
         if !self.may_modify_data() || !self.server.replication.is_replica() {
             return false;
         }
         let start_us = monotonic_us();
-        let limit_us = (BUSY_INTERVAL_MS as f64 * 1_000.0 * EXPIRE_SHARE) as u64;
+        let limit_us = (BUSY_INTERVAL_MS as f64 * 1_000.0 * EXPIRE_TIME_FRACTION) as u64;
         let before = self.keyspace.stats.expired;
         let now_ms = self.server.now.unix_ms();
         let unfinished = self.keyspace.expire_local_step(now_ms, || monotonic_us() - start_us < limit_us);
@@ -176,13 +176,13 @@ impl Core {
     }
 
     /// Lazily frees deleted data for one time slice. Returns true if more remains.
-    fn free_slice(&mut self, is_idle: bool) -> bool {
+    fn run_lazy_free_slice(&mut self, is_idle: bool) -> bool {
         if !self.keyspace.has_lazy_free_pending() {
             return false;
         }
-        let limit_us = if is_idle { FREE_SLICE_IDLE_US } else { FREE_SLICE_US };
+        let limit_us = if is_idle { LAZY_FREE_SLICE_IDLE_US } else { LAZY_FREE_SLICE_US };
         let start_us = monotonic_us();
-        while self.keyspace.free_step(FREED_PER_CHECK) {
+        while self.keyspace.free_step(FREES_PER_CLOCK_CHECK) {
             if monotonic_us() - start_us >= limit_us {
                 return true;
             }
@@ -191,10 +191,10 @@ impl Core {
     }
 
     /// Frees stale peer subscriptions for one time slice. Returns true if more remain.
-    fn peer_cleanup_slice(&mut self) -> bool {
+    fn run_peer_cleanup_slice(&mut self) -> bool {
         let start_us = monotonic_us();
         while self.server.peers.cleanup_step() {
-            if monotonic_us() - start_us >= FREE_SLICE_US {
+            if monotonic_us() - start_us >= LAZY_FREE_SLICE_US {
                 return true;
             }
         }
@@ -202,11 +202,11 @@ impl Core {
     }
 
     /// Continues the eviction that commands did not have time to finish. Returns true if more remains.
-    fn evict_slice(&mut self) -> bool {
+    fn run_eviction_slice(&mut self) -> bool {
         let Self { keyspace, server, evictor } = self;
         memory_limit::update_unevictable_estimate(keyspace, server);
-        if server.clients.buffers.may_have_orphans() {
-            server.clients.measure_orphans(None);
+        if server.clients.buffers.may_have_reply_only_values() {
+            server.clients.measure_reply_only_values(None);
         }
         if !memory_limit::is_exceeded(keyspace, server) {
             server.stats.eviction.record(false, server.now);
@@ -224,7 +224,7 @@ mod tests {
 
     /// Ticks until no work remains, and returns the number of ticks.
     fn tick_until_idle(node: &mut Node) -> usize {
-        (1..).find(|_| node.core.tick() == Pace::Regular).unwrap_or_default()
+        (1..).find(|_| node.core.tick() == NextTick::Regular).unwrap_or_default()
     }
 
     fn fill(node: &mut Node, count: usize, suffix: &str) {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn mass_expiry_removes_all_due_keys_in_slices() {
+    fn mass_expiry_removes_all_expired_keys_incrementally() {
         let mut node = Node::standalone();
         fill(&mut node, 20_000, " PX 10");
         node.run("SET lasting value PX 100000");

@@ -15,12 +15,12 @@ const SLICE_US: u64 = 4_000;
 #[derive(Debug)]
 pub struct LoadError {
     pub path: PathBuf,
-    pub cause: LoadCause,
+    pub cause: LoadErrorCause,
 }
 
 /// The cause of a [`LoadError`].
 #[derive(Debug)]
-pub enum LoadCause {
+pub enum LoadErrorCause {
     /// The file could not be read.
     Io(io::Error),
     /// The file is not an RDB file, or is corrupt.
@@ -33,9 +33,9 @@ impl fmt::Display for LoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = self.path.display();
         match &self.cause {
-            LoadCause::Io(error) => write!(f, "cannot read {path}: {error}"),
-            LoadCause::Rdb(error) => write!(f, "cannot load {path}: {error}"),
-            LoadCause::Aof(error) => write!(f, "cannot load {path}: {error}"),
+            LoadErrorCause::Io(error) => write!(f, "cannot read {path}: {error}"),
+            LoadErrorCause::Rdb(error) => write!(f, "cannot load {path}: {error}"),
+            LoadErrorCause::Aof(error) => write!(f, "cannot load {path}: {error}"),
         }
     }
 }
@@ -93,7 +93,7 @@ impl Loading {
     }
 
     /// Returns when loading started, if it is in progress.
-    pub fn started(&self) -> Option<Now> {
+    pub fn start_time(&self) -> Option<Now> {
         self.started
     }
 
@@ -112,7 +112,7 @@ impl Loading {
 
 impl Core {
     /// Continues loading for one time slice. Returns true if more remains.
-    pub fn load_slice(&mut self) -> bool {
+    pub fn run_load_slice(&mut self) -> bool {
         let Some(mut job) = self.server.loading.job.take() else { return false };
         let start_us = monotonic_us();
         let result = loop {
@@ -142,9 +142,9 @@ mod tests {
     use crate::testing::Node;
 
     /// A job that stores one key per step, for the given number of steps.
-    struct Steps(u64);
+    struct FakeLoadJob(u64);
 
-    impl Job for Steps {
+    impl Job for FakeLoadJob {
         fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
             let name = self.0.to_string();
             let key = core.keyspace.hash_key(name.as_bytes());
@@ -163,13 +163,13 @@ mod tests {
         let mut node = Node::standalone();
         let loading = "-LOADING Valkey is loading the dataset in memory\r\n";
         let now = node.core.server.now;
-        node.core.server.loading.begin(Box::new(Steps(100)), now);
+        node.core.server.loading.begin(Box::new(FakeLoadJob(100)), now);
         node.expect(&[("GET 1", loading), ("PING", loading), ("MULTI", "+OK\r\n"), ("GET 1", loading)]);
         node.expect(&[("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")]);
         let info = node.run("INFO persistence");
         assert!(info.contains("\r\nloading:1\r\n") && info.contains("\r\nloading_total_bytes:100\r\n"));
         assert!(info.contains("\r\nloading_loaded_perc:0.00\r\n"), "{info}");
-        while node.core.load_slice() {}
+        while node.core.run_load_slice() {}
         node.expect(&[("GET 1", "$1\r\n1\r\n"), ("DBSIZE", ":100\r\n")]);
         assert!(node.run("INFO persistence").contains("\r\nloading:0\r\n"));
     }

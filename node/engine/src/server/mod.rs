@@ -23,15 +23,15 @@ pub mod snapshots;
 mod tls;
 
 pub use self::core::Core;
-pub use housekeeping::{BUSY_INTERVAL_MS, Pace};
-pub use loading::{Job, LoadCause, LoadError, Progress};
+pub use housekeeping::{BUSY_INTERVAL_MS, NextTick};
+pub use loading::{Job, LoadError, LoadErrorCause, Progress};
 
 use crate::access::AccessControl;
 use crate::aof::Aof;
-use crate::changes::{Blocking, Changes, Watches};
+use crate::changes::{BlockedClients, Changes, Watches};
 use crate::clients::{
-    CHUNK_CLOSE_COST, Client, ClientKey, ClientMemory, Clients, ControlQueue, Pauses, SessionFlags, Sleepers,
-    SpareTransaction, Waiting,
+    CHUNK_CLOSE_COST, CachedTransaction, Client, ClientKey, ClientMemory, Clients, ControlQueue, Pauses,
+    SessionFlags, SleepingClients, WaitReason,
 };
 use crate::clock::{Now, Rng};
 use crate::command_table::{CommandSpec, Registry, RenamedCommands};
@@ -109,10 +109,10 @@ pub struct Server {
     pub changes: Changes,
     pub watches: Watches,
     pub tracking: Tracking,
-    pub spare_transaction: SpareTransaction,
-    pub blocking: Blocking,
+    pub spare_transaction: CachedTransaction,
+    pub blocking: BlockedClients,
     pub pubsub: PubSub,
-    pub sleepers: Sleepers,
+    pub sleepers: SleepingClients,
     pub peers: Peers,
     pub topology: Topology,
     pub control: ControlQueue,
@@ -199,10 +199,10 @@ impl Server {
             changes: Changes::default(),
             watches: Watches::default(),
             tracking: Tracking::default(),
-            spare_transaction: SpareTransaction::default(),
-            blocking: Blocking::default(),
+            spare_transaction: CachedTransaction::default(),
+            blocking: BlockedClients::default(),
             pubsub: PubSub::new(is_member),
-            sleepers: Sleepers::default(),
+            sleepers: SleepingClients::default(),
             peers: Peers::default(),
             topology: Topology::default(),
             control: ControlQueue::default(),
@@ -267,8 +267,8 @@ impl Server {
         }
         let watched = client.session.transaction.as_deref_mut();
         work +=
-            watched.map_or(0, |transaction| self.unwatch_some(transaction, work_max.saturating_sub(work)));
-        work + self.pubsub.unsubscribe_some(&mut client.session, work_max.saturating_sub(work))
+            watched.map_or(0, |transaction| self.unwatch_batch(transaction, work_max.saturating_sub(work)));
+        work + self.pubsub.unsubscribe_up_to(&mut client.session, work_max.saturating_sub(work))
     }
 
     /// Removes all remaining state of a closing client.
@@ -283,7 +283,7 @@ impl Server {
         }
         self.replication.remove_replica(&client.session, self.now.monotonic_us);
         self.replication.on_upstream_closed(&client.session, self.now.monotonic_us);
-        if client.session.waiting == Waiting::Replicas {
+        if client.session.waiting == WaitReason::Replicas {
             self.replication.waits.remove(client.key);
         }
         self.discard_transaction(&mut client.session);

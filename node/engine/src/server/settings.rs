@@ -10,7 +10,7 @@ use crate::memory_limit::record_limit_change;
 const TLS_PREFIX: &[u8] = b"tls-";
 
 /// The `K` and `E` flags, which select the keyspace and keyevent channels.
-const CHANNEL_FLAGS: EventClass = EventClass::KEYSPACE.union(EventClass::KEYEVENT);
+const NOTIFY_CHANNEL_FLAGS: EventClass = EventClass::KEYSPACE.union(EventClass::KEYEVENT);
 
 impl Server {
     /// Changes settings atomically. Changing any TLS setting reloads all certificates, which is how they are
@@ -41,14 +41,14 @@ impl Server {
 
     /// Propagates the settings to the subsystems that keep their own copy.
     pub fn apply_settings(&mut self, keyspace: &mut Keyspace) {
-        self.config.apply_to(&mut keyspace.access_clock);
+        self.config.configure_access_clock(&mut keyspace.access_clock);
         keyspace.set_protected_patterns(&self.config.eviction_protect);
         use_huge_pages(self.config.huge_pages);
         record_limit_change(keyspace, self);
         let wanted = self.config.notify_keyspace_events;
-        let is_published = wanted.intersects(CHANNEL_FLAGS);
+        let is_published = wanted.intersects(NOTIFY_CHANNEL_FLAGS);
         self.changes.set_published_classes(if is_published {
-            wanted - CHANNEL_FLAGS
+            wanted - NOTIFY_CHANNEL_FLAGS
         } else {
             EventClass::empty()
         });
@@ -66,7 +66,7 @@ impl Server {
         }
         if self.config.replication.consistency == Consistency::Acknowledged {
             self.replication.keeps_stream = true;
-            self.begin_backlog(keyspace);
+            self.create_backlog(keyspace);
         }
         self.apply_consistency_setting();
     }

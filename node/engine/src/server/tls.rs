@@ -4,7 +4,7 @@ use super::Server;
 use crate::acl::DenialRecord;
 use crate::clients::{Client, ClientInfo};
 use crate::log_lines;
-use crate::tls::{ClientUser, LinkSecurity, TlsSetup, Transport};
+use crate::tls::{LinkTlsConfig, TlsSetup, Transport, UserNameField};
 
 impl Server {
     /// After the handshake, authenticates a client as the user named in its certificate, if
@@ -12,7 +12,7 @@ impl Server {
     pub fn authenticate_by_certificate(&mut self, client: &mut Client) {
         let user_field = self.config.tls.auth_clients_user;
         let Transport::Tls(stream) = &client.transport else { return };
-        if user_field == ClientUser::Off {
+        if user_field == UserNameField::Off {
             return;
         }
         client.session.certificate_users = stream.peer_user_names(user_field);
@@ -22,14 +22,14 @@ impl Server {
             self.access.denied.certificates += 1;
             let log_entry =
                 DenialRecord { reason: "tls-cert", context: "toplevel", object: Vec::new(), username: last };
-            self.access.log_denial(log_entry, &ClientInfo::other(client), self.now, &self.config);
+            self.access.log_denial(log_entry, &ClientInfo::for_other_client(client), self.now, &self.config);
         }
     }
 
     /// Returns the TLS configuration for connections to other nodes.
-    pub fn link_security(&self) -> LinkSecurity {
-        let connector = self.tls.connector.clone().filter(|_| self.config.tls.secures_links());
-        LinkSecurity { connector, plaintext_on_same_host: self.is_member }
+    pub fn link_tls_config(&self) -> LinkTlsConfig {
+        let connector = self.tls.connector.clone().filter(|_| self.config.tls.links_use_tls());
+        LinkTlsConfig { connector, plaintext_on_same_host: self.is_member }
     }
 
     /// Reloads the certificates if the check interval has elapsed and a file has changed.
@@ -40,7 +40,7 @@ impl Server {
             return;
         }
         self.tls_checked_us = now_us;
-        let files = self.config.tls.files();
+        let files = self.config.tls.file_stamps();
         if files == self.tls.files || (self.tls.acceptor.is_none() && self.tls.connector.is_none()) {
             return;
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::disk::{Data, Disk, FileId, FileOptions, Job, OpenMode, PageCache, RdbOptions};
+use crate::disk::{Disk, FileId, FileOptions, Job, OpenMode, PageCachePolicy, RdbOptions, WritePayload};
 use crate::rdb::Piece;
 
 /// Backpressure threshold: the walk pauses while this many bytes are queued for the disk thread. Entries that
@@ -19,7 +19,7 @@ pub struct FileSettings {
     pub path: PathBuf,
     pub rdb: RdbOptions,
     pub incremental_fsync: bool,
-    pub cache: PageCache,
+    pub cache: PageCachePolicy,
 }
 
 /// A snapshot sink that writes to a file.
@@ -36,7 +36,7 @@ impl FileSink {
     /// Fails if the disk thread cannot be spawned. I/O errors arrive later, as reports from `disk`.
     pub fn open(disk: &mut Disk, settings: FileSettings) -> io::Result<Self> {
         let FileSettings { path, rdb, incremental_fsync, cache } = settings;
-        let file = disk.next_file();
+        let file = disk.next_file_id();
         let options = FileOptions {
             path: temporary_path(&path),
             mode: OpenMode::Create,
@@ -58,7 +58,7 @@ impl FileSink {
     /// # Errors
     /// Fails if the disk thread has exited.
     pub fn write(&self, disk: &mut Disk, pieces: Vec<Piece>) -> io::Result<()> {
-        disk.submit(Job::Write(self.file, Data::Pieces(pieces)))
+        disk.submit(Job::Write(self.file, WritePayload::Pieces(pieces)))
     }
 
     /// Queues the fsync and rename of the completed file. The result arrives as a report from `disk`.

@@ -15,7 +15,7 @@ pub use save::{SaveError, SaveState};
 
 use std::sync::Arc;
 
-use crate::clients::{ClientKey, Clients, Waiting};
+use crate::clients::{ClientKey, Clients, WaitReason};
 use crate::clock::{Now, monotonic_us};
 use crate::disk::{Disk, Waker};
 
@@ -92,18 +92,18 @@ impl Snapshots {
     }
 
     /// Registers a client that is blocked until a large value has been serialized.
-    pub fn wait(&mut self, client: ClientKey) {
+    pub fn add_waiter(&mut self, client: ClientKey) {
         self.waiting.push(client);
     }
 
     /// Resumes the clients that are blocked until a large value is serialized or a key is migrated.
-    pub fn release_waiting(&mut self, clients: &mut Clients) {
+    pub fn release_waiters(&mut self, clients: &mut Clients) {
         for key in std::mem::take(&mut self.waiting) {
             if let Some(client) = clients.get_mut(key)
-                && client.session.waiting == Waiting::Snapshot
+                && client.session.waiting == WaitReason::Snapshot
             {
-                client.session.waiting = Waiting::No;
-                clients.touch(key);
+                client.session.waiting = WaitReason::No;
+                clients.schedule_processing(key);
             }
         }
     }

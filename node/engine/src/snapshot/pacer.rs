@@ -2,9 +2,9 @@
 
 /// The longest slice while the node is idle. A request that arrives during a slice waits for it to end.
 const IDLE_SLICE_US: u64 = 400;
-/// The shorter slice that applies within `RECENT_TRAFFIC_US` of the last request, when more requests are likely.
+/// The shorter slice that applies within `RECENT_TRAFFIC_WINDOW_US` of the last request, when more requests are likely.
 const RECENT_TRAFFIC_SLICE_US: u64 = 200;
-const RECENT_TRAFFIC_US: u64 = 1_000;
+const RECENT_TRAFFIC_WINDOW_US: u64 = 1_000;
 /// The longest slice under client traffic, and the shortest slice that is worth running.
 const BUSY_SLICE_US: u64 = 300;
 const BUSY_SLICE_US_MIN: u64 = 20;
@@ -38,7 +38,7 @@ impl Pacer {
         let earned = (elapsed_us.min(1_000_000) as i64) * share.clamp(1, 100);
         self.credit = (self.credit + earned).min(CREDIT_MAX);
         if !traffic {
-            let had_recent_traffic = now_us.saturating_sub(self.served_us) < RECENT_TRAFFIC_US;
+            let had_recent_traffic = now_us.saturating_sub(self.served_us) < RECENT_TRAFFIC_WINDOW_US;
             return if had_recent_traffic { RECENT_TRAFFIC_SLICE_US } else { IDLE_SLICE_US };
         }
         self.served_us = now_us;
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_gets_its_configured_share_under_traffic() {
+    fn snapshot_gets_its_configured_time_share_under_load() {
         for share in [5, 25, 50] {
             let granted_us = simulate_second(100, false, share);
             let expected_us = share as u64 * 10_000;

@@ -46,7 +46,7 @@ pub struct BufferedSnapshot {
 impl ReplicaSink {
     /// Returns true if the walk must pause until a replica's socket drains.
     pub fn is_full(&self, clients: &Clients) -> bool {
-        self.connected(clients).any(|client| client.reply.queue.len() >= UNSENT_BYTES_MAX)
+        self.connected_replicas(clients).any(|client| client.reply.queue.len() >= UNSENT_BYTES_MAX)
     }
 
     /// Returns the snapshot bytes that are buffered until the length is known.
@@ -58,7 +58,7 @@ impl ReplicaSink {
     }
 
     /// Returns the replicas that are still connected.
-    fn connected<'s>(&'s self, clients: &'s Clients) -> impl Iterator<Item = &'s Client> {
+    fn connected_replicas<'s>(&'s self, clients: &'s Clients) -> impl Iterator<Item = &'s Client> {
         self.replicas.iter().filter_map(|key| clients.get(*key))
     }
 
@@ -74,12 +74,12 @@ impl ReplicaSink {
             match piece {
                 Piece::Bytes(chunk) => self.send(clients, &Arc::new(chunk.bytes)),
                 Piece::Shared(string) => {
-                    self.send(clients, &Arc::new(Piece::length_bytes(&string).as_bytes().to_vec()));
+                    self.send(clients, &Arc::new(Piece::length_prefix(&string).as_bytes().to_vec()));
                     self.send(clients, &string);
                 }
             }
         }
-        if self.connected(clients).next().is_none() {
+        if self.connected_replicas(clients).next().is_none() {
             return Err(io::Error::other("all replicas have disconnected"));
         }
         if let Framing::Length(buffered) = &self.framing
@@ -107,7 +107,7 @@ impl ReplicaSink {
         for key in &self.replicas {
             if let Some(client) = clients.get_mut(*key) {
                 client.reply.raw_shared(bytes);
-                clients.touch(*key);
+                clients.schedule_processing(*key);
             }
         }
     }

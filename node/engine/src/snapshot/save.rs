@@ -3,11 +3,11 @@
 use std::{fmt, io};
 
 use super::Purpose;
-use crate::clients::{ClientKey, Clients, SessionFlags, Waiting};
+use crate::clients::{ClientKey, Clients, SessionFlags, WaitReason};
 use crate::clock::Now;
 
 /// The delay before an automatic save is retried after a failure.
-const RETRY_S: i64 = 5;
+const RETRY_DELAY_S: i64 = 5;
 
 /// The save in progress.
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +77,7 @@ impl SaveState {
     }
 
     /// Returns the seconds since the running save started.
-    pub fn running_s(&self, now: Now) -> Option<i64> {
+    pub fn elapsed_s(&self, now: Now) -> Option<i64> {
         self.current.map(|current| now.seconds_since(current.started_at))
     }
 
@@ -103,7 +103,7 @@ impl SaveState {
     }
 
     /// Registers a client that waits for the result of the running save.
-    pub fn wait(&mut self, client: ClientKey) {
+    pub fn add_waiter(&mut self, client: ClientKey) {
         self.waiting.push(client);
     }
 
@@ -164,25 +164,25 @@ impl SaveState {
     fn reply_to_waiters(&mut self, clients: &mut Clients, succeeded: bool) {
         for key in std::mem::take(&mut self.waiting) {
             let Some(client) = clients.get_mut(key) else { continue };
-            if client.session.waiting != Waiting::Save {
+            if client.session.waiting != WaitReason::Save {
                 continue;
             }
-            client.session.waiting = Waiting::No;
+            client.session.waiting = WaitReason::No;
             let flags = &mut client.session.flags;
-            let silent = flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL);
-            flags.remove(SessionFlags::REPLY_SKIP_CONTROL);
+            let silent = flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::SKIP_CONTROL_REPLY);
+            flags.remove(SessionFlags::SKIP_CONTROL_REPLY);
             match (silent, succeeded) {
                 (true, _) => {}
                 (false, true) => client.reply.ok(),
                 (false, false) => client.reply.error("ERR"),
             }
-            clients.touch(key);
+            clients.schedule_processing(key);
         }
     }
 
     /// Returns true if an automatic save may start: the last save succeeded, or the retry delay has elapsed.
     pub fn backoff_elapsed(&self, now: Now) -> bool {
-        self.last_succeeded || now.seconds_since(self.last_attempt_at) > RETRY_S
+        self.last_succeeded || now.seconds_since(self.last_attempt_at) > RETRY_DELAY_S
     }
 }
 

@@ -60,7 +60,7 @@ impl TestServer {
     /// Applies a new slot topology.
     pub fn set_topology(&mut self, topology: Topology) {
         self.core.set_topology(topology);
-        self.reactor.topology_changed(&mut self.core).expect("applying the topology should succeed");
+        self.reactor.on_topology_changed(&mut self.core).expect("applying the topology should succeed");
     }
 
     /// Returns the reactor's waker.
@@ -101,8 +101,13 @@ impl TestServer {
         let (server_end, peer_end) = UnixStream::pair().expect("socketpair should succeed");
         peer_end.set_nonblocking(true).expect("set_nonblocking should succeed");
         self.core.set_primary("there", 1);
-        let result =
-            self.reactor.follow(&mut self.core, server_end.into(), Transport::Plaintext, handshake, received);
+        let result = self.reactor.attach_primary_link(
+            &mut self.core,
+            server_end.into(),
+            Transport::Plaintext,
+            handshake,
+            received,
+        );
         result.expect("registering the link should succeed");
         TestClient(peer_end)
     }
@@ -135,7 +140,7 @@ impl TestServer {
     }
 
     /// Runs the event loop until no work is pending.
-    pub fn turn(&mut self) {
+    pub fn run_until_idle(&mut self) {
         self.step();
         while self.reactor.has_pending_work(&self.core) {
             self.step();
@@ -150,7 +155,7 @@ impl TestServer {
     /// Terminates the long-running script, as on shutdown.
     pub fn terminate_script(&mut self) {
         self.reactor.abort_script(&mut self.core, "ERR The script was ended");
-        self.turn();
+        self.run_until_idle();
     }
 
     /// Runs many commands, one per line, and discards their replies.
@@ -166,18 +171,18 @@ impl TestServer {
         let mut ready =
             [rustix::event::PollFd::from_borrowed_fd(self.reactor.fd(), rustix::event::PollFlags::IN)];
         rustix::event::poll(&mut ready, None).expect("poll should succeed");
-        self.turn();
+        self.run_until_idle();
     }
 
     /// Runs commands, one per line, and returns the client's output.
     pub fn run(&mut self, client: &mut TestClient, lines: &str) -> String {
         client.send(lines);
-        self.turn();
+        self.run_until_idle();
         client.received()
     }
 
     /// Runs the event loop until the client receives output, for at most ten seconds.
-    pub fn wait_for(&mut self, client: &mut TestClient) -> String {
+    pub fn wait_for_output(&mut self, client: &mut TestClient) -> String {
         let start = std::time::Instant::now();
         while start.elapsed() < Duration::from_secs(10) {
             self.wait();

@@ -88,11 +88,11 @@ impl Certificate {
             && algorithms
                 .iter()
                 .filter(|algorithm| algorithm.signature_alg_id().as_ref() == method)
-                .any(|algorithm| issuer.verifies(*algorithm, &signed, self.0.signature().raw_bytes()))
+                .any(|algorithm| issuer.verify_signature(*algorithm, &signed, self.0.signature().raw_bytes()))
     }
 
     /// Verifies a signature with the certificate's public key.
-    pub fn verifies(
+    pub fn verify_signature(
         &self,
         algorithm: &dyn SignatureVerificationAlgorithm,
         message: &[u8],

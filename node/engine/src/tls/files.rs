@@ -12,11 +12,12 @@ use super::encrypted_key::{DecryptError, decrypt_pkcs8, decrypt_with_header};
 use super::pem;
 
 /// The PEM labels that OpenSSL has used for certificates.
-const CERTIFICATES: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
-const ENCRYPTED_KEY: &str = "ENCRYPTED PRIVATE KEY";
-const KEYS: [&str; 4] = [ENCRYPTED_KEY, "PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
+const CERTIFICATE_LABELS: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
+const ENCRYPTED_KEY_LABEL: &str = "ENCRYPTED PRIVATE KEY";
+const PRIVATE_KEY_LABELS: [&str; 4] =
+    [ENCRYPTED_KEY_LABEL, "PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
 
-const INVALID_PEM: &str = "the file is not valid PEM";
+const INVALID_PEM_ERROR: &str = "the file is not valid PEM";
 
 /// Reads all certificates in a file, in order.
 ///
@@ -28,19 +29,19 @@ pub fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, Str
     match parse_certificates(&bytes) {
         Some(certificates) if certificates.is_empty() => Err(failed("the file contains no certificate")),
         Some(certificates) => Ok(certificates),
-        None => Err(failed(INVALID_PEM)),
+        None => Err(failed(INVALID_PEM_ERROR)),
     }
 }
 
 fn parse_certificates(file: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
-    let blocks = pem::blocks(file)?;
-    let certificates = blocks.iter().filter(|block| CERTIFICATES.contains(&block.label.as_str()));
-    certificates.map(|block| Some(first_element(block.bytes()?)?.into())).collect()
+    let blocks = pem::parse_blocks(file)?;
+    let certificates = blocks.iter().filter(|block| CERTIFICATE_LABELS.contains(&block.label.as_str()));
+    certificates.map(|block| Some(first_der_element(block.decode()?)?.into())).collect()
 }
 
 /// Returns the first DER element, which drops the trust settings that OpenSSL appends to a trusted
 /// certificate.
-fn first_element(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
+fn first_der_element(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     let mut reader = SliceReader::new(&bytes).ok()?;
     AnyRef::decode(&mut reader).ok()?;
     let length = usize::try_from(reader.position()).ok()?;
@@ -55,12 +56,12 @@ fn first_element(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
 pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKeyDer<'static>, String> {
     let failed = |reason: &str| format!("Failed to load private key: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&error_message(&error)))?;
-    let blocks = pem::blocks(&bytes).ok_or_else(|| failed(INVALID_PEM))?;
-    let block = blocks.iter().find(|block| KEYS.contains(&block.label.as_str()));
+    let blocks = pem::parse_blocks(&bytes).ok_or_else(|| failed(INVALID_PEM_ERROR))?;
+    let block = blocks.iter().find(|block| PRIVATE_KEY_LABELS.contains(&block.label.as_str()));
     let block = block.ok_or_else(|| failed("the file contains no private key"))?;
-    let mut key = block.bytes().ok_or_else(|| failed(INVALID_PEM))?;
+    let mut key = block.decode().ok_or_else(|| failed(INVALID_PEM_ERROR))?;
     let header = block.header("DEK-Info");
-    if header.is_some() || block.label == ENCRYPTED_KEY {
+    if header.is_some() || block.label == ENCRYPTED_KEY_LABEL {
         if pass.is_empty() {
             return Err(failed(&format!("the key is encrypted, but {pass_setting} is not set")));
         }

@@ -7,14 +7,14 @@ use rustls::ClientConfig;
 
 /// The TLS configuration for a node's outgoing links.
 #[derive(Clone, Debug, Default)]
-pub struct LinkSecurity {
+pub struct LinkTlsConfig {
     /// `None` means plaintext.
     pub connector: Option<Arc<ClientConfig>>,
     /// Links within this machine use plaintext.
     pub plaintext_on_same_host: bool,
 }
 
-impl LinkSecurity {
+impl LinkTlsConfig {
     /// Returns the TLS client configuration for this connection, or `None` if it uses plaintext.
     pub fn connector_for(&self, stream: &TcpStream) -> Option<Arc<ClientConfig>> {
         let ends = (stream.local_addr().ok()?.ip(), stream.peer_addr().ok()?.ip());

@@ -18,8 +18,8 @@ mod transport;
 mod trust;
 mod verifiers;
 
-pub use links::LinkSecurity;
-pub use settings::{AuthClients, ClientUser, TlsSettings};
+pub use links::LinkTlsConfig;
+pub use settings::{AuthClients, TlsSettings, UserNameField};
 pub use setup::TlsSetup;
 pub use stream::TlsStream;
 pub use transport::{PlaintextPolicy, TLS_REQUIRED_ERROR, Transport};

@@ -2,9 +2,9 @@
 
 use base64ct::{Base64, Encoding};
 
-const BEGIN: &str = "-----BEGIN ";
-const END: &str = "-----END ";
-const DASHES: &str = "-----";
+const BEGIN_PREFIX: &str = "-----BEGIN ";
+const END_PREFIX: &str = "-----END ";
+const BOUNDARY_SUFFIX: &str = "-----";
 
 /// A PEM block.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -23,7 +23,7 @@ impl Block {
     }
 
     /// Decodes the block's contents. Returns `None` if the base64 is invalid.
-    pub fn bytes(&self) -> Option<Vec<u8>> {
+    pub fn decode(&self) -> Option<Vec<u8>> {
         Base64::decode_vec(&self.base64).ok()
     }
 }
@@ -31,12 +31,13 @@ impl Block {
 /// Parses the blocks in a file, ignoring any text between them. Returns `None` if a block is unterminated.
 ///
 /// All line endings are accepted. Byte-order marks are ignored, even in the middle of concatenated files.
-pub fn blocks(file: &[u8]) -> Option<Vec<Block>> {
+pub fn parse_blocks(file: &[u8]) -> Option<Vec<Block>> {
     let text = decode_text(file).replace('\u{feff}', "\n");
     let (mut blocks, mut open) = (Vec::new(), None::<Block>);
     for line in text.split(['\n', '\r']).map(str::trim) {
-        let label = |start| line.strip_prefix(start).and_then(|rest: &str| rest.strip_suffix(DASHES));
-        match (&mut open, label(BEGIN), label(END)) {
+        let label =
+            |start| line.strip_prefix(start).and_then(|rest: &str| rest.strip_suffix(BOUNDARY_SUFFIX));
+        match (&mut open, label(BEGIN_PREFIX), label(END_PREFIX)) {
             (None, Some(label), _) => open = Some(Block { label: label.to_owned(), ..Block::default() }),
             (None, None, _) => {}
             (Some(_), Some(_), _) => return None,
@@ -68,43 +69,43 @@ fn decode_text(file: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    const FILE: &str = "a comment\n-----BEGIN A-----\nQUJD\nREVG\n-----END A-----\n\
+    const SAMPLE_PEM: &str = "a comment\n-----BEGIN A-----\nQUJD\nREVG\n-----END A-----\n\
         -----BEGIN B KEY-----\nProc-Type: 4,ENCRYPTED\n\nQQ==\n-----END B KEY-----";
 
     fn decoded_blocks(file: &[u8]) -> Vec<(String, Vec<u8>)> {
-        let blocks = blocks(file).unwrap();
-        blocks.into_iter().map(|block| (block.label.clone(), block.bytes().unwrap())).collect()
+        let blocks = parse_blocks(file).unwrap();
+        blocks.into_iter().map(|block| (block.label.clone(), block.decode().unwrap())).collect()
     }
 
     #[test]
     fn parsing_ignores_byte_order_marks_and_line_ending_style() {
         let expected = [("A".to_owned(), b"ABCDEF".to_vec()), ("B KEY".to_owned(), b"A".to_vec())];
         let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-        let marked = format!("\u{feff}{FILE}").replace("-----END A-----\n", "-----END A-----\u{feff}");
+        let marked = format!("\u{feff}{SAMPLE_PEM}").replace("-----END A-----\n", "-----END A-----\u{feff}");
         for file in [
-            FILE.as_bytes().to_vec(),
-            FILE.replace('\n', "\r\n").into_bytes(),
-            FILE.replace('\n', "\r").into_bytes(),
-            FILE.replace('\n', " \n  ").into_bytes(),
+            SAMPLE_PEM.as_bytes().to_vec(),
+            SAMPLE_PEM.replace('\n', "\r\n").into_bytes(),
+            SAMPLE_PEM.replace('\n', "\r").into_bytes(),
+            SAMPLE_PEM.replace('\n', " \n  ").into_bytes(),
             marked.into_bytes(),
-            wide(&format!("\u{feff}{FILE}")),
+            wide(&format!("\u{feff}{SAMPLE_PEM}")),
         ] {
             assert_eq!(decoded_blocks(&file), expected, "{file:?}");
         }
-        assert_eq!(blocks(FILE.as_bytes()).unwrap()[1].header("Proc-Type"), Some("4,ENCRYPTED"));
+        assert_eq!(parse_blocks(SAMPLE_PEM.as_bytes()).unwrap()[1].header("Proc-Type"), Some("4,ENCRYPTED"));
     }
 
     #[test]
-    fn unterminated_block_is_rejected_and_commented_block_is_ignored() {
+    fn unterminated_and_commented_out_pem_blocks_are_not_loaded() {
         for file in [
-            &FILE[..40],
-            &FILE[..90],
-            &FILE.replace("END A", "END B"),
-            &FILE.replace("-----END A-----\n", ""),
+            &SAMPLE_PEM[..40],
+            &SAMPLE_PEM[..90],
+            &SAMPLE_PEM.replace("END A", "END B"),
+            &SAMPLE_PEM.replace("-----END A-----\n", ""),
         ] {
-            assert_eq!(blocks(file.as_bytes()), None, "{file}");
+            assert_eq!(parse_blocks(file.as_bytes()), None, "{file}");
         }
-        assert_eq!(blocks(b"# -----BEGIN A-----\n# QUJD\n# -----END A-----\n"), Some(Vec::new()));
-        assert_eq!(blocks(b"-----BEGIN A-----\nQ\n-----END A-----").unwrap()[0].bytes(), None);
+        assert_eq!(parse_blocks(b"# -----BEGIN A-----\n# QUJD\n# -----END A-----\n"), Some(Vec::new()));
+        assert_eq!(parse_blocks(b"-----BEGIN A-----\nQ\n-----END A-----").unwrap()[0].decode(), None);
     }
 }

@@ -34,7 +34,7 @@ impl AuthClients {
 
 /// The field of a client certificate that holds the ACL user name (`tls-auth-clients-user`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ClientUser {
+pub enum UserNameField {
     CommonName,
     /// A URI among the subject alternative names.
     Uri,
@@ -42,7 +42,7 @@ pub enum ClientUser {
     Off,
 }
 
-impl ClientUser {
+impl UserNameField {
     /// The setting's accepted values.
     pub const NAMES: &'static [&'static str] = &["CN", "URI", "off"];
 
@@ -51,7 +51,7 @@ impl ClientUser {
         Self::NAMES[self as usize]
     }
 
-    /// The inverse of [`ClientUser::name`].
+    /// The inverse of [`UserNameField::name`].
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::CommonName, Self::Uri, Self::Off].into_iter().find(|each| each.name() == name)
     }
@@ -72,7 +72,7 @@ pub struct TlsSettings {
     pub ca_cert_file: String,
     pub ca_cert_dir: String,
     pub auth_clients: AuthClients,
-    pub auth_clients_user: ClientUser,
+    pub auth_clients_user: UserNameField,
     /// Space-separated protocol versions. Empty allows all supported versions.
     pub protocols: String,
     /// Colon-separated TLS 1.3 cipher suites. Empty allows all supported suites.
@@ -85,7 +85,7 @@ pub struct TlsSettings {
     pub auto_reload_interval: i64,
     /// A standalone replica connects to its primary over TLS.
     pub replication: bool,
-    /// Whether links to other hosts use TLS. For the default, see [`TlsSettings::secures_links`].
+    /// Whether links to other hosts use TLS. For the default, see [`TlsSettings::links_use_tls`].
     pub cluster: Option<bool>,
     /// Whether plaintext is accepted only from this machine. For the default, see
     /// [`TlsSettings::requires_tls`].
@@ -107,7 +107,7 @@ impl Default for TlsSettings {
             ca_cert_file: String::new(),
             ca_cert_dir: String::new(),
             auth_clients: AuthClients::default(),
-            auth_clients_user: ClientUser::default(),
+            auth_clients_user: UserNameField::default(),
             protocols: String::new(),
             ciphersuites: String::new(),
             ciphers: String::new(),
@@ -124,7 +124,7 @@ impl Default for TlsSettings {
 
 impl TlsSettings {
     /// Returns the configured paths, each with a stamp that changes when the file is written or replaced.
-    pub fn files(&self) -> Vec<(String, Option<FileStamp>)> {
+    pub fn file_stamps(&self) -> Vec<(String, Option<FileStamp>)> {
         let named = [
             &self.cert_file,
             &self.key_file,
@@ -147,7 +147,7 @@ impl TlsSettings {
 
     /// Returns whether links to other hosts use TLS. By default they do in a cluster that has a certificate
     /// and a CA.
-    pub fn secures_links(&self) -> bool {
+    pub fn links_use_tls(&self) -> bool {
         self.cluster.unwrap_or(self.is_member && !self.cert_file.is_empty() && self.has_ca())
     }
 

@@ -11,16 +11,16 @@ use rustls::{ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
 
 use super::certificate::Certificate;
 use super::files::{read_ca_certificates, read_certificates, read_key};
-use super::settings::{AuthClients, ClientUser, FileStamp, TlsSettings};
-use super::suites::provider;
+use super::settings::{AuthClients, FileStamp, TlsSettings, UserNameField};
+use super::suites::build_crypto_provider;
 use super::trust::TrustStore;
 use super::verifiers::{ClientVerifier, ServerVerifier};
 
-const MISSING_CA: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
+const MISSING_CA_ERROR: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
 tls-replication or tls-auth-clients are enabled!";
-const CLIENT_CERTIFICATES_DISABLED: &str = "tls-auth-clients-user requires client certificates, which are not requested while tls-auth-clients \
+const CLIENT_CERTS_DISABLED_ERROR: &str = "tls-auth-clients-user requires client certificates, which are not requested while tls-auth-clients \
      is 'no'";
-const INVALID_PROTOCOLS: &str =
+const INVALID_PROTOCOLS_ERROR: &str =
     "Invalid tls-protocols specified. Use a combination of 'TLSv1.2' and 'TLSv1.3'.";
 
 /// The TLS configurations built from the current settings and files.
@@ -42,9 +42,9 @@ impl TlsSetup {
     /// # Errors
     /// Returns a message for an invalid setting or file, using Redis's wording where it has one.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
-        let (accepts, connects) = (settings.accepts_tls(), settings.secures_links() || settings.replication);
+        let (accepts, connects) = (settings.accepts_tls(), settings.links_use_tls() || settings.replication);
         let mut warnings = Vec::new();
-        if !accepts && settings.auth_clients_user != ClientUser::Off {
+        if !accepts && settings.auth_clients_user != UserNameField::Off {
             warnings.push(
                 "tls-auth-clients-user has no effect, because TLS is not enabled for clients".to_owned(),
             );
@@ -52,8 +52,8 @@ impl TlsSetup {
         if !accepts && !connects {
             return Ok(Self { warnings, ..Self::default() });
         }
-        let provider = Arc::new(provider(settings)?);
-        let protocol_versions = protocol_versions(&settings.protocols)?;
+        let provider = Arc::new(build_crypto_provider(settings)?);
+        let protocol_versions = parse_protocol_versions(&settings.protocols)?;
         if protocol_versions.contains(&&TLS12)
             && provider.cipher_suites.iter().all(|suite| suite.tls13().is_some())
         {
@@ -63,15 +63,15 @@ impl TlsSetup {
             ));
         }
         if !settings.has_ca() && (connects || settings.auth_clients != AuthClients::No) {
-            return Err(MISSING_CA.to_owned());
+            return Err(MISSING_CA_ERROR.to_owned());
         }
         if accepts
             && settings.auth_clients == AuthClients::No
-            && settings.auth_clients_user != ClientUser::Off
+            && settings.auth_clients_user != UserNameField::Off
         {
-            return Err(CLIENT_CERTIFICATES_DISABLED.to_owned());
+            return Err(CLIENT_CERTS_DISABLED_ERROR.to_owned());
         }
-        let mut setup = Self { warnings, files: settings.files(), ..Self::default() };
+        let mut setup = Self { warnings, files: settings.file_stamps(), ..Self::default() };
         let authorities = read_ca_certificates(&settings.ca_cert_file, &settings.ca_cert_dir)?;
         let trust = Arc::new(TrustStore::new(authorities, Arc::clone(&provider))?);
         let own = Identity {
@@ -81,7 +81,8 @@ impl TlsSetup {
         };
         let own = own.read(&provider, &trust, &mut setup.warnings)?;
         if accepts {
-            let acceptor = acceptor(settings, &provider, &protocol_versions, &trust, Arc::clone(&own));
+            let acceptor =
+                build_server_config(settings, &provider, &protocol_versions, &trust, Arc::clone(&own));
             setup.acceptor = Some(Arc::new(acceptor.map_err(|error| error.to_string())?));
         }
         if connects {
@@ -153,7 +154,7 @@ impl Identity<'_> {
     }
 }
 
-fn acceptor(
+fn build_server_config(
     settings: &TlsSettings,
     provider: &Arc<CryptoProvider>,
     protocol_versions: &[&'static SupportedProtocolVersion],
@@ -186,19 +187,19 @@ fn acceptor(
 }
 
 /// Parses `tls-protocols`. Versions before TLS 1.2 are ignored even if they are listed.
-fn protocol_versions(names: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
+fn parse_protocol_versions(names: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     let mut protocol_versions = Vec::new();
     for name in names.split(' ').filter(|name| !name.is_empty()) {
         match name.to_ascii_lowercase().as_str() {
             "tlsv1.2" => protocol_versions.push(&TLS12),
             "tlsv1.3" => protocol_versions.push(&TLS13),
             "tlsv1" | "tlsv1.1" => {}
-            _ => return Err(INVALID_PROTOCOLS.to_owned()),
+            _ => return Err(INVALID_PROTOCOLS_ERROR.to_owned()),
         }
     }
     match (protocol_versions.is_empty(), names.trim().is_empty()) {
         (true, true) => Ok(vec![&TLS13, &TLS12]),
-        (true, false) => Err(INVALID_PROTOCOLS.to_owned()),
+        (true, false) => Err(INVALID_PROTOCOLS_ERROR.to_owned()),
         _ => Ok(protocol_versions),
     }
 }

@@ -11,13 +11,13 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
 use super::certificate::Certificate;
-use super::settings::ClientUser;
+use super::settings::UserNameField;
 
 /// The maximum and minimum size of one socket read. A record can be decrypted only once it is complete.
 const READ_BYTES_MAX: usize = 64 << 10;
 const READ_BYTES_MIN: usize = 4 << 10;
 /// The measured memory usage of an idle connection, in bytes.
-const IDLE_BYTES: usize = 8 << 10;
+const IDLE_MEMORY_BYTES: usize = 8 << 10;
 
 /// A client-side or server-side TLS connection. The caller owns the socket.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl TlsStream {
     }
 
     /// Returns the user names in the peer's certificate, in order of preference.
-    pub fn peer_user_names(&self, by: ClientUser) -> Vec<String> {
+    pub fn peer_user_names(&self, by: UserNameField) -> Vec<String> {
         let peer_certificate = self.connection.peer_certificates().and_then(|chain| chain.first());
         let Some(certificate) =
             peer_certificate.and_then(|peer_certificate| Certificate::from_der(peer_certificate))
@@ -90,9 +90,9 @@ impl TlsStream {
             return Vec::new();
         };
         match by {
-            ClientUser::CommonName => certificate.common_name().into_iter().collect(),
-            ClientUser::Uri => certificate.uris(),
-            ClientUser::Off => Vec::new(),
+            UserNameField::CommonName => certificate.common_name().into_iter().collect(),
+            UserNameField::Uri => certificate.uris(),
+            UserNameField::Off => Vec::new(),
         }
     }
 
@@ -103,7 +103,7 @@ impl TlsStream {
 
     /// Returns the approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + IDLE_BYTES + self.unread.capacity()
+        size_of::<Self>() + IDLE_MEMORY_BYTES + self.unread.capacity()
     }
 
     /// Reads from the socket once and passes up to `bytes_max` decrypted bytes to `sink`. Returns their number, or
@@ -250,7 +250,7 @@ impl TlsStream {
     /// The errors of `send`.
     pub fn flush(&mut self, socket: &OwnedFd) -> Result<(), Errno> {
         while self.connection.wants_write() && !self.write_failed {
-            if let Err(error) = self.connection.write_tls(&mut Socket(socket)) {
+            if let Err(error) = self.connection.write_tls(&mut SocketWriter(socket)) {
                 let error = Errno::from_io_error(&error).unwrap_or(Errno::IO);
                 self.write_failed = error != Errno::AGAIN;
                 return Err(error);
@@ -268,20 +268,20 @@ impl TlsStream {
 }
 
 /// A non-blocking `Write` adapter for a socket.
-struct Socket<'a>(&'a OwnedFd);
+struct SocketWriter<'a>(&'a OwnedFd);
 
-const FLAGS: SendFlags = SendFlags::NOSIGNAL.union(SendFlags::DONTWAIT);
+const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL.union(SendFlags::DONTWAIT);
 
-impl Write for Socket<'_> {
+impl Write for SocketWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(rustix::io::retry_on_intr(|| net::send(self.0, bytes, FLAGS))?)
+        Ok(rustix::io::retry_on_intr(|| net::send(self.0, bytes, SEND_FLAGS))?)
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         if let [slice] = slices {
             return self.write(slice);
         }
-        let send = || net::sendmsg(self.0, slices, &mut SendAncillaryBuffer::default(), FLAGS);
+        let send = || net::sendmsg(self.0, slices, &mut SendAncillaryBuffer::default(), SEND_FLAGS);
         Ok(rustix::io::retry_on_intr(send)?)
     }
 

@@ -5,7 +5,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use super::settings::TlsSettings;
 
 /// Returns the crypto provider, restricted to the suites that `tls-ciphersuites` and `tls-ciphers` allow.
-pub fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
+pub fn build_crypto_provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
     #[expect(deprecated, reason = "the suggested replacement needs more than a C compiler to build")]
     let mut provider = ring::default_provider();
     let wanted: Vec<&str> = settings.ciphersuites.split(':').filter(|name| !name.is_empty()).collect();
@@ -14,7 +14,7 @@ pub fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
         if suite.tls13().is_some() {
             wanted.is_empty() || wanted.contains(&name.replace("TLS13_", "TLS_").as_str())
         } else {
-            settings.ciphers.is_empty() || allows(&settings.ciphers, &openssl_name(&name))
+            settings.ciphers.is_empty() || cipher_list_allows(&settings.ciphers, &openssl_name(&name))
         }
     });
     if provider.cipher_suites.iter().all(|suite| suite.tls13().is_none()) {
@@ -34,7 +34,7 @@ fn openssl_name(name: &str) -> String {
 ///
 /// All supported suites use ECDHE key exchange and authenticated encryption, so most keywords match either
 /// all of them or none.
-fn allows(list: &str, suite: &str) -> bool {
+fn cipher_list_allows(list: &str, suite: &str) -> bool {
     let mut is_allowed = false;
     for entry in list.split([':', ',', ' ', ';']).filter(|entry| !entry.is_empty()) {
         let keywords = entry.trim_start_matches(['!', '-']);
@@ -64,26 +64,29 @@ fn keyword_matches(keyword: &str, suite: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn names(ciphers: &str) -> Vec<String> {
+    fn tls12_suite_names(ciphers: &str) -> Vec<String> {
         let settings = TlsSettings { ciphers: ciphers.to_owned(), ..TlsSettings::default() };
-        let suites = provider(&settings).unwrap().cipher_suites;
+        let suites = build_crypto_provider(&settings).unwrap().cipher_suites;
         let older = suites.iter().filter(|suite| suite.tls13().is_none());
         older.map(|suite| openssl_name(&format!("{:?}", suite.suite()))).collect()
     }
 
     #[test]
     fn cipher_list_selects_the_same_suites_as_openssl() {
-        let all = names("");
+        let all = tls12_suite_names("");
         assert_eq!(all.len(), 6);
         for list in
             ["DEFAULT:!MEDIUM", "HIGH:!aNULL:!MD5:!RSA", "ECDHE+AESGCM:ECDHE+CHACHA20", "ALL:@STRENGTH"]
         {
-            assert_eq!(names(list), all, "{list}");
+            assert_eq!(tls12_suite_names(list), all, "{list}");
         }
-        assert_eq!(names("ECDHE-RSA-AES256-GCM-SHA384"), ["ECDHE-RSA-AES256-GCM-SHA384"]);
-        assert_eq!(names("ECDHE-ECDSA-CHACHA20-POLY1305 AES256-SHA"), ["ECDHE-ECDSA-CHACHA20-POLY1305"]);
-        assert_eq!(names("aRSA+AES128:!AES256:aRSA+AES256"), ["ECDHE-RSA-AES128-GCM-SHA256"]);
-        assert_eq!(names("HIGH:-AES128:-CHACHA20:!ECDSA"), ["ECDHE-RSA-AES256-GCM-SHA384"]);
-        assert_eq!(names("AES256-SHA"), Vec::<String>::new());
+        assert_eq!(tls12_suite_names("ECDHE-RSA-AES256-GCM-SHA384"), ["ECDHE-RSA-AES256-GCM-SHA384"]);
+        assert_eq!(
+            tls12_suite_names("ECDHE-ECDSA-CHACHA20-POLY1305 AES256-SHA"),
+            ["ECDHE-ECDSA-CHACHA20-POLY1305"]
+        );
+        assert_eq!(tls12_suite_names("aRSA+AES128:!AES256:aRSA+AES256"), ["ECDHE-RSA-AES128-GCM-SHA256"]);
+        assert_eq!(tls12_suite_names("HIGH:-AES128:-CHACHA20:!ECDSA"), ["ECDHE-RSA-AES256-GCM-SHA384"]);
+        assert_eq!(tls12_suite_names("AES256-SHA"), Vec::<String>::new());
     }
 }

@@ -11,7 +11,7 @@ use super::PLAINTEXT_ERRNO;
 use super::stream::TlsStream;
 
 /// The first byte of a TLS handshake. No command begins with it.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 /// The error for a plaintext client on a connection that requires TLS.
 pub const TLS_REQUIRED_ERROR: &str =
     "ERR this port takes TLS connections only: use rediss://, or redis-cli --tls";
@@ -104,12 +104,12 @@ impl Transport {
         if let Self::Tls(stream) = self {
             return stream.receive(socket, bytes_max, sink);
         }
-        let mut first = [0; FIRST_BYTES_MAX];
-        let wanted = bytes_max.min(FIRST_BYTES_MAX);
+        let mut first = [0; FIRST_READ_BYTES_MAX];
+        let wanted = bytes_max.min(FIRST_READ_BYTES_MAX);
         let (count, _) = net::recv(socket, &mut first[..wanted], RecvFlags::DONTWAIT)?;
         let first = &first[..count];
         match std::mem::take(self) {
-            Self::Unknown { acceptor, .. } if first.first() == Some(&HANDSHAKE) => {
+            Self::Unknown { acceptor, .. } if first.first() == Some(&TLS_HANDSHAKE_BYTE) => {
                 let mut stream = TlsStream::accept(acceptor).map_err(|_| Errno::IO)?;
                 let result = stream.feed(socket, first, bytes_max, sink);
                 *self = Self::Tls(Box::new(stream));
@@ -143,7 +143,7 @@ impl Transport {
 }
 
 /// The size of the first read, while the transport is still unknown.
-const FIRST_BYTES_MAX: usize = 4 << 10;
+const FIRST_READ_BYTES_MAX: usize = 4 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -154,11 +154,11 @@ mod tests {
 
     use super::*;
     use crate::tls::settings::TlsSettings;
-    use crate::tls::suites::provider;
+    use crate::tls::suites::build_crypto_provider;
 
     #[test]
-    fn only_a_relay_handshake_is_accepted_in_plaintext_from_another_host() {
-        let provider = Arc::new(provider(&TlsSettings::default()).unwrap());
+    fn remote_plaintext_is_accepted_only_for_a_relay_handshake() {
+        let provider = Arc::new(build_crypto_provider(&TlsSettings::default()).unwrap());
         let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let resolver = Arc::new(ResolvesServerCertUsingSni::new());
         let acceptor = Arc::new(builder.unwrap().with_no_client_auth().with_cert_resolver(resolver));

@@ -20,13 +20,13 @@ use super::certificate::Certificate;
 
 /// The peer's role in the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum PeerRole {
     Client,
     Server,
 }
 
-impl Role {
-    fn purpose(self) -> ObjectIdentifier {
+impl PeerRole {
+    fn key_usage_oid(self) -> ObjectIdentifier {
         if self == Self::Client { ID_KP_CLIENT_AUTH } else { ID_KP_SERVER_AUTH }
     }
 }
@@ -91,13 +91,13 @@ impl TrustStore {
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        role: Role,
+        role: PeerRole,
         now: UnixTime,
     ) -> Result<(), Error> {
         if let Some(certificate) = parse_v1_or_ca(end_entity) {
             return self.verify_v1_or_ca(end_entity, &certificate, role, now);
         }
-        if role == Role::Client {
+        if role == PeerRole::Client {
             let client_verifier = self.client_verifier.as_ref().ok_or(CertificateError::UnknownIssuer)?;
             return client_verifier.verify_client_cert(end_entity, intermediates, now).map(drop);
         }
@@ -110,7 +110,7 @@ impl TrustStore {
         &self,
         end_entity: &CertificateDer<'_>,
         certificate: &Certificate,
-        role: Role,
+        role: PeerRole,
         now: UnixTime,
     ) -> Result<(), Error> {
         let now = std::time::Duration::from_secs(now.as_secs());
@@ -120,7 +120,7 @@ impl TrustStore {
                 if is_expired { CertificateError::Expired } else { CertificateError::NotValidYet }.into()
             );
         }
-        if !certificate.allows_purpose(role.purpose()) {
+        if !certificate.allows_purpose(role.key_usage_oid()) {
             return Err(CertificateError::InvalidPurpose.into());
         }
         let algorithms = self.provider.signature_verification_algorithms.all;
@@ -152,8 +152,10 @@ impl TrustStore {
         // In TLS 1.3 each scheme maps to exactly one algorithm, and legacy schemes are valid only in
         // certificates.
         let candidates = if is_tls13 { &candidates[..candidates.len().min(1)] } else { candidates };
-        let is_valid = !(is_tls13 && ONLY_BEFORE_TLS13.contains(&scheme))
-            && candidates.iter().any(|each| certificate.verifies(*each, message, signature.signature()));
+        let is_valid = !(is_tls13 && TLS12_ONLY_SCHEMES.contains(&scheme))
+            && candidates
+                .iter()
+                .any(|each| certificate.verify_signature(*each, message, signature.signature()));
         if is_valid {
             Ok(HandshakeSignatureValid::assertion())
         } else {
@@ -162,12 +164,12 @@ impl TrustStore {
     }
 
     /// Returns the signature schemes that the peer may use.
-    pub fn schemes(&self) -> Vec<SignatureScheme> {
+    pub fn signature_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
 
-const ONLY_BEFORE_TLS13: &[SignatureScheme] = &[
+const TLS12_ONLY_SCHEMES: &[SignatureScheme] = &[
     SignatureScheme::RSA_PKCS1_SHA256,
     SignatureScheme::RSA_PKCS1_SHA384,
     SignatureScheme::RSA_PKCS1_SHA512,

@@ -7,7 +7,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::trust::{Role, TrustStore};
+use super::trust::{PeerRole, TrustStore};
 
 /// Implements the signature verification methods, which are the same for both verifiers.
 macro_rules! signatures {
@@ -31,7 +31,7 @@ macro_rules! signatures {
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.trust.schemes()
+            self.trust.signature_schemes()
         }
     };
 }
@@ -51,7 +51,7 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(end_entity, intermediates, Role::Server, now)?;
+        self.trust.verify(end_entity, intermediates, PeerRole::Server, now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -81,7 +81,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(end_entity, intermediates, Role::Client, now)?;
+        self.trust.verify(end_entity, intermediates, PeerRole::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -16,7 +16,7 @@ impl<'k> InvalidationMessage<'k> {
     }
 
     /// Returns the message encoded for `protocol`.
-    pub fn push(&mut self, protocol: Protocol) -> &Push {
+    pub fn encoded_for(&mut self, protocol: Protocol) -> &Push {
         let encoded = if protocol == Protocol::Resp3 { &mut self.resp3 } else { &mut self.resp2 };
         encoded.get_or_insert_with(|| Push::invalidation(self.keys.as_deref(), protocol))
     }

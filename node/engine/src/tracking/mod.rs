@@ -84,22 +84,22 @@ pub struct Tracking {
 
 impl Tracking {
     /// Returns the number of tracking clients.
-    pub fn clients_len(&self) -> usize {
+    pub fn client_count(&self) -> usize {
         self.trackers.len()
     }
 
     /// Returns the number of tracked keys.
-    pub fn keys_len(&self) -> usize {
+    pub fn key_count(&self) -> usize {
         self.keys.len()
     }
 
     /// Returns the total number of (key, client) pairs.
-    pub fn items_len(&self) -> usize {
+    pub fn item_count(&self) -> usize {
         self.items
     }
 
     /// Returns the number of BCAST prefixes.
-    pub fn prefixes_len(&self) -> usize {
+    pub fn prefix_count(&self) -> usize {
         self.prefixes.len()
     }
 
@@ -116,7 +116,7 @@ impl Tracking {
     }
 
     /// Returns whether a client's redirect target has disconnected.
-    pub fn is_broken(&self, id: TrackingId) -> bool {
+    pub fn is_redirect_broken(&self, id: TrackingId) -> bool {
         self.has_broken && self.trackers.get(&id).is_some_and(|tracker| tracker.is_broken)
     }
 
@@ -133,7 +133,7 @@ impl Tracking {
     /// at the end of the batch.
     pub fn invalidate(&mut self, key: &HashedKey<'_>) -> Option<Readers> {
         if !self.prefixes.is_empty() {
-            self.prefixes.record_change(key.bytes, self.writer());
+            self.prefixes.record_change(key.bytes, self.running_client_id());
         }
         let removed = self.keys.remove(key.hash, |tracked| *tracked.name == *key.bytes)?;
         self.items -= removed.readers.count();
@@ -148,7 +148,7 @@ impl Tracking {
     }
 
     /// Returns the tracking id of the running client, if it uses tracking.
-    pub fn writer(&self) -> Option<TrackingId> {
+    pub fn running_client_id(&self) -> Option<TrackingId> {
         self.writer.and_then(|writer| writer.id)
     }
 
@@ -170,13 +170,13 @@ impl Tracking {
         self.trackers.insert(id, Tracker { client: session.key, no_loop, redirection, is_broken: false });
         options.prefixes.iter().for_each(|prefix| self.prefixes.add(prefix, id));
         session.tracking = Some(Box::new(options));
-        session.flags.remove(SessionFlags::TRACKING_BROKEN);
+        session.flags.remove(SessionFlags::TRACKING_BROKEN_REDIRECT);
         session.flags.insert(SessionFlags::TRACKING);
     }
 
     /// Disables tracking for a client. Its entries are removed lazily, when their keys change.
     pub fn disable(&mut self, session: &mut Session) {
-        session.flags.remove(SessionFlags::TRACKING | SessionFlags::TRACKING_BROKEN);
+        session.flags.remove(SessionFlags::TRACKING | SessionFlags::TRACKING_BROKEN_REDIRECT);
         let Some(known) = session.tracking.take() else { return };
         self.trackers.remove(&known.id);
         known.prefixes.iter().for_each(|prefix| self.prefixes.remove(prefix, known.id));
@@ -198,8 +198,8 @@ impl Tracking {
     /// Records the end of the command. CLIENT CACHING applied only to that command, or to its transaction.
     pub fn end_command(&mut self, session: &mut Session, spec: &CommandSpec) {
         self.writer = None;
-        if session.tracking.as_ref().is_some_and(|tracking| self.is_broken(tracking.id)) {
-            session.flags.insert(SessionFlags::TRACKING_BROKEN);
+        if session.tracking.as_ref().is_some_and(|tracking| self.is_redirect_broken(tracking.id)) {
+            session.flags.insert(SessionFlags::TRACKING_BROKEN_REDIRECT);
         }
         if let Some(tracking) = &mut session.tracking
             && tracking.caching

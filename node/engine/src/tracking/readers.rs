@@ -6,7 +6,7 @@ use hashbrown::hash_table::Entry;
 use crate::clients::TrackingId;
 
 /// Larger sets use a hash table instead of a vector.
-const FEW_MAX: usize = 32;
+const SMALL_SET_LEN_MAX: usize = 32;
 
 /// A set of tracking ids.
 #[derive(Debug, Default)]
@@ -41,12 +41,12 @@ impl Readers {
             }
             None if self.few.contains(&id) => false,
             None => {
-                if self.few.len() == FEW_MAX {
+                if self.few.len() == SMALL_SET_LEN_MAX {
                     self.few.retain(|id| is_alive(*id));
                 }
                 self.few.push(id);
-                if self.few.len() > FEW_MAX {
-                    let mut many = HashTable::with_capacity(2 * FEW_MAX);
+                if self.few.len() > SMALL_SET_LEN_MAX {
+                    let mut many = HashTable::with_capacity(2 * SMALL_SET_LEN_MAX);
                     for id in std::mem::take(&mut self.few) {
                         many.insert_unique(hash(id), id, |id| hash(*id));
                     }
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readers_are_deduplicated_and_dead_ones_are_pruned() {
+    fn tracking_clients_are_deduplicated_and_pruned_after_disconnect() {
         let mut readers = Readers::default();
         for id in 0..1_000 {
             assert!(readers.insert(id, |_| true));

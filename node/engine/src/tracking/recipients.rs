@@ -31,13 +31,13 @@ impl Tracking {
             push_state.is_some_and(|(protocol, _)| protocol == Protocol::Resp3)
         };
         let Some(Redirection { id: target_id, client: target }) = tracker.redirection else {
-            return if is_resp3(self.push_state(clients, tracker.client)) {
+            return if is_resp3(self.protocol_and_subscribed(clients, tracker.client)) {
                 Recipient::Client(tracker.client, Protocol::Resp3)
             } else {
                 Recipient::Skip
             };
         };
-        match self.push_state(clients, target) {
+        match self.protocol_and_subscribed(clients, target) {
             Some((Protocol::Resp3, _)) => return Recipient::Client(target, Protocol::Resp3),
             Some((Protocol::Resp2, true)) => return Recipient::Client(target, Protocol::Resp2),
             Some(_) => return Recipient::Skip,
@@ -48,9 +48,9 @@ impl Tracking {
             tracker.is_broken = true;
         }
         if let Some(client) = clients.get_mut(tracker.client) {
-            client.session.flags.insert(SessionFlags::TRACKING_BROKEN);
+            client.session.flags.insert(SessionFlags::TRACKING_BROKEN_REDIRECT);
         }
-        if is_resp3(self.push_state(clients, tracker.client)) {
+        if is_resp3(self.protocol_and_subscribed(clients, tracker.client)) {
             Recipient::BrokenRedirect { target_id, client: tracker.client }
         } else {
             Recipient::Skip
@@ -63,7 +63,7 @@ impl Tracking {
     }
 
     /// Returns a client's protocol and whether it has subscriptions, or `None` if it has disconnected.
-    fn push_state(&self, clients: &Clients, key: ClientKey) -> Option<(Protocol, bool)> {
+    fn protocol_and_subscribed(&self, clients: &Clients, key: ClientKey) -> Option<(Protocol, bool)> {
         match self.writer {
             Some(writer) if writer.client == key => Some((writer.protocol, writer.is_subscriber)),
             _ => {

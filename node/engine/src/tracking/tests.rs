@@ -74,10 +74,10 @@ fn cache_is_never_stale_after_processing_invalidations() {
     let mut writer = host.connect();
     let mut rng = Rng::from_seed(11);
     for step in 0..6_000 {
-        let key = KEYS[rng.below(KEYS.len() as u64) as usize];
-        let other = KEYS[rng.below(KEYS.len() as u64) as usize];
-        let index = rng.below(clients.len() as u64) as usize;
-        match rng.below(40) {
+        let key = KEYS[rng.next_below(KEYS.len() as u64) as usize];
+        let other = KEYS[rng.next_below(KEYS.len() as u64) as usize];
+        let index = rng.next_below(clients.len() as u64) as usize;
+        match rng.next_below(40) {
             0..=23 => clients[index].read(&mut host, key),
             24..=28 => {
                 host.run(&mut writer, &format!("SET {key} {step}"));
@@ -107,7 +107,7 @@ fn cache_is_never_stale_after_processing_invalidations() {
                 host.run(&mut writer, "FLUSHDB");
             }
             36 => {
-                host.run(&mut writer, &format!("CONFIG SET tracking-table-max-keys {}", rng.below(5)));
+                host.run(&mut writer, &format!("CONFIG SET tracking-table-max-keys {}", rng.next_below(5)));
             }
             _ => {
                 host.run(&mut writer, &format!("DEL {key} {other}"));
@@ -130,21 +130,21 @@ fn invalidation_for_many_readers_is_sent_in_batches() {
     let mut clients: Vec<CachingClient> = (0..300).map(|_| CachingClient::new(&mut host, "", "k")).collect();
     clients.iter_mut().for_each(|client| client.read(&mut host, "k"));
     let tracking = &host.core.server.tracking;
-    assert_eq!((tracking.clients_len(), tracking.keys_len(), tracking.items_len()), (300, 1, 300));
+    assert_eq!((tracking.client_count(), tracking.key_count(), tracking.item_count()), (300, 1, 300));
     let mut writer = host.connect();
     writer.send("SET k v");
     host.step();
     clients.iter_mut().for_each(CachingClient::process_invalidations);
     let invalidated = clients.iter().filter(|client| client.cache.is_empty()).count();
     assert!((1..300).contains(&invalidated), "{invalidated} clients were invalidated in one batch");
-    host.turn();
+    host.run_until_idle();
     clients.iter_mut().for_each(CachingClient::process_invalidations);
     assert!(clients.iter().all(|client| client.cache.is_empty()));
     let tracking = &host.core.server.tracking;
-    assert_eq!((tracking.keys_len(), tracking.items_len()), (0, 0));
+    assert_eq!((tracking.key_count(), tracking.item_count()), (0, 0));
     drop(clients);
-    host.turn();
-    assert!(!host.core.server.tracking.is_active() && !host.core.server.changes.are_wanted());
+    host.run_until_idle();
+    assert!(!host.core.server.tracking.is_active() && !host.core.server.changes.has_consumers());
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn tracked_keys_are_limited_by_tracking_table_max_keys() {
         client.read(&mut host, &format!("k{number}"));
     }
     client.process_invalidations();
-    assert_eq!((client.cache.len(), host.core.server.tracking.keys_len()), (10, 10));
+    assert_eq!((client.cache.len(), host.core.server.tracking.key_count()), (10, 10));
     // Eviction is random, so some recently read keys must remain.
     assert!(client.cache.keys().any(|key| key.len() == 4 && key.as_str() > "k900"));
 }

@@ -84,7 +84,7 @@ impl Node {
     /// Runs a command, followed by the work that the reactor does after a batch of requests.
     pub fn run(&mut self, key: ClientKey, raw_args: &[impl AsRef<[u8]>]) {
         let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.as_ref().to_vec())).collect();
-        self.dispatch(key, Args::owned(&args));
+        self.dispatch(key, Args::from_owned(&args));
         self.finish_batch();
     }
 
@@ -98,7 +98,7 @@ impl Node {
     pub fn finish_batch(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
         server.dispatch_changes(keyspace);
-        server.release_deferred();
+        server.release_deferred_replies();
         server.replication.acks_changed = false;
         server.flush_stream();
         for key in server.replication.replicas.clone() {
@@ -143,9 +143,9 @@ impl Node {
         primary.receive(primary_side);
         let history = if is_empty { &primary.core } else { &self.core }.server.replication.history.id.clone();
         primary.run(primary_side, &["PSYNC", &history, &(self.offset() + 1).to_string()]);
-        primary.core.sync_if_due();
+        primary.core.start_full_sync_if_due();
         while primary.core.server.snapshots.running.is_some() {
-            primary.core.snapshot_turn(false);
+            primary.core.advance_snapshot(false);
         }
         let received = primary.receive(primary_side);
         let full = received.starts_with(b"+FULLRESYNC");

@@ -37,7 +37,7 @@ const NUMBERS: &[&[u8]] = &[
 ];
 const SMALL_NUMBERS: &[&[u8]] = &[b"0", b"1", b"2", b"3", b"10", b"-1"];
 /// Substrings that mark an argument name as numeric.
-const NUMBER_NAMES: &[&str] = &[
+const NUMERIC_ARG_NAMES: &[&str] = &[
     "count",
     "cursor",
     "db",
@@ -83,7 +83,7 @@ const VALUES: &[&[u8]] = &[
 ];
 /// Collection members and stream ids. There are few, so that commands often find data from earlier commands.
 const MEMBERS: &[&[u8]] = &[b"x", b"y", b"12", b""];
-const IDS: &[&[u8]] = &[b"*", b">", b"0", b"0-1", b"1-1", b"1-*", b"5", b"$", b"-", b"+"];
+const STREAM_IDS: &[&[u8]] = &[b"*", b">", b"0", b"0-1", b"1-1", b"1-*", b"5", b"$", b"-", b"+"];
 const LONG_VALUE_BYTES: usize = 40_000;
 
 /// A deterministic source of choices, driven by input bytes.
@@ -103,7 +103,7 @@ impl<'a> Choices<'a> {
     }
 
     /// Chooses a number in `0..count`.
-    pub fn below(&mut self, count: usize) -> usize {
+    pub fn choose_below(&mut self, count: usize) -> usize {
         let two = [self.byte(), if count > 256 { self.byte() } else { 0 }];
         usize::from(u16::from_le_bytes(two)) % count.max(1)
     }
@@ -116,45 +116,45 @@ impl<'a> Choices<'a> {
 
     /// Chooses one element of `all`.
     pub fn choose<T: Copy>(&mut self, all: &[T]) -> T {
-        all[self.below(all.len())]
+        all[self.choose_below(all.len())]
     }
 
     /// Generates a command from the command table, valid or not.
-    pub fn command(&mut self) -> Command {
+    pub fn generate_command(&mut self) -> Command {
         // Prefer commands with keys, so that they operate on data from earlier commands.
-        let on_keys = self.below(4) > 0;
+        let on_keys = self.choose_below(4) > 0;
         let specs = registry().all().filter(|spec| !on_keys || !spec.key_specs.is_empty());
         let spec = self.choose(&specs.collect::<Vec<&CommandSpec>>());
-        self.command_for(spec)
+        self.generate_command_for(spec)
     }
 
     /// Generates an invocation of `spec`, valid or not.
-    pub fn command_for(&mut self, spec: &CommandSpec) -> Command {
+    pub fn generate_command_for(&mut self, spec: &CommandSpec) -> Command {
         let mut args: Command = spec.name.split('|').map(|word| word.as_bytes().to_vec()).collect();
-        self.arguments(spec.usage, &mut args);
-        let extra = self.below(4 * EXTRA_ARGS_MAX);
+        self.generate_arguments(spec.usage, &mut args);
+        let extra = self.choose_below(4 * EXTRA_ARGS_MAX);
         for _ in 0..extra.min(EXTRA_ARGS_MAX) * usize::from(extra > 2 * EXTRA_ARGS_MAX) {
-            args.push(self.value());
+            args.push(self.generate_value());
         }
         args
     }
 
     /// Generates arguments from a usage line or part of one. Picks one alternative and sometimes includes
     /// optional parts.
-    fn arguments(&mut self, usage: &str, args: &mut Command) {
-        let alternatives = alternatives(usage);
-        let mut rest = alternatives[self.below(alternatives.len())].trim_start();
+    fn generate_arguments(&mut self, usage: &str, args: &mut Command) {
+        let alternatives = split_alternatives(usage);
+        let mut rest = alternatives[self.choose_below(alternatives.len())].trim_start();
         while !rest.is_empty() {
             let closing = match rest.as_bytes()[0] {
-                b'[' | b'<' => closing_bracket(rest),
+                b'[' | b'<' => find_closing_bracket(rest),
                 _ => None,
             };
             let length = closing.map_or_else(|| rest.find(' ').unwrap_or(rest.len()), |end| end + 1);
             let (part, after) = rest.split_at(length);
             rest = after.trim_start();
             match closing {
-                Some(end) if part.starts_with('<') || self.below(3) == 0 => {
-                    self.arguments(&part[1..end], args)
+                Some(end) if part.starts_with('<') || self.choose_below(3) == 0 => {
+                    self.generate_arguments(&part[1..end], args)
                 }
                 Some(_) => {}
                 None if part == "..." => {}
@@ -165,18 +165,18 @@ impl<'a> Choices<'a> {
 
     /// Generates the argument for one usage token. Occasionally substitutes a random value or omits it.
     fn push_token(&mut self, word: &str, args: &mut Command) {
-        match self.below(24) {
-            0 => args.push(self.value()),
+        match self.choose_below(24) {
+            0 => args.push(self.generate_value()),
             1 => {}
             _ if word.starts_with(|first: char| first.is_ascii_lowercase()) => {
-                args.push(self.value_for(word))
+                args.push(self.generate_value_for(word))
             }
             _ => args.push(word.trim_matches('"').as_bytes().to_vec()),
         }
     }
 
     /// Generates a plausible value for the argument called `name`.
-    fn value_for(&mut self, name: &str) -> Vec<u8> {
+    fn generate_value_for(&mut self, name: &str) -> Vec<u8> {
         let is = |args: &[&str]| args.iter().any(|word| name.contains(word));
         if is(&["num"]) {
             return self.choose(&NUMBERS[..4]).to_vec();
@@ -184,21 +184,21 @@ impl<'a> Choices<'a> {
         if is(&["key", "source", "destination", "dst", "src"]) {
             return self.choose(KEYS).to_vec();
         }
-        if is(&["group", "consumer", "field", "member", "element"]) && self.below(8) > 0 {
+        if is(&["group", "consumer", "field", "member", "element"]) && self.choose_below(8) > 0 {
             return self.choose(MEMBERS).to_vec();
         }
-        if (name == "id" || name.ends_with("-id")) && self.below(8) > 0 {
-            return self.choose(IDS).to_vec();
+        if (name == "id" || name.ends_with("-id")) && self.choose_below(8) > 0 {
+            return self.choose(STREAM_IDS).to_vec();
         }
-        if is(NUMBER_NAMES) {
-            let small = self.below(2) == 0;
+        if is(NUMERIC_ARG_NAMES) {
+            let small = self.choose_below(2) == 0;
             return self.choose(if small { SMALL_NUMBERS } else { NUMBERS }).to_vec();
         }
-        self.value()
+        self.generate_value()
     }
 
-    fn value(&mut self) -> Vec<u8> {
-        match self.below(16) {
+    fn generate_value(&mut self) -> Vec<u8> {
+        match self.choose_below(16) {
             0..6 => self.choose(VALUES).to_vec(),
             6..10 => self.choose(NUMBERS).to_vec(),
             10..13 => self.choose(KEYS).to_vec(),
@@ -213,7 +213,7 @@ impl<'a> Choices<'a> {
 }
 
 /// Splits a usage line at each `|` outside brackets.
-fn alternatives(usage: &str) -> Vec<&str> {
+fn split_alternatives(usage: &str) -> Vec<&str> {
     let mut depth = 0;
     usage
         .split(|letter: char| {
@@ -224,7 +224,7 @@ fn alternatives(usage: &str) -> Vec<&str> {
 }
 
 /// Returns the index of the bracket that closes the one at the start of `text`.
-fn closing_bracket(text: &str) -> Option<usize> {
+fn find_closing_bracket(text: &str) -> Option<usize> {
     let mut depth = 0;
     text.find(|letter: char| {
         depth += i32::from(matches!(letter, '[' | '<')) - i32::from(matches!(letter, ']' | '>'));

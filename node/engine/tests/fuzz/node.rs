@@ -15,7 +15,7 @@ use pycluster_engine::engine::Engine;
 use pycluster_engine::server::Identity;
 
 use super::commands::{Choices, Command};
-use super::replies::first_value;
+use super::replies::scan_first_value;
 
 /// Number of event-loop iterations without traffic after which the client is considered blocked.
 const IDLE_TURNS: usize = 3;
@@ -36,7 +36,7 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// Commands that prevent counting replies, because they can produce several or none.
-const UNCOUNTED: &[&str] = &[
+const IRREGULAR_REPLY_COMMANDS: &[&str] = &[
     "client",
     "monitor",
     "psubscribe",
@@ -95,7 +95,7 @@ impl Node {
     ///
     /// Panics if the engine panics, a reply is not valid RESP, the number of replies is wrong, or memory is
     /// leaked.
-    pub fn check(&mut self, commands: &[Command], resp3: bool) {
+    pub fn check_commands(&mut self, commands: &[Command], resp3: bool) {
         let hello = if resp3 { vec![to_command(&["HELLO", "3"])] } else { Vec::new() };
         // RESET clears any state that the commands set up: transactions, subscriptions and suppressed
         // replies.
@@ -103,14 +103,14 @@ impl Node {
         let all: Vec<&Command> = hello.iter().chain(commands).chain(&end).collect();
         let sent: Vec<u8> = all.iter().flat_map(|command| encode(command)).collect();
         let received = self.exchange(&sent);
-        if commands.iter().any(is_sync) {
+        if commands.iter().any(is_sync_command) {
             // The client is now a replica for good, and receives a replication stream instead of replies.
             self.client = None;
             return self.clean_up();
         }
         let counted = commands.iter().all(|command| {
             let name = command[0].to_ascii_lowercase();
-            !UNCOUNTED.iter().any(|uncounted| uncounted.as_bytes() == name)
+            !IRREGULAR_REPLY_COMMANDS.iter().any(|uncounted| uncounted.as_bytes() == name)
         });
         let replies = count_replies(&received.bytes);
         if counted && received.saw_sentinel {
@@ -123,7 +123,7 @@ impl Node {
     ///
     /// # Panics
     ///
-    /// As for [`Node::check`], except that the number of replies is not checked.
+    /// As for [`Node::check_commands`], except that the number of replies is not checked.
     pub fn check_bytes(&mut self, bytes: &[u8]) {
         let received = self.exchange(bytes);
         count_replies(&received.bytes);
@@ -223,8 +223,8 @@ impl Node {
 
     /// Sends bytes and runs the engine until everything is answered, the client is closed, or the engine is
     /// idle.
-    fn exchange(&mut self, bytes: &[u8]) -> Received {
-        let mut received = Received::default();
+    fn exchange(&mut self, bytes: &[u8]) -> ExchangeResult {
+        let mut received = ExchangeResult::default();
         let mut client = match self.client.take() {
             Some(client) => client,
             None => TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).expect("connect should succeed"),
@@ -284,7 +284,7 @@ fn are_complete_frames(mut bytes: &[u8]) -> bool {
 
 /// The received bytes, and whether the last command was answered.
 #[derive(Default)]
-struct Received {
+struct ExchangeResult {
     bytes: Vec<u8>,
     saw_sentinel: bool,
 }
@@ -293,13 +293,13 @@ struct Received {
 pub fn generate_commands(choices: &mut Choices<'_>) -> Vec<Command> {
     let mut commands = Vec::new();
     while choices.has_remaining() && commands.len() < COMMANDS_MAX {
-        commands.push(choices.command());
+        commands.push(choices.generate_command());
     }
     commands
 }
 
 /// Returns true if the command turns its client into a replica.
-fn is_sync(command: &Command) -> bool {
+fn is_sync_command(command: &Command) -> bool {
     [&b"sync"[..], b"psync"].iter().any(|name| command[0].eq_ignore_ascii_case(name))
 }
 
@@ -322,7 +322,7 @@ fn count_replies(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     let mut count = 0;
     while !rest.is_empty() {
-        match first_value(rest) {
+        match scan_first_value(rest) {
             Ok(Some((length, is_push))) => {
                 rest = &rest[length..];
                 count += usize::from(!is_push);

@@ -11,13 +11,13 @@ use pycluster_engine::rdb::read::{LoadCounts, LoadOptions, Loader, RdbError};
 
 /// Fixed allowance for heap and slab memory: the tables of the databases, one slab per size class, and
 /// buffers.
-const BYTES_MIN: u64 = 64 << 20;
+const BASE_ALLOWANCE_BYTES: u64 = 64 << 20;
 /// Memory allowance per input byte. The input can be compressed 88-fold, and data structures add overhead.
-const BYTES_PER_BYTE: u64 = 1_000;
+const ALLOWANCE_PER_INPUT_BYTE: u64 = 1_000;
 
 /// The result of loading a snapshot.
 #[derive(Debug, PartialEq)]
-pub struct Outcome {
+pub struct LoadOutcome {
     pub error: Option<RdbError>,
     pub counts: LoadCounts,
     pub keys: u64,
@@ -25,7 +25,7 @@ pub struct Outcome {
 }
 
 /// Returns the load options that these tests use.
-pub fn options(expired_before_ms: i64) -> LoadOptions {
+pub fn load_options(expired_before_ms: i64) -> LoadOptions {
     LoadOptions::from_config(&Config::default(), expired_before_ms)
 }
 
@@ -35,7 +35,7 @@ pub fn load(
     chunk_sizes: &[usize],
     keyspace: &mut Keyspace,
 ) -> (Loader, Result<(), RdbError>) {
-    let mut loader = Loader::new(options(1_000));
+    let mut loader = Loader::new(load_options(1_000));
     let mut rest = snapshot;
     let mut chunk_sizes = chunk_sizes.iter().copied().cycle();
     let result = loop {
@@ -54,14 +54,14 @@ pub fn load(
     (loader, result)
 }
 
-fn outcome(snapshot: &[u8], chunk_sizes: &[usize]) -> Outcome {
+fn load_and_check_memory(snapshot: &[u8], chunk_sizes: &[usize]) -> LoadOutcome {
     let mut keyspace = Keyspace::new([1, 2, 3, 4], 16);
     let (mut loader, result) = load(snapshot, chunk_sizes, &mut keyspace);
     let allocated = heap_bytes() + keyspace.slab_bytes();
-    let allowed = BYTES_MIN + BYTES_PER_BYTE * snapshot.len() as u64;
+    let allowed = BASE_ALLOWANCE_BYTES + ALLOWANCE_PER_INPUT_BYTE * snapshot.len() as u64;
     assert!(allocated < allowed, "{allocated} bytes allocated for {} bytes of input", snapshot.len());
     loader.abandon(&mut keyspace);
-    let outcome = Outcome {
+    let outcome = LoadOutcome {
         error: result.err(),
         counts: loader.counts(),
         keys: keyspace.total_len(),
@@ -78,9 +78,9 @@ fn outcome(snapshot: &[u8], chunk_sizes: &[usize]) -> Outcome {
 /// # Panics
 ///
 /// Panics if the loader panics, uses too much memory or leaks memory, or if the results differ.
-pub fn check(snapshot: &[u8], chunk_sizes: &[usize]) -> Outcome {
-    let unchunked = outcome(snapshot, &[usize::MAX]);
-    let chunked = outcome(snapshot, chunk_sizes);
+pub fn check_chunked_load(snapshot: &[u8], chunk_sizes: &[usize]) -> LoadOutcome {
+    let unchunked = load_and_check_memory(snapshot, &[usize::MAX]);
+    let chunked = load_and_check_memory(snapshot, chunk_sizes);
     // Chunking affects when an error is detected, but not which error is reported.
     assert_eq!(chunked, unchunked, "with chunk sizes {chunk_sizes:?}");
     unchunked

@@ -24,7 +24,7 @@ impl RdbBuilder {
     }
 
     /// Appends an opcode or a type byte.
-    pub fn op(self, number: u8) -> Self {
+    pub fn opcode(self, number: u8) -> Self {
         self.raw(&[number])
     }
 
@@ -40,7 +40,7 @@ impl RdbBuilder {
 
     /// Appends a type byte and a key, then calls `write` to append the value.
     pub fn record(self, number: u8, key: &str, write: impl FnOnce(Self) -> Self) -> Self {
-        write(self.op(number).string(key))
+        write(self.opcode(number).string(key))
     }
 
     /// Appends a key whose value is a single string holding a packed structure.
@@ -59,19 +59,19 @@ impl RdbBuilder {
 
     /// Appends the EOF opcode and the checksum, and returns the bytes.
     pub fn finish(self) -> Vec<u8> {
-        let snapshot = self.op(opcode::OP_EOF);
+        let snapshot = self.opcode(opcode::OP_EOF);
         let checksum = Crc64::of(&snapshot.0);
         snapshot.raw(&checksum.to_le_bytes()).0
     }
 }
 
 /// Parses `item` if it is the canonical text of an integer.
-fn integer(item: &str) -> Option<i64> {
+fn parse_integer(item: &str) -> Option<i64> {
     item.parse::<i64>().ok().filter(|value| value.to_string() == item)
 }
 
 /// Returns the first of `widths`, in bytes, that can hold `value`.
-fn width(value: i64, widths: &[usize]) -> usize {
+fn min_int_width(value: i64, widths: &[usize]) -> usize {
     let fits = |bytes: &&usize| value << (64 - 8 * **bytes) >> (64 - 8 * **bytes) == value;
     *widths.iter().find(fits).expect("every i64 fits in eight bytes")
 }
@@ -81,13 +81,13 @@ pub fn listpack(elements: &[&str]) -> Vec<u8> {
     let mut body = Vec::new();
     for item in elements {
         let mut element = Vec::new();
-        match integer(item) {
+        match parse_integer(item) {
             Some(value @ 0..=127) => element.push(value as u8),
             Some(value @ -4_096..=4_095) => {
                 element.extend([0xc0 | (value >> 8 & 0x1f) as u8, value as u8]);
             }
             Some(value) => {
-                let bytes = width(value, &[2, 3, 4, 8]);
+                let bytes = min_int_width(value, &[2, 3, 4, 8]);
                 element.push(match bytes {
                     2 => 0xf1,
                     3 => 0xf2,
@@ -136,10 +136,10 @@ pub fn ziplist(elements: &[&str]) -> Vec<u8> {
             entry.push(0xfe);
             entry.extend((previous as u32).to_le_bytes());
         }
-        match integer(item) {
+        match parse_integer(item) {
             Some(value @ 0..=12) => entry.push(0xf1 + value as u8),
             Some(value) => {
-                let bytes = width(value, &[1, 2, 3, 4, 8]);
+                let bytes = min_int_width(value, &[1, 2, 3, 4, 8]);
                 entry.push(match bytes {
                     1 => 0xfe,
                     2 => 0xc0,
@@ -192,7 +192,7 @@ pub fn zipmap(elements: &[&str], unused: u8) -> Vec<u8> {
 
 /// Encodes an intset. `values` must be in ascending order.
 pub fn intset(values: &[i64]) -> Vec<u8> {
-    let width = values.iter().map(|value| width(*value, &[2, 4, 8])).max().unwrap_or(2);
+    let width = values.iter().map(|value| min_int_width(*value, &[2, 4, 8])).max().unwrap_or(2);
     let mut set = [(width as u32).to_le_bytes(), (values.len() as u32).to_le_bytes()].concat();
     values.iter().for_each(|value| set.extend(&value.to_le_bytes()[..width]));
     set
@@ -205,7 +205,7 @@ pub fn stream_id(ms: u64, seq: u64) -> Vec<u8> {
 
 /// Appends a stream in format `version` (1 to 5) with a group, a consumer and one pending entry. Version 4
 /// adds a producer, and version 5 adds an entry released by XNACK.
-pub fn stream(snapshot: RdbBuilder, version: u8) -> RdbBuilder {
+pub fn append_stream(snapshot: RdbBuilder, version: u8) -> RdbBuilder {
     let node = listpack(&[
         "2", "1", "1", "name", "0", // Master entry: live count, deleted count, field names.
         "2", "0", "0", "value", "4", // 5-1, with the master entry's field name.
@@ -251,17 +251,17 @@ pub fn stream(snapshot: RdbBuilder, version: u8) -> RdbBuilder {
 }
 
 /// Builds a Redis 8.12 snapshot with the record types added after Redis 8.4.
-pub fn newer_redis() -> RdbBuilder {
+pub fn redis_8_12_snapshot() -> RdbBuilder {
     let snapshot = RdbBuilder::new("REDIS0017")
-        .op(opcode::OP_REDIS_HASH_TEMPLATE)
+        .opcode(opcode::OP_REDIS_HASH_TEMPLATE)
         .length(7)
         .length(2)
         .string("a")
         .string("name")
-        .op(opcode::OP_SELECT_DB)
+        .opcode(opcode::OP_SELECT_DB)
         .length(0)
-        .op(opcode::OP_REDIS_NO_EVICTION)
-        .op(opcode::OP_REDIS_KEY_META)
+        .opcode(opcode::OP_REDIS_NO_EVICTION)
+        .opcode(opcode::OP_REDIS_KEY_META)
         .length(2)
         .raw(b"\x01\x02\x03\x04\x02\x09\x00")
         .raw(b"\x05\x06\x07\x08\x05\x04more\x01\x01\x00")
@@ -274,22 +274,22 @@ pub fn newer_redis() -> RdbBuilder {
         .record(opcode::TYPE_REDIS_HASH_TEMPLATE_REF, "hash of values", |snapshot| {
             snapshot.length(7).string("1").string("two")
         });
-    stream(snapshot, 5)
+    append_stream(snapshot, 5)
 }
 
 /// Builds a Redis snapshot with every kind of record.
-pub fn redis() -> RdbBuilder {
+pub fn redis_snapshot() -> RdbBuilder {
     let pairs = ["a", "1", "b", "two", "long", &"x".repeat(300), "-70000", "9223372036854775807"];
     let scores = ["a", "1", "b", "2.5", "c", "-inf"];
     let long = "y".repeat(20_000);
     let snapshot = RdbBuilder::new("REDIS0012")
-        .op(opcode::OP_AUX)
+        .opcode(opcode::OP_AUX)
         .string("redis-ver")
         .string("8.0.0")
-        .op(opcode::OP_AUX)
+        .opcode(opcode::OP_AUX)
         .string("ctime")
         .raw(&[opcode::STRING_INT32, 1, 2, 3, 4])
-        .op(opcode::OP_MODULE_AUX)
+        .opcode(opcode::OP_MODULE_AUX)
         .length(0x1234_5678_9abc)
         .length(2)
         .length(1)
@@ -302,14 +302,14 @@ pub fn redis() -> RdbBuilder {
         .length(5)
         .string("words")
         .length(0)
-        .op(opcode::OP_FUNCTION)
+        .opcode(opcode::OP_FUNCTION)
         .string("#!lua name=library")
-        .op(opcode::OP_SELECT_DB)
+        .opcode(opcode::OP_SELECT_DB)
         .length(0)
-        .op(opcode::OP_RESIZE_DB)
+        .opcode(opcode::OP_RESIZE_DB)
         .length(30)
         .length(2)
-        .op(opcode::OP_SLOT_INFO)
+        .opcode(opcode::OP_SLOT_INFO)
         .length(16_000)
         .length(3)
         .length(0)
@@ -325,19 +325,19 @@ pub fn redis() -> RdbBuilder {
         .record(opcode::TYPE_STRING, "digits", |snapshot| snapshot.string("1234567890123456789"))
         .record(opcode::TYPE_STRING, "large", |snapshot| snapshot.string(&long))
         .record(opcode::TYPE_STRING, "packed", |snapshot| {
-            snapshot.op(opcode::STRING_LZF).length(9).length(50).raw(b"\x01aa\xe0\x25\x00\x01aa")
+            snapshot.opcode(opcode::STRING_LZF).length(9).length(50).raw(b"\x01aa\xe0\x25\x00\x01aa")
         })
-        .op(opcode::OP_EXPIRY_MS)
+        .opcode(opcode::OP_EXPIRY_MS)
         .raw(&32_503_680_000_000i64.to_le_bytes())
         .record(opcode::TYPE_STRING, "later", |snapshot| snapshot.string("ms"))
-        .op(opcode::OP_EXPIRY_S)
+        .opcode(opcode::OP_EXPIRY_S)
         .raw(&2_000_000_000i32.to_le_bytes())
-        .op(opcode::OP_IDLE)
+        .opcode(opcode::OP_IDLE)
         .length(100)
         .record(opcode::TYPE_STRING, "later in seconds", |snapshot| snapshot.string("s"))
-        .op(opcode::OP_EXPIRY_MS)
+        .opcode(opcode::OP_EXPIRY_MS)
         .raw(&1i64.to_le_bytes())
-        .op(opcode::OP_FREQUENCY)
+        .opcode(opcode::OP_FREQUENCY)
         .raw(&[200])
         .record(opcode::TYPE_STRING, "over", |snapshot| snapshot.string("gone"));
     let snapshot = snapshot
@@ -349,7 +349,7 @@ pub fn redis() -> RdbBuilder {
                 .string(ziplist(&pairs))
                 .string(ziplist(&["12", "13", "-128", "32768", "8388607", "8388608"]))
         })
-        .record(opcode::TYPE_LIST_NODES, "list of nodes", |snapshot| {
+        .record(opcode::TYPE_LIST_QUICKLIST_2, "list of nodes", |snapshot| {
             let snapshot = snapshot.length(3).length(opcode::NODE_PACKED).string(listpack(&pairs));
             let snapshot = snapshot.length(opcode::NODE_PLAIN).string(&long);
             snapshot.length(opcode::NODE_PACKED).string(listpack(&["4095", "4096", "-4097", "8388608"]))
@@ -397,11 +397,11 @@ pub fn redis() -> RdbBuilder {
             "hash of an early one",
             &listpack(&triples),
         );
-    stream(snapshot, 3)
+    append_stream(snapshot, 3)
 }
 
 /// Builds a Valkey snapshot with the Valkey-specific record types.
-pub fn valkey() -> RdbBuilder {
+pub fn valkey_snapshot() -> RdbBuilder {
     RdbBuilder::new("VALKEY080").record(opcode::TYPE_HASH_FIELD_EXPIRY, "hash", |snapshot| {
         let snapshot = snapshot.length(3).string("a").string("1").raw(&opcode::NO_EXPIRY.to_le_bytes());
         let snapshot = snapshot.string("b").string("two").raw(&32_503_680_000_000i64.to_le_bytes());

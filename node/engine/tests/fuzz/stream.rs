@@ -5,10 +5,10 @@ use pycluster_engine::resp::{Parser, Progress, ProtocolError, RequestLimits};
 
 /// Fixed memory allowance of the parser: the initial buffer of one large bulk string, and space for a few
 /// arguments.
-const HELD_BYTES_MIN: usize = (1 << 20) + (8 << 10);
+const BASE_ALLOWANCE_BYTES: usize = (1 << 20) + (8 << 10);
 /// Memory allowance per received byte. Each empty argument (`$0` and two CRLFs) takes a slot in a vector that
 /// doubles as it grows.
-const HELD_BYTES_PER_BYTE: usize = 16;
+const ALLOWANCE_PER_INPUT_BYTE: usize = 16;
 
 /// The parsed commands, and the error that ended the stream, if any.
 type Parsed = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
@@ -18,7 +18,7 @@ type Parsed = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 /// # Panics
 ///
 /// Panics if the parser panics or uses too much memory, or if the results differ.
-pub fn check(stream: &[u8], chunk_sizes: &[usize]) {
+pub fn check_chunked_parse(stream: &[u8], chunk_sizes: &[usize]) {
     let limits = [
         RequestLimits::default(),
         RequestLimits { bulk_bytes_max: 1 << 20, unauthenticated: false, ..RequestLimits::default() },
@@ -44,7 +44,7 @@ fn parse(stream: &[u8], chunk_sizes: &[usize], limits: &RequestLimits) -> Parsed
     let mut chunk_sizes = chunk_sizes.iter().copied().chain([usize::MAX]).cycle();
     while !rest.is_empty() {
         let mut chunk_size = chunk_sizes.next().unwrap_or(usize::MAX).clamp(1, rest.len());
-        match parser.large_in_progress().filter(|(_, missing)| *missing > 0) {
+        match parser.pending_large_bulk().filter(|(_, missing)| *missing > 0) {
             Some((large, missing)) => {
                 chunk_size = chunk_size.min(missing).min(large.capacity() - large.len());
                 large.extend_from_slice(&rest[..chunk_size]);
@@ -58,7 +58,7 @@ fn parse(stream: &[u8], chunk_sizes: &[usize], limits: &RequestLimits) -> Parsed
             let progress = parser.advance(&buffer[at..], limits);
             let held = parser.memory_bytes();
             assert!(
-                held <= HELD_BYTES_MIN + HELD_BYTES_PER_BYTE * fed_bytes,
+                held <= BASE_ALLOWANCE_BYTES + ALLOWANCE_PER_INPUT_BYTE * fed_bytes,
                 "the parser holds {held} bytes after receiving {fed_bytes}"
             );
             match progress {

@@ -1,6 +1,6 @@
 //! Socketless test nodes: a primary that replicates its clients' commands, and a replica that applies them.
 
-use pycluster_engine::clients::{ClientKey, Session, SessionFlags, Transaction, Waiting};
+use pycluster_engine::clients::{ClientKey, Session, SessionFlags, Transaction, WaitReason};
 use pycluster_engine::clock::{Now, Rng};
 use pycluster_engine::commands::registry;
 use pycluster_engine::config::Config;
@@ -35,8 +35,8 @@ impl Peer {
     /// Enables the replication stream.
     pub fn into_primary(mut self) -> Self {
         let Core { keyspace, server, .. } = &mut self.core;
-        server.set_stream_wanted(keyspace, true);
-        server.stream.set_messages_wanted(true);
+        server.set_stream_enabled(keyspace, true);
+        server.stream.set_replicates_pubsub(true);
         self
     }
 
@@ -65,9 +65,9 @@ impl Peer {
     /// Runs a client command. A command that would block on keys or on Python is cancelled.
     pub fn run(&mut self, raw_args: &[Vec<u8>]) {
         let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.clone())).collect();
-        self.run_args(Args::owned(&args));
-        if self.session.waiting != Waiting::No {
-            self.session.waiting = Waiting::No;
+        self.run_args(Args::from_owned(&args));
+        if self.session.waiting != WaitReason::No {
+            self.session.waiting = WaitReason::No;
             self.session.partial_reply = None;
             self.core.server.blocking.unblock(&mut self.core.server.changes, &mut self.session);
         }
@@ -95,7 +95,7 @@ impl Peer {
         server.dispatch_changes(keyspace);
         let log = &mut server.stream.log;
         let bytes = log.chunks_from(log.start()).collect::<Vec<_>>().concat();
-        *log = Log::at(log.end());
+        *log = Log::starting_at(log.end());
         bytes
     }
 
@@ -147,7 +147,7 @@ impl Peer {
         query_session.db = db;
         let mode = std::mem::replace(&mut self.core.keyspace.expiry_mode, ExpiryMode::Ignore);
         let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.to_vec())).collect();
-        let args = Args::owned(&args);
+        let args = Args::from_owned(&args);
         let mut reply = Reply::new(Protocol::Resp2);
         let prepared = dispatch::prepare(&self.core, &query_session, args);
         dispatch::run(&mut self.core, &mut query_session, &mut reply, args, &prepared);

@@ -3,7 +3,7 @@
 
 use super::commands::{Choices, Command};
 
-/// Placeholders such as `KEY` are replaced with one of several values. See [`command`].
+/// Placeholders such as `KEY` are replaced with one of several values. See [`generate_command`].
 const TEMPLATES: &[&str] = &[
     "SET str V EX TIME",
     "SET str V PX MS KEEPTTL",
@@ -125,33 +125,33 @@ const TEMPLATES: &[&str] = &[
 const KEYS: &[&[u8]] =
     &[b"str", b"other", b"dest", b"list", b"set", b"zset", b"hash", b"stream", b"w_x", b"w_y"];
 /// Valkey's DUMP payload for the string `x`.
-const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
+const DUMP_PAYLOAD: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
 const MEMBERS: &[&[u8]] = &[b"x", b"y", b"z"];
 const VALUES: &[&[u8]] = &[b"1", b"7", b"-3.5", b"text", b""];
-const COUNTS: &[&[u8]] = &[b"1", b"2", b"3", b"5"];
-const SECONDS: &[&[u8]] = &[b"-1", b"0", b"1", b"2", b"100"];
-const MILLISECONDS: &[&[u8]] = &[b"0", b"1", b"30", b"800", b"2000", b"100000"];
+const COUNT_ARGS: &[&[u8]] = &[b"1", b"2", b"3", b"5"];
+const SECOND_ARGS: &[&[u8]] = &[b"-1", b"0", b"1", b"2", b"100"];
+const MILLISECOND_ARGS: &[&[u8]] = &[b"0", b"1", b"30", b"800", b"2000", b"100000"];
 
 /// Generates a command from a template, to be run at `now_ms`. Stream ids approximate those that XADD
 /// assigns.
-pub fn command(choices: &mut Choices<'_>, now_ms: i64, start_ms: i64) -> Command {
-    let template = TEMPLATES[choices.below(TEMPLATES.len())];
+pub fn generate_command(choices: &mut Choices<'_>, now_ms: i64, start_ms: i64) -> Command {
+    let template = TEMPLATES[choices.choose_below(TEMPLATES.len())];
     let mut word = |word: &str| match word {
         "KEY" => choices.choose(KEYS).to_vec(),
         "M" => choices.choose(MEMBERS).to_vec(),
         "V" => choices.choose(VALUES).to_vec(),
-        "N" => choices.choose(COUNTS).to_vec(),
-        "TIME" => choices.choose(SECONDS).to_vec(),
-        "MS" => choices.choose(MILLISECONDS).to_vec(),
+        "N" => choices.choose(COUNT_ARGS).to_vec(),
+        "TIME" => choices.choose(SECOND_ARGS).to_vec(),
+        "MS" => choices.choose(MILLISECOND_ARGS).to_vec(),
         "DEADLINE" => {
-            let from_now = [-5_000, 0, 40, 3_000, 1_000_000][choices.below(5)];
+            let from_now = [-5_000, 0, 40, 3_000, 1_000_000][choices.choose_below(5)];
             (now_ms + from_now).to_string().into_bytes()
         }
-        "DUMPED" => DUMPED.to_vec(),
-        "ID" => match choices.below(4) {
+        "DUMPED" => DUMP_PAYLOAD.to_vec(),
+        "ID" => match choices.choose_below(4) {
             0 => b"0-1".to_vec(),
             1 => format!("{now_ms}-0").into_bytes(),
-            _ => format!("{}-0", start_ms + choices.below(64) as i64).into_bytes(),
+            _ => format!("{}-0", start_ms + choices.choose_below(64) as i64).into_bytes(),
         },
         _ => word.as_bytes().to_vec(),
     };

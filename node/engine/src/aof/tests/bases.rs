@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use super::{COMMANDS, append, dump_keyspace, file_names, incremental, node, rewrite, try_start, turn};
+use super::{
+    COMMANDS, append, dump_keyspace, file_names, incremental_path, rewrite, run_persistence_step, start_node,
+    try_start,
+};
 use crate::clock::Now;
 use crate::loading::aof_files::READ_BYTES;
 use crate::observe::Digest;
@@ -11,7 +14,7 @@ use crate::testing::TempDir;
 #[test]
 fn rewrite_with_aof_disabled_creates_a_loadable_base() {
     let scratch = TempDir::new();
-    let mut first = node(&scratch);
+    let mut first = start_node(&scratch);
     append(&mut first, COMMANDS);
     for line in ["CONFIG SET appendonly no", "SET later 1", "BGREWRITEAOF"] {
         assert!(first.run(line).starts_with('+'), "{line}");
@@ -21,7 +24,7 @@ fn rewrite_with_aof_disabled_creates_a_loadable_base() {
     assert_eq!(file_names(&scratch), ["appendonly.aof.1.base.rdb", "appendonly.aof.manifest"]);
     let expected = dump_keyspace(&mut first);
     first.run("SET lost 1");
-    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 
 #[test]
@@ -31,7 +34,7 @@ fn enabling_the_aof_during_a_rewrite_creates_a_new_base() {
     for line in ["CONFIG SET appendonly no", "SET old 1", "BGREWRITEAOF"] {
         first.run(line);
     }
-    turn(&mut first);
+    run_persistence_step(&mut first);
     for line in ["SET between 2", "CONFIG SET appendonly yes", "SET new 3"] {
         first.run(line);
     }
@@ -39,11 +42,11 @@ fn enabling_the_aof_during_a_rewrite_creates_a_new_base() {
     let expected = dump_keyspace(&mut first);
     first.core.server.flush_aof();
     first.core.stop_aof();
-    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 
 #[test]
-fn commands_load_after_an_rdb_preamble_that_ends_on_a_read_boundary() {
+fn aof_loads_when_its_rdb_preamble_ends_on_a_read_boundary() {
     let code = b"#!lua name=lib\nserver.register_function('f', function() return 42 end)";
     let mut length = READ_BYTES - 1_000;
     // The second pass adjusts the value's length so that the base is exactly `READ_BYTES` long.
@@ -63,7 +66,7 @@ fn commands_load_after_an_rdb_preamble_that_ends_on_a_read_boundary() {
         }
         bytes.extend_from_slice(b"*3\r\n$3\r\nSET\r\n$5\r\nlater\r\n$1\r\n1\r\n");
         fs::write(&base, bytes).unwrap();
-        let mut second = node(&scratch);
+        let mut second = start_node(&scratch);
         second.expect(&[("FCALL f 0", ":42\r\n"), ("GET later", "$1\r\n1\r\n"), ("DBSIZE", ":2\r\n")]);
         return;
     }
@@ -86,7 +89,7 @@ fn timestamps_are_written_between_commands() {
         first.core.set_now(Now { unix_us: (1_800_000_000 + unix_s) * 1_000_000, monotonic_us: 0 });
         first.run(line);
     }
-    let path = incremental(&first, 1);
+    let path = incremental_path(&first, 1);
     let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
     let text = fs::read_to_string(path).unwrap();
@@ -114,11 +117,11 @@ fn timestamps_are_written_between_commands() {
             "c"
         ]
     );
-    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 
 #[test]
-fn command_format_base_preserves_all_data_types() {
+fn aof_base_without_rdb_preamble_preserves_all_data_types() {
     let scratch = TempDir::new();
     let mut first = try_start(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
     append(&mut first, COMMANDS);
@@ -193,7 +196,7 @@ fn command_format_base_preserves_all_data_types() {
         file_names(&scratch),
         ["appendonly.aof.1.base.aof", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
     );
-    let mut second = node(&scratch);
+    let mut second = start_node(&scratch);
     assert_eq!(Digest::of_keyspace(&second.core.keyspace), expected);
     assert_eq!(queries.map(|line| second.run(line)), replies);
     let claimed = second.run("XREADGROUP GROUP group third CLAIM 100000 STREAMS gaps >");
@@ -207,7 +210,7 @@ fn cancelled_base_conversion_leaves_no_temporary_files() {
     append(&mut first, COMMANDS);
     first.run("BGREWRITEAOF");
     while first.core.server.aof.task.is_none() {
-        turn(&mut first);
+        run_persistence_step(&mut first);
     }
     for line in ["CONFIG SET appendonly no", "SET more 1", "CONFIG SET appendonly yes"] {
         assert_eq!(first.run(line), "+OK\r\n");
@@ -215,6 +218,6 @@ fn cancelled_base_conversion_leaves_no_temporary_files() {
     rewrite(&mut first);
     let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
-    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
     assert!(file_names(&scratch).iter().all(|name| !name.starts_with("temp-")), "{:?}", file_names(&scratch));
 }

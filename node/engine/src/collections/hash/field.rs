@@ -3,7 +3,7 @@
 
 use std::ptr::NonNull;
 
-use crate::collections::length::{length_at, length_bytes, write_length};
+use crate::collections::length::{length_prefix_size, read_length_at, write_length};
 use crate::collections::record_table::Record;
 use crate::keyspace::Cell;
 
@@ -46,9 +46,9 @@ unsafe impl Record for FieldRecord {
             } else {
                 (None, start)
             };
-            let (name_length, prefix) = length_at(ptr);
+            let (name_length, prefix) = read_length_at(ptr);
             let ptr = ptr.add(prefix);
-            let (value_length, prefix) = length_at(ptr);
+            let (value_length, prefix) = read_length_at(ptr);
             let name = ptr.add(prefix);
             Field {
                 name: std::slice::from_raw_parts(name.as_ptr(), name_length),
@@ -59,7 +59,7 @@ unsafe impl Record for FieldRecord {
     }
 
     #[inline]
-    fn key<'r>(field: &'r Field<'_>) -> &'r [u8] {
+    fn read_key<'r>(field: &'r Field<'_>) -> &'r [u8] {
         field.name
     }
 
@@ -67,8 +67,8 @@ unsafe impl Record for FieldRecord {
     fn size(field: Field<'_>) -> usize {
         let Field { name, value, expiry_ms } = field;
         usize::from(expiry_ms.is_some()) * EXPIRY_BYTES
-            + length_bytes(name.len())
-            + length_bytes(value.len())
+            + length_prefix_size(name.len())
+            + length_prefix_size(value.len())
             + name.len()
             + value.len()
     }

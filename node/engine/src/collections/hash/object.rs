@@ -69,12 +69,12 @@ impl HashObject {
     }
 
     /// Returns true if OBJECT ENCODING reports `listpack`.
-    pub fn reports_listpack(&self) -> bool {
+    pub fn has_listpack_encoding(&self) -> bool {
         self.listpack
     }
 
     /// Makes OBJECT ENCODING report `hashtable` from now on.
-    pub fn mark_hashtable(&mut self) {
+    pub fn set_hashtable_encoding(&mut self) {
         self.listpack = false;
     }
 
@@ -89,33 +89,33 @@ impl HashObject {
     }
 
     /// Returns a lower bound on the expiry times of all fields, as a Unix time in milliseconds.
-    pub fn earliest_ms(&self) -> i64 {
+    pub fn earliest_expiry_ms(&self) -> i64 {
         self.earliest_ms
     }
 
     /// Returns the time for which the hash is scheduled for active expiry, and the time for which it should
     /// be scheduled. `i64::MAX` means never.
-    pub fn queued_ms(&self) -> (i64, i64) {
+    pub fn scheduled_and_due_expiry_ms(&self) -> (i64, i64) {
         (self.queued_ms.get(), if self.volatile_len() > 0 { self.earliest_ms } else { i64::MAX })
     }
 
     /// Returns true if a field has an expiry or the hash is still in the active expiry queue.
     #[inline]
     pub fn needs_expiry_tracking(&self) -> bool {
-        self.queued_ms() != (i64::MAX, i64::MAX)
+        self.scheduled_and_due_expiry_ms() != (i64::MAX, i64::MAX)
     }
 
     /// Records that the hash is scheduled for active expiry at `at_ms`, or at its earliest field expiry if
     /// `at_ms` is `None`. Returns the previous and the new scheduled time.
     pub fn schedule_expiry(&self, at_ms: Option<i64>) -> (i64, i64) {
-        let (before_ms, due_ms) = self.queued_ms();
+        let (before_ms, due_ms) = self.scheduled_and_due_expiry_ms();
         self.queued_ms.set(at_ms.unwrap_or(due_ms));
         (before_ms, self.queued_ms.get())
     }
 
     /// Returns true if any field may have expired at `now_ms`.
     #[inline]
-    pub fn may_have_expired(&self, now_ms: i64) -> bool {
+    pub fn may_have_expired_fields(&self, now_ms: i64) -> bool {
         self.earliest_ms <= now_ms
     }
 
@@ -142,8 +142,8 @@ impl HashObject {
     }
 
     /// Visits the next batch of fields, including expired ones. See [`RecordTable::batch`].
-    pub fn batch<'a>(&'a self, cursor: u64, visit: impl FnMut(Field<'a>)) -> u64 {
-        self.fields.batch(cursor, visit)
+    pub fn visit_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(Field<'a>)) -> u64 {
+        self.fields.scan_batch(cursor, visit)
     }
 
     /// Adds a field without an expiry. The hash must not contain a field with this name.
@@ -223,7 +223,7 @@ impl HashObject {
     /// expired ones. Does nothing if no field can have expired yet.
     pub fn expire_step(&mut self, slabs: &mut SlabAllocator, now_ms: i64, budget: usize) -> FieldExpiryStep {
         let mut step = FieldExpiryStep::default();
-        if !self.may_have_expired(now_ms) {
+        if !self.may_have_expired_fields(now_ms) {
             return FieldExpiryStep { finished: true, ..step };
         }
         let mut earliest_ms = self.scan_earliest_ms;

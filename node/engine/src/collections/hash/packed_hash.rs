@@ -25,7 +25,7 @@ impl PackedCollection for PackedHash {
         &self.bytes
     }
 
-    fn flag(&self) -> bool {
+    fn type_specific_flag(&self) -> bool {
         self.hashtable
     }
 
@@ -49,7 +49,7 @@ impl PackedHash {
     }
 
     /// Makes OBJECT ENCODING report `hashtable` from now on.
-    pub fn mark_hashtable(&mut self) {
+    pub fn set_hashtable_encoding(&mut self) {
         self.hashtable = true;
     }
 

@@ -71,10 +71,10 @@ impl<'a> HashView<'a> {
 
     /// Returns true if `len` may include expired fields.
     #[inline]
-    pub fn may_have_expired(&self) -> bool {
+    pub fn may_have_expired_fields(&self) -> bool {
         match self.repr {
             Repr::Packed(_) => false,
-            Repr::Object(hash) => hash.may_have_expired(self.now_ms),
+            Repr::Object(hash) => hash.may_have_expired_fields(self.now_ms),
         }
     }
 
@@ -83,9 +83,11 @@ impl<'a> HashView<'a> {
     pub fn fields(&self) -> Fields<'a> {
         match self.repr {
             Repr::Packed(bytes) => Fields::Packed(pairs(bytes)),
-            Repr::Object(hash) => {
-                Fields::Object { records: hash.records(), now_ms: self.now_ms, all: !self.may_have_expired() }
-            }
+            Repr::Object(hash) => Fields::Object {
+                records: hash.records(),
+                now_ms: self.now_ms,
+                all: !self.may_have_expired_fields(),
+            },
         }
     }
 
@@ -102,7 +104,7 @@ impl<'a> HashView<'a> {
     /// small. Returns the next cursor, or 0 when the scan is complete.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Field<'a>)) -> u64 {
         match self.repr {
-            Repr::Object(hash) if !hash.reports_listpack() => hash.scan(cursor, count, |field| {
+            Repr::Object(hash) if !hash.has_listpack_encoding() => hash.scan(cursor, count, |field| {
                 if !field.is_expired(self.now_ms) {
                     visit(field);
                 }

@@ -29,14 +29,14 @@ pub struct Position {
 
 /// The nodes of a list, in order. The owner of the directory must free the nodes.
 #[derive(Default)]
-pub struct Directory {
+pub struct NodeDirectory {
     /// Invariant: no chunk is empty.
     chunks: VecDeque<Chunk>,
     nodes: usize,
     elements: usize,
 }
 
-impl Directory {
+impl NodeDirectory {
     #[inline]
     pub fn node_count(&self) -> usize {
         self.nodes
@@ -72,7 +72,7 @@ impl Directory {
 
     /// Returns the position of the next node.
     #[inline]
-    pub fn after(&self, Position { chunk, node }: Position) -> Option<Position> {
+    pub fn next_position(&self, Position { chunk, node }: Position) -> Option<Position> {
         if node + 1 < self.chunks[chunk].nodes.len() {
             return Some(Position { chunk, node: node + 1 });
         }
@@ -80,7 +80,7 @@ impl Directory {
     }
 
     /// Given the position of a removed node, returns the position of the node that followed it, if any.
-    pub fn at_or_after(&self, Position { chunk, node }: Position) -> Option<Position> {
+    pub fn position_at_or_after(&self, Position { chunk, node }: Position) -> Option<Position> {
         let current_chunk = self.chunks.get(chunk)?;
         if node < current_chunk.nodes.len() {
             return Some(Position { chunk, node });
@@ -90,7 +90,7 @@ impl Directory {
 
     /// Returns the position of the previous node.
     #[inline]
-    pub fn before(&self, Position { chunk, node }: Position) -> Option<Position> {
+    pub fn previous_position(&self, Position { chunk, node }: Position) -> Option<Position> {
         if let Some(node) = node.checked_sub(1) {
             return Some(Position { chunk, node });
         }
@@ -198,7 +198,7 @@ impl Directory {
 
     /// Inserts a node before `at` and returns its position.
     pub fn insert_before(&mut self, at: Position, node: Node) -> Position {
-        match self.before(at) {
+        match self.previous_position(at) {
             Some(previous) => self.insert_after(previous, node),
             None => self.push_front(node),
         }
@@ -226,9 +226,9 @@ impl Directory {
     }
 
     /// Removes and returns the nodes in `from..to`, or from `from` to the end if `to` is `None`.
-    pub fn take_between(&mut self, from: Position, to: Option<Position>) -> Directory {
+    pub fn take_between(&mut self, from: Position, to: Option<Position>) -> NodeDirectory {
         let to = to.unwrap_or(Position { chunk: self.chunks.len(), node: 0 });
-        let mut taken = Directory::default();
+        let mut taken = NodeDirectory::default();
         if from >= to {
             return taken;
         }

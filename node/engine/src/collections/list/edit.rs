@@ -1,7 +1,7 @@
 //! Insertion and replacement in the middle of a list. Nodes are split and merged as in Redis's quicklist.
 
 use super::directory::Position;
-use super::element::Encoded;
+use super::element::EncodedElement;
 use super::limits::LISTPACK_OVERHEAD_BYTES;
 use super::{End, List};
 use crate::memory::SlabAllocator;
@@ -23,7 +23,7 @@ impl List {
         side: End,
         value: &[u8],
     ) {
-        let element = Encoded::new(value);
+        let element = EncodedElement::new(value);
         let node = self.nodes.node(at);
         let to_the_right = side == End::Right;
         // The new element's index in the node.
@@ -34,7 +34,8 @@ impl List {
         }
         let at_edge = index == if to_the_right { node.count() } else { 0 };
         if at_edge {
-            let neighbour = if to_the_right { self.nodes.after(at) } else { self.nodes.before(at) };
+            let neighbour =
+                if to_the_right { self.nodes.next_position(at) } else { self.nodes.previous_position(at) };
             if let Some(neighbour) = neighbour
                 && self.allows_insert(self.nodes.node(neighbour), value.len())
             {
@@ -50,7 +51,7 @@ impl List {
             } else {
                 self.nodes.insert_before(at, new);
             }
-        } else if self.fill.is_large(value.len()) {
+        } else if self.fill.is_large_element(value.len()) {
             let tail = self.nodes.modify(at, |node| node.split_off(slabs, index));
             let new = self.new_node(slabs, value, &element);
             let new_at = self.nodes.insert_after(at, new);
@@ -68,7 +69,7 @@ impl List {
         at: Position,
         index: usize,
         to_the_right: bool,
-        element: &Encoded<'_>,
+        element: &EncodedElement<'_>,
     ) {
         let mut tail = self.nodes.modify(at, |node| node.split_off(slabs, index));
         if to_the_right {
@@ -90,8 +91,8 @@ impl List {
     /// Call [`prepare_to_grow`](Self::prepare_to_grow) first.
     pub fn replace(&mut self, slabs: &mut SlabAllocator, index: usize, value: &[u8]) {
         let (at, index) = self.nodes.find(index);
-        let element = Encoded::new(value);
-        let large = self.quicklist && self.fill.is_large(value.len());
+        let element = EncodedElement::new(value);
+        let large = self.quicklist && self.fill.is_large_element(value.len());
         let plain = self.nodes.node(at).is_plain();
         match (plain, large) {
             (false, false) => self.nodes.modify(at, |node| {
@@ -117,7 +118,7 @@ impl List {
         slabs: &mut SlabAllocator,
         at: Position,
         index: usize,
-        element: &Encoded<'_>,
+        element: &EncodedElement<'_>,
         length: usize,
     ) {
         let count = self.nodes.node(at).count();
@@ -142,17 +143,17 @@ impl List {
     /// preceding nodes, then the two following nodes, then `center` with each neighbour.
     fn merge_around(&mut self, slabs: &mut SlabAllocator, center: Position) {
         let mut center = center;
-        if let Some(previous) = self.nodes.before(center)
-            && let Some(first) = self.nodes.before(previous)
+        if let Some(previous) = self.nodes.previous_position(center)
+            && let Some(first) = self.nodes.previous_position(previous)
         {
             center = self
                 .merge_with_next(slabs, first)
-                .map_or(center, |merged| self.nodes.after(merged).unwrap_or(merged));
+                .map_or(center, |merged| self.nodes.next_position(merged).unwrap_or(merged));
         }
-        if let Some(next) = self.nodes.after(center) {
+        if let Some(next) = self.nodes.next_position(center) {
             self.merge_with_next(slabs, next);
         }
-        if let Some(previous) = self.nodes.before(center)
+        if let Some(previous) = self.nodes.previous_position(center)
             && let Some(merged) = self.merge_with_next(slabs, previous)
         {
             center = merged;
@@ -163,7 +164,7 @@ impl List {
     /// Merges the node at `at` with the next node. Returns the position of the merged node, or `None` if they
     /// cannot be merged.
     fn merge_with_next(&mut self, slabs: &mut SlabAllocator, at: Position) -> Option<Position> {
-        let next = self.nodes.after(at)?;
+        let next = self.nodes.next_position(at)?;
         let (one, other) = (self.nodes.node(at), self.nodes.node(next));
         let bytes = one.listpack_bytes() + other.listpack_bytes() - LISTPACK_OVERHEAD_BYTES;
         if one.is_plain() || other.is_plain() || self.fill.is_exceeded(bytes, one.count() + other.count()) {

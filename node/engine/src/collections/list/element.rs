@@ -11,21 +11,21 @@ use crate::resp::parse_i64;
 const INTEGER_TEXT_BYTES_MAX: usize = 20;
 
 /// A head byte up to this value is itself the length of a string.
-const SHORT_TEXT_MAX: usize = 0x7f;
+const SHORT_TEXT_BYTES_MAX: usize = 0x7f;
 /// Tag of a string below 16 KiB. The low six bits and the next byte hold the length.
-const MEDIUM_TEXT: u8 = 0x80;
-const MEDIUM_TEXT_MAX: usize = (1 << 14) - 1;
+const MEDIUM_TEXT_TAG: u8 = 0x80;
+const MEDIUM_TEXT_BYTES_MAX: usize = (1 << 14) - 1;
 /// Tag of an integer. The head byte is this tag plus the number of little-endian bytes that follow (1 to 8).
-const INTEGER: u8 = 0xc0;
+const INTEGER_TAG: u8 = 0xc0;
 /// Tag of a long string. A 4-byte length follows.
-const LONG_TEXT: u8 = 0xf0;
+const LONG_TEXT_TAG: u8 = 0xf0;
 
 /// The tail encodes the size of head and body, minus one. Its last byte selects the format: below 0x80 it is
 /// the entire tail, 0xff marks a 5-byte tail, and any other value holds the high seven bits of a 2-byte tail.
-const TAIL_TWO_BYTES: u8 = 0x80;
-const TAIL_FIVE_BYTES: u8 = 0xff;
-const TAIL_ONE_BYTE_MAX: usize = 0x7f;
-const TAIL_TWO_BYTES_MAX: usize = 0x7eff;
+const TWO_BYTE_TAIL_TAG: u8 = 0x80;
+const FIVE_BYTE_TAIL_TAG: u8 = 0xff;
+const ONE_BYTE_TAIL_VALUE_MAX: usize = 0x7f;
+const TWO_BYTE_TAIL_VALUE_MAX: usize = 0x7eff;
 
 /// The decoded value of an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Element<'_> {
 
 /// An encoded value, as three pieces to be written consecutively: head, body and tail.
 #[derive(Clone, Copy, Debug)]
-pub struct Encoded<'a> {
+pub struct EncodedElement<'a> {
     head: [u8; 9],
     head_bytes: u8,
     body: &'a [u8],
@@ -71,7 +71,7 @@ pub struct Encoded<'a> {
     listpack_bytes: u32,
 }
 
-impl<'a> Encoded<'a> {
+impl<'a> EncodedElement<'a> {
     /// Encodes a value, which must be shorter than 4 GiB.
     #[inline]
     pub fn new(value: &'a [u8]) -> Self {
@@ -83,7 +83,7 @@ impl<'a> Encoded<'a> {
             _ => encoded.set_text_head(value.len()),
         }
         encoded.listpack_bytes = match integer {
-            Some(integer) => with_backlen(listpack_integer_bytes(integer)),
+            Some(integer) => size_with_backlen(listpack_integer_bytes(integer)),
             None => listpack_text_bytes(value.len()),
         };
         encoded.set_tail();
@@ -92,15 +92,15 @@ impl<'a> Encoded<'a> {
 
     /// Encodes an integer exactly as `new` would encode its canonical decimal string.
     #[inline]
-    pub fn from_integer(integer: i64) -> Encoded<'static> {
+    pub fn from_integer(integer: i64) -> EncodedElement<'static> {
         const DIGITS: &[u8; 10] = b"0123456789";
-        let mut encoded = Encoded {
+        let mut encoded = EncodedElement {
             head: [0; 9],
             head_bytes: 1,
             body: &[],
             tail: [0; 5],
             tail_bytes: 0,
-            listpack_bytes: with_backlen(listpack_integer_bytes(integer)),
+            listpack_bytes: size_with_backlen(listpack_integer_bytes(integer)),
         };
         match usize::try_from(integer).ok().and_then(|digit| DIGITS.get(digit..=digit)) {
             Some(digit) => {
@@ -115,7 +115,7 @@ impl<'a> Encoded<'a> {
 
     fn set_integer(&mut self, integer: i64) {
         let bytes = significant_bytes(integer);
-        self.head[0] = INTEGER + bytes as u8;
+        self.head[0] = INTEGER_TAG + bytes as u8;
         self.head[1..=bytes].copy_from_slice(&integer.to_le_bytes()[..bytes]);
         self.head_bytes = 1 + bytes as u8;
         self.body = &[];
@@ -123,14 +123,14 @@ impl<'a> Encoded<'a> {
 
     #[inline]
     fn set_text_head(&mut self, length: usize) {
-        if length <= SHORT_TEXT_MAX {
+        if length <= SHORT_TEXT_BYTES_MAX {
             self.head[0] = length as u8;
-        } else if length <= MEDIUM_TEXT_MAX {
-            self.head[0] = MEDIUM_TEXT | (length >> 8) as u8;
+        } else if length <= MEDIUM_TEXT_BYTES_MAX {
+            self.head[0] = MEDIUM_TEXT_TAG | (length >> 8) as u8;
             self.head[1] = length as u8;
             self.head_bytes = 2;
         } else {
-            self.head[0] = LONG_TEXT;
+            self.head[0] = LONG_TEXT_TAG;
             self.head[1..5].copy_from_slice(&(length as u32).to_le_bytes());
             self.head_bytes = 5;
         }
@@ -139,16 +139,16 @@ impl<'a> Encoded<'a> {
     #[inline]
     fn set_tail(&mut self) {
         let before = usize::from(self.head_bytes) + self.body.len() - 1;
-        if before <= TAIL_ONE_BYTE_MAX {
+        if before <= ONE_BYTE_TAIL_VALUE_MAX {
             self.tail[0] = before as u8;
             self.tail_bytes = 1;
-        } else if before <= TAIL_TWO_BYTES_MAX {
+        } else if before <= TWO_BYTE_TAIL_VALUE_MAX {
             self.tail[0] = before as u8;
-            self.tail[1] = TAIL_TWO_BYTES | (before >> 8) as u8;
+            self.tail[1] = TWO_BYTE_TAIL_TAG | (before >> 8) as u8;
             self.tail_bytes = 2;
         } else {
             self.tail[..4].copy_from_slice(&(before as u32).to_le_bytes());
-            self.tail[4] = TAIL_FIVE_BYTES;
+            self.tail[4] = FIVE_BYTE_TAIL_TAG;
             self.tail_bytes = 5;
         }
     }
@@ -188,11 +188,11 @@ pub struct DecodedElement<'a> {
 }
 
 impl DecodedElement<'_> {
-    /// See [`Encoded::listpack_bytes`].
+    /// See [`EncodedElement::listpack_bytes`].
     pub fn listpack_bytes(&self) -> usize {
         match self.element {
-            Element::Int(value) => with_backlen(listpack_integer_bytes(value)) as usize,
-            Element::Bytes([b'0'..=b'9']) => with_backlen(1) as usize,
+            Element::Int(value) => size_with_backlen(listpack_integer_bytes(value)) as usize,
+            Element::Bytes([b'0'..=b'9']) => size_with_backlen(1) as usize,
             Element::Bytes(bytes) => listpack_text_bytes(bytes.len()) as usize,
         }
     }
@@ -200,20 +200,20 @@ impl DecodedElement<'_> {
 
 /// Returns the sizes of the first element's head and body in bytes.
 #[inline]
-fn head_and_body(bytes: &[u8]) -> (usize, usize) {
+fn head_and_body_sizes(bytes: &[u8]) -> (usize, usize) {
     match bytes[0] {
-        short @ ..MEDIUM_TEXT => (1, usize::from(short)),
-        medium @ MEDIUM_TEXT..INTEGER => (2, usize::from(medium & 0x3f) << 8 | usize::from(bytes[1])),
-        integer @ INTEGER..LONG_TEXT => (1, usize::from(integer - INTEGER)),
-        LONG_TEXT.. => (5, u32::from_le_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]) as usize),
+        short @ ..MEDIUM_TEXT_TAG => (1, usize::from(short)),
+        medium @ MEDIUM_TEXT_TAG..INTEGER_TAG => (2, usize::from(medium & 0x3f) << 8 | usize::from(bytes[1])),
+        integer @ INTEGER_TAG..LONG_TEXT_TAG => (1, usize::from(integer - INTEGER_TAG)),
+        LONG_TEXT_TAG.. => (5, u32::from_le_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]) as usize),
     }
 }
 
 #[inline]
 fn tail_bytes(before: usize) -> usize {
-    if before - 1 <= TAIL_ONE_BYTE_MAX {
+    if before - 1 <= ONE_BYTE_TAIL_VALUE_MAX {
         1
-    } else if before - 1 <= TAIL_TWO_BYTES_MAX {
+    } else if before - 1 <= TWO_BYTE_TAIL_VALUE_MAX {
         2
     } else {
         5
@@ -222,18 +222,18 @@ fn tail_bytes(before: usize) -> usize {
 
 /// Returns the encoded size of the first element.
 #[inline]
-pub fn first_size(bytes: &[u8]) -> usize {
-    let (head, body) = head_and_body(bytes);
+pub fn first_element_size(bytes: &[u8]) -> usize {
+    let (head, body) = head_and_body_sizes(bytes);
     head + body + tail_bytes(head + body)
 }
 
 /// Returns the encoded size of the last element.
 #[inline]
-pub fn last_size(bytes: &[u8]) -> usize {
+pub fn last_element_size(bytes: &[u8]) -> usize {
     let end = bytes.len();
     match bytes[end - 1] {
-        short @ ..TAIL_TWO_BYTES => usize::from(short) + 2,
-        TAIL_FIVE_BYTES => {
+        short @ ..TWO_BYTE_TAIL_TAG => usize::from(short) + 2,
+        FIVE_BYTE_TAIL_TAG => {
             let before = [bytes[end - 5], bytes[end - 4], bytes[end - 3], bytes[end - 2]];
             u32::from_le_bytes(before) as usize + 6
         }
@@ -243,19 +243,19 @@ pub fn last_size(bytes: &[u8]) -> usize {
 
 /// Decodes the first element of a non-empty sequence.
 #[inline]
-pub fn first(bytes: &[u8]) -> DecodedElement<'_> {
-    let (head, body) = head_and_body(bytes);
+pub fn decode_first(bytes: &[u8]) -> DecodedElement<'_> {
+    let (head, body) = head_and_body_sizes(bytes);
     let raw = &bytes[..head + body + tail_bytes(head + body)];
     let value = &bytes[head..head + body];
-    let is_integer = (INTEGER..LONG_TEXT).contains(&bytes[0]);
+    let is_integer = (INTEGER_TAG..LONG_TEXT_TAG).contains(&bytes[0]);
     let element = if is_integer { Element::Int(read_integer(value)) } else { Element::Bytes(value) };
     DecodedElement { element, raw }
 }
 
 /// Decodes the last element of a non-empty sequence.
 #[inline]
-pub fn last(bytes: &[u8]) -> DecodedElement<'_> {
-    first(&bytes[bytes.len() - last_size(bytes)..])
+pub fn decode_last(bytes: &[u8]) -> DecodedElement<'_> {
+    decode_first(&bytes[bytes.len() - last_element_size(bytes)..])
 }
 
 /// Returns the byte offset of element `index` in a sequence of `count` elements, scanning from the nearer
@@ -265,13 +265,13 @@ pub fn offset_of_index(bytes: &[u8], count: usize, index: usize) -> usize {
     if index <= count / 2 {
         let mut at = 0;
         for _ in 0..index {
-            at += first_size(&bytes[at..]);
+            at += first_element_size(&bytes[at..]);
         }
         at
     } else {
         let mut at = bytes.len();
         for _ in index..count {
-            at -= last_size(&bytes[..at]);
+            at -= last_element_size(&bytes[..at]);
         }
         at
     }
@@ -281,7 +281,7 @@ pub fn offset_of_index(bytes: &[u8], count: usize, index: usize) -> usize {
 pub fn listpack_bytes(mut bytes: &[u8]) -> usize {
     let mut sum = 0;
     while !bytes.is_empty() {
-        let decoded = first(bytes);
+        let decoded = decode_first(bytes);
         sum += decoded.listpack_bytes();
         bytes = &bytes[decoded.raw.len()..];
     }
@@ -321,12 +321,12 @@ fn listpack_text_bytes(length: usize) -> u32 {
         64..4096 => 2,
         4096.. => 5,
     };
-    with_backlen(header + length)
+    size_with_backlen(header + length)
 }
 
 /// Returns the size of a listpack entry including its trailing `backlen` field.
 #[inline]
-fn with_backlen(bytes: usize) -> u32 {
+fn size_with_backlen(bytes: usize) -> u32 {
     let backlen = match bytes {
         ..=127 => 1,
         128..16_383 => 2,
@@ -342,8 +342,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn encoded(value: &[u8]) -> Vec<u8> {
-        Encoded::new(value).pieces().concat()
+    fn encode_to_vec(value: &[u8]) -> Vec<u8> {
+        EncodedElement::new(value).pieces().concat()
     }
 
     fn values() -> impl Strategy<Value = Vec<u8>> {
@@ -359,36 +359,36 @@ mod tests {
     proptest! {
         #[test]
         fn encoded_elements_round_trip_from_both_ends(values in prop::collection::vec(values(), 1..5)) {
-            let encodings: Vec<Vec<u8>> = values.iter().map(|value| encoded(value)).collect();
+            let encodings: Vec<Vec<u8>> = values.iter().map(|value| encode_to_vec(value)).collect();
             let all = encodings.concat();
             for (index, value) in values.iter().enumerate() {
                 let at = encodings[..index].concat().len();
                 let end = at + encodings[index].len();
                 prop_assert_eq!(offset_of_index(&all, values.len(), index), at);
-                prop_assert_eq!(first(&all[at..]).element.to_vec(), value.clone());
-                prop_assert_eq!(last(&all[..end]).raw, &encodings[index][..]);
-                prop_assert!(Encoded::new(value).matches(&encodings[index]));
-                prop_assert_eq!(first(&all[at..]).listpack_bytes(), Encoded::new(value).listpack_bytes());
+                prop_assert_eq!(decode_first(&all[at..]).element.to_vec(), value.clone());
+                prop_assert_eq!(decode_last(&all[..end]).raw, &encodings[index][..]);
+                prop_assert!(EncodedElement::new(value).matches(&encodings[index]));
+                prop_assert_eq!(decode_first(&all[at..]).listpack_bytes(), EncodedElement::new(value).listpack_bytes());
             }
-            let sum: usize = values.iter().map(|value| Encoded::new(value).listpack_bytes()).sum();
+            let sum: usize = values.iter().map(|value| EncodedElement::new(value).listpack_bytes()).sum();
             prop_assert_eq!(listpack_bytes(&all), sum);
         }
 
         #[test]
         fn encodings_are_equal_only_for_equal_values(one in values(), other in values()) {
-            prop_assert_eq!(Encoded::new(&one).matches(&encoded(&other)), one == other);
+            prop_assert_eq!(EncodedElement::new(&one).matches(&encode_to_vec(&other)), one == other);
         }
     }
 
     #[test]
-    fn short_strings_have_two_bytes_of_overhead_and_integers_are_stored_in_binary() {
-        assert_eq!(encoded(b"").len(), 2);
-        assert_eq!(encoded(&[b'x'; 127]).len(), 129);
-        assert_eq!(encoded(&[b'x'; 128]).len(), 132);
-        assert_eq!(encoded(b"7").len(), 3);
-        assert_eq!(encoded(b"-128").len(), 3);
-        assert_eq!(encoded(b"1700000000").len(), 6);
-        assert_eq!(encoded(b"-9223372036854775808").len(), 10);
-        assert_eq!(encoded(b"007").len(), 5);
+    fn short_strings_and_integers_are_encoded_compactly() {
+        assert_eq!(encode_to_vec(b"").len(), 2);
+        assert_eq!(encode_to_vec(&[b'x'; 127]).len(), 129);
+        assert_eq!(encode_to_vec(&[b'x'; 128]).len(), 132);
+        assert_eq!(encode_to_vec(b"7").len(), 3);
+        assert_eq!(encode_to_vec(b"-128").len(), 3);
+        assert_eq!(encode_to_vec(b"1700000000").len(), 6);
+        assert_eq!(encode_to_vec(b"-9223372036854775808").len(), 10);
+        assert_eq!(encode_to_vec(b"007").len(), 5);
     }
 }

@@ -47,20 +47,21 @@ impl Fill {
 
     /// Returns true if an element of this length needs a node of its own (a plain node).
     #[inline]
-    pub fn is_large(self, length: usize) -> bool {
+    pub fn is_large_element(self, length: usize) -> bool {
         length > self.bytes_max().unwrap_or(COUNTED_NODE_BYTES_MAX)
     }
 
     /// Returns true if a node can take another element of this length, by Redis's conservative estimate.
     #[inline]
     pub fn allows_insert(self, listpack_bytes: usize, count: usize, length: usize) -> bool {
-        !self.is_large(length) && !self.is_exceeded(listpack_bytes + length + ENTRY_OVERHEAD_BYTES, count + 1)
+        !self.is_large_element(length)
+            && !self.is_exceeded(listpack_bytes + length + ENTRY_OVERHEAD_BYTES, count + 1)
     }
 
     /// Returns true if a single-node list has shrunk to half the limit, so that it converts back to
     /// `listpack`.
     #[inline]
-    pub fn is_small(self, listpack_bytes: usize, count: usize) -> bool {
+    pub fn fits_half_limit(self, listpack_bytes: usize, count: usize) -> bool {
         match self.bytes_max() {
             Some(bytes_max) => listpack_bytes <= bytes_max / 2,
             None => count <= self.count_max() / 2,
@@ -73,12 +74,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn negative_settings_limit_bytes_and_positive_settings_limit_element_count() {
+    fn node_size_limit_is_bytes_if_negative_and_elements_if_positive() {
         assert!(!Fill::DEFAULT.is_exceeded(8192, 8000) && Fill::DEFAULT.is_exceeded(8193, 1));
         assert!(!Fill::new(-1).is_exceeded(4096, 1) && Fill::new(-1).is_exceeded(4097, 1));
-        assert!(!Fill::new(-5).is_large(65_536) && Fill::new(-5).is_large(65_537));
+        assert!(!Fill::new(-5).is_large_element(65_536) && Fill::new(-5).is_large_element(65_537));
         assert!(!Fill::new(128).is_exceeded(8192, 128) && Fill::new(128).is_exceeded(100, 129));
-        assert!(Fill::new(128).is_large(8193) && Fill::new(0).is_exceeded(10, 2));
+        assert!(Fill::new(128).is_large_element(8193) && Fill::new(0).is_exceeded(10, 2));
         assert_eq!(Fill::new(-9), Fill::new(-5));
     }
 }

@@ -14,11 +14,11 @@ mod node;
 pub mod packed;
 mod remove;
 
-pub use element::{Element, Encoded};
-pub use iter::{Iter, elements};
+pub use element::{Element, EncodedElement};
+pub use iter::{Iter, iter_encoded};
 pub use limits::{Fill, LISTPACK_OVERHEAD_BYTES};
 
-use directory::{Directory, Position};
+use directory::{NodeDirectory, Position};
 use node::Node;
 
 use crate::memory::SlabAllocator;
@@ -57,7 +57,7 @@ pub struct NodeView<'a> {
 /// A list that is stored outside its keyspace entry. Dropping it leaks the nodes; free them with
 /// [`List::free_step`].
 pub struct List {
-    nodes: Directory,
+    nodes: NodeDirectory,
     fill: Fill,
     /// Whether the encoding is `quicklist`. If false, the list has at most one node, regardless of its size.
     quicklist: bool,
@@ -66,7 +66,7 @@ pub struct List {
 impl List {
     /// Creates a `listpack`-encoded list from `count` encoded elements.
     pub fn from_encoded(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
-        let mut list = Self { nodes: Directory::default(), fill: Fill::DEFAULT, quicklist: false };
+        let mut list = Self { nodes: NodeDirectory::default(), fill: Fill::DEFAULT, quicklist: false };
         if count > 0 {
             list.nodes.push_back(Node::from_encoded(slabs, elements, count));
         }
@@ -75,7 +75,7 @@ impl List {
 
     /// Creates an empty `quicklist`-encoded list, to be filled with `append_node`.
     pub fn quicklist(fill: Fill) -> Self {
-        Self { nodes: Directory::default(), fill, quicklist: true }
+        Self { nodes: NodeDirectory::default(), fill, quicklist: true }
     }
 
     /// Appends a node of `count` encoded elements to a quicklist. For a plain node, `plain_length` is the length of
@@ -121,7 +121,7 @@ impl List {
     /// `len()`.
     pub fn nodes_from(&self, index: usize) -> impl Iterator<Item = NodeView<'_>> {
         let first = (index < self.len()).then(|| self.nodes.find(index).0);
-        let positions = std::iter::successors(first, |at| self.nodes.after(*at));
+        let positions = std::iter::successors(first, |at| self.nodes.next_position(*at));
         positions.map(|at| self.nodes.node(at)).map(|node| NodeView {
             elements: node.elements(),
             count: node.count(),
@@ -162,7 +162,9 @@ impl List {
             return;
         }
         let only = self.nodes.front().map(|front| self.nodes.node(front));
-        if only.is_some_and(|node| !node.is_plain() && fill.is_small(node.listpack_bytes(), node.count())) {
+        if only
+            .is_some_and(|node| !node.is_plain() && fill.fits_half_limit(node.listpack_bytes(), node.count()))
+        {
             self.quicklist = false;
         }
     }
@@ -170,8 +172,8 @@ impl List {
     /// Pushes an element at `end`.
     #[inline]
     pub fn push(&mut self, slabs: &mut SlabAllocator, end: End, value: &[u8]) {
-        let element = Encoded::new(value);
-        if let Some(at) = self.end(end) {
+        let element = EncodedElement::new(value);
+        if let Some(at) = self.end_position(end) {
             let node = self.nodes.node(at);
             if self.allows_insert(node, value.len()) {
                 let offset = if end == End::Left { 0 } else { node.elements().len() };
@@ -201,11 +203,11 @@ impl List {
 
     /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
-        let mut copy = Self { nodes: Directory::default(), ..*self };
+        let mut copy = Self { nodes: NodeDirectory::default(), ..*self };
         let mut next = self.nodes.front();
         while let Some(at) = next {
             copy.nodes.push_back(self.nodes.node(at).duplicate(slabs));
-            next = self.nodes.after(at);
+            next = self.nodes.next_position(at);
         }
         copy
     }
@@ -223,7 +225,7 @@ impl List {
                 node.relocate_block(slabs);
                 node.count()
             });
-            at = self.nodes.after(at)?;
+            at = self.nodes.next_position(at)?;
         }
         Some(next)
     }
@@ -234,7 +236,7 @@ impl List {
     }
 
     #[inline]
-    fn end(&self, end: End) -> Option<Position> {
+    fn end_position(&self, end: End) -> Option<Position> {
         match end {
             End::Left => self.nodes.front(),
             End::Right => self.nodes.back(),
@@ -248,8 +250,8 @@ impl List {
             || (!node.is_plain() && self.fill.allows_insert(node.listpack_bytes(), node.count(), length))
     }
 
-    fn new_node(&self, slabs: &mut SlabAllocator, value: &[u8], element: &Encoded<'_>) -> Node {
-        let plain = self.quicklist && self.fill.is_large(value.len());
+    fn new_node(&self, slabs: &mut SlabAllocator, value: &[u8], element: &EncodedElement<'_>) -> Node {
+        let plain = self.quicklist && self.fill.is_large_element(value.len());
         Node::with_element(slabs, element, value.len(), plain)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ptr::NonNull;
 
-use super::element::{Encoded, first, first_size, listpack_bytes, offset_of_index};
+use super::element::{EncodedElement, decode_first, first_element_size, listpack_bytes, offset_of_index};
 use super::limits::LISTPACK_OVERHEAD_BYTES;
 use crate::memory::SlabAllocator;
 
@@ -20,7 +20,7 @@ pub struct Node {
     start: u32,
     end: u32,
     count: u32,
-    /// The size that the elements would have in a Redis listpack. If `PLAIN` is set, the length of the only
+    /// The size that the elements would have in a Redis listpack. If `PLAIN_FLAG` is set, the length of the only
     /// element instead.
     listpack: u32,
 }
@@ -30,7 +30,7 @@ pub struct Node {
 unsafe impl Send for Node {}
 
 /// Flag in `Node::listpack` for a plain node, which holds a single large element.
-const PLAIN: u32 = 1 << 31;
+const PLAIN_FLAG: u32 = 1 << 31;
 
 impl Node {
     /// Creates an empty node with a capacity of at least `bytes`.
@@ -43,14 +43,14 @@ impl Node {
     /// Creates a node with one element. If `plain` is true, the node accepts no other elements.
     pub fn with_element(
         slabs: &mut SlabAllocator,
-        element: &Encoded<'_>,
+        element: &EncodedElement<'_>,
         length: usize,
         plain: bool,
     ) -> Self {
         let mut node = Self::new(slabs, element.size());
         node.insert(slabs, 0, element);
         if plain {
-            node.listpack = PLAIN | to_u32(length);
+            node.listpack = PLAIN_FLAG | to_u32(length);
         }
         node
     }
@@ -86,14 +86,14 @@ impl Node {
     /// Returns true for a plain node, which holds a single large element.
     #[inline]
     pub fn is_plain(&self) -> bool {
-        self.listpack & PLAIN != 0
+        self.listpack & PLAIN_FLAG != 0
     }
 
     /// Returns the size of the listpack that Redis would use for this node.
     #[inline]
     pub fn listpack_bytes(&self) -> usize {
         if self.is_plain() {
-            (self.listpack & !PLAIN) as usize
+            (self.listpack & !PLAIN_FLAG) as usize
         } else {
             self.listpack as usize + LISTPACK_OVERHEAD_BYTES
         }
@@ -113,15 +113,15 @@ impl Node {
 
     /// Inserts an element at byte offset `offset`, which must be an element boundary.
     #[inline]
-    pub fn insert(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &Encoded<'_>) {
+    pub fn insert(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &EncodedElement<'_>) {
         self.splice(slabs, offset, 0, &element.pieces());
         self.count += 1;
         self.listpack += element.listpack_bytes() as u32;
     }
 
     /// Replaces the element at byte offset `offset`.
-    pub fn replace(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &Encoded<'_>) {
-        let old = first(&self.elements()[offset..]);
+    pub fn replace(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &EncodedElement<'_>) {
+        let old = decode_first(&self.elements()[offset..]);
         let (old_size, old_listpack) = (old.raw.len(), old.listpack_bytes());
         self.splice(slabs, offset, old_size, &element.pieces());
         if !self.is_plain() {
@@ -131,14 +131,14 @@ impl Node {
 
     /// Marks the node as plain and records the length of its element.
     pub fn set_plain_length(&mut self, length: usize) {
-        self.listpack = PLAIN | to_u32(length);
+        self.listpack = PLAIN_FLAG | to_u32(length);
     }
 
     /// Removes `count` elements starting at `index`. Returns the number of remaining elements.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, index: usize, count: usize) -> usize {
         let from = self.offset_of_index(index);
         let to = if count == 1 {
-            from + first_size(&self.elements()[from..])
+            from + first_element_size(&self.elements()[from..])
         } else {
             self.offset_of_index(index + count)
         };
@@ -155,7 +155,7 @@ impl Node {
     pub fn remove_equal(
         &mut self,
         slabs: &mut SlabAllocator,
-        value: &Encoded<'_>,
+        value: &EncodedElement<'_>,
         mut skip: usize,
         limit: usize,
     ) {
@@ -163,7 +163,7 @@ impl Node {
         let (mut read, mut write, mut removed) = (0, 0, 0);
         while read < bytes {
             let raw = &self.elements()[read..];
-            let size = first_size(raw);
+            let size = first_element_size(raw);
             if removed < limit && value.matches(&raw[..size]) {
                 if skip == 0 {
                     removed += 1;
@@ -185,11 +185,11 @@ impl Node {
     }
 
     /// Returns the number of elements equal to `value`.
-    pub fn count_equal(&self, value: &Encoded<'_>) -> usize {
+    pub fn count_equal(&self, value: &EncodedElement<'_>) -> usize {
         let mut rest = self.elements();
         let mut equal = 0;
         while !rest.is_empty() {
-            let (raw, tail) = rest.split_at(first_size(rest));
+            let (raw, tail) = rest.split_at(first_element_size(rest));
             equal += usize::from(value.matches(raw));
             rest = tail;
         }
@@ -356,11 +356,11 @@ fn to_u32(number: usize) -> u32 {
 mod tests {
     use super::*;
 
-    fn texts(node: &Node) -> Vec<String> {
+    fn element_strings(node: &Node) -> Vec<String> {
         let mut rest = node.elements();
         let mut texts = Vec::new();
         while !rest.is_empty() {
-            let decoded = first(rest);
+            let decoded = decode_first(rest);
             texts.push(String::from_utf8(decoded.element.to_vec()).unwrap());
             rest = &rest[decoded.raw.len()..];
         }
@@ -379,17 +379,17 @@ mod tests {
                 1 => model.len(),
                 _ => number * 7 % (model.len() + 1),
             };
-            node.insert(&mut slabs, node.offset_of_index(index), &Encoded::new(value.as_bytes()));
+            node.insert(&mut slabs, node.offset_of_index(index), &EncodedElement::new(value.as_bytes()));
             model.insert(index, value);
         }
-        assert_eq!(texts(&node), model);
+        assert_eq!(element_strings(&node), model);
         assert_eq!(node.listpack_bytes(), listpack_bytes(node.elements()) + 7);
         while model.len() > 1 {
             let index = model.len() * 5 % 7 * (model.len() - 1) / 6;
             let count = (model.len() - index).min(3);
             model.drain(index..index + count);
             assert_eq!(node.remove(&mut slabs, index, count), model.len());
-            assert_eq!(texts(&node), model);
+            assert_eq!(element_strings(&node), model);
             assert!(node.memory_bytes() <= 2 * node.elements().len() + 2 * CAPACITY_MIN);
         }
         node.free(&mut slabs);
@@ -397,21 +397,28 @@ mod tests {
     }
 
     #[test]
-    fn remove_equal_skips_the_first_matches() {
+    fn removal_by_value_can_skip_leading_matches() {
         let mut slabs = SlabAllocator::new();
         let mut node = Node::new(&mut slabs, 0);
         for value in ["a", "12", "a", "b", "12", "a"] {
-            node.insert(&mut slabs, node.offset_of_index(node.count()), &Encoded::new(value.as_bytes()));
+            node.insert(
+                &mut slabs,
+                node.offset_of_index(node.count()),
+                &EncodedElement::new(value.as_bytes()),
+            );
         }
-        assert_eq!(node.count_equal(&Encoded::new(b"a")), 3);
-        node.remove_equal(&mut slabs, &Encoded::new(b"a"), 1, 2);
-        assert_eq!(texts(&node), ["a", "12", "b", "12"]);
-        node.remove_equal(&mut slabs, &Encoded::new(b"12"), 0, 2);
+        assert_eq!(node.count_equal(&EncodedElement::new(b"a")), 3);
+        node.remove_equal(&mut slabs, &EncodedElement::new(b"a"), 1, 2);
+        assert_eq!(element_strings(&node), ["a", "12", "b", "12"]);
+        node.remove_equal(&mut slabs, &EncodedElement::new(b"12"), 0, 2);
         assert_eq!(node.listpack_bytes(), listpack_bytes(node.elements()) + 7);
         let other = node.split_off(&mut slabs, 1);
-        assert_eq!((texts(&node), texts(&other)), (vec!["a".to_owned()], vec!["b".to_owned()]));
+        assert_eq!(
+            (element_strings(&node), element_strings(&other)),
+            (vec!["a".to_owned()], vec!["b".to_owned()])
+        );
         node.append(&mut slabs, other);
-        assert_eq!(texts(&node), ["a", "b"]);
+        assert_eq!(element_strings(&node), ["a", "b"]);
         node.free(&mut slabs);
     }
 }

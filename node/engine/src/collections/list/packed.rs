@@ -1,9 +1,9 @@
 //! Small lists, stored inline in their keyspace entry: a 2-byte element count followed by the encoded
 //! elements.
 
-use super::element::{Element, Encoded, first_size, listpack_bytes, offset_of_index};
+use super::element::{Element, EncodedElement, first_element_size, listpack_bytes, offset_of_index};
 use super::limits::{Fill, LISTPACK_OVERHEAD_BYTES};
-use super::{End, Iter, elements};
+use super::{End, Iter, iter_encoded};
 
 /// A read-only view of a packed list.
 #[derive(Clone, Copy, Debug)]
@@ -53,10 +53,10 @@ impl<'a> PackedList<'a> {
     #[inline]
     pub fn iter(self, index: usize, towards: End) -> Iter<'a> {
         if index >= self.len() {
-            return elements(&[], 0, towards);
+            return iter_encoded(&[], 0, towards);
         }
         let offset = offset_of_index(self.elements(), self.len(), index + usize::from(towards == End::Left));
-        elements(self.elements(), offset, towards)
+        iter_encoded(self.elements(), offset, towards)
     }
 
     /// Returns the element at `index`.
@@ -79,7 +79,7 @@ impl<'a> PackedList<'a> {
 
     /// Returns the encoded elements without the `limit` matches of `value` that are nearest to the end
     /// `from`, and the number of matches removed.
-    pub fn without(self, value: &Encoded<'_>, from: End, limit: usize) -> (Vec<u8>, usize) {
+    pub fn without_matches(self, value: &EncodedElement<'_>, from: End, limit: usize) -> (Vec<u8>, usize) {
         let equal = self.raw_elements().filter(|raw| value.matches(raw)).count();
         let to_remove = equal.min(limit);
         let mut skip = if from == End::Left { 0 } else { equal - to_remove };
@@ -101,7 +101,7 @@ impl<'a> PackedList<'a> {
     fn raw_elements(self) -> impl Iterator<Item = &'a [u8]> {
         let mut rest = self.elements();
         std::iter::from_fn(move || {
-            let size = (!rest.is_empty()).then(|| first_size(rest))?;
+            let size = (!rest.is_empty()).then(|| first_element_size(rest))?;
             let (raw, tail) = rest.split_at(size);
             rest = tail;
             Some(raw)
@@ -116,18 +116,18 @@ mod tests {
     fn packed(values: &[&str]) -> Vec<u8> {
         let mut bytes = (values.len() as u16).to_le_bytes().to_vec();
         for value in values {
-            bytes.extend(Encoded::new(value.as_bytes()).pieces().concat());
+            bytes.extend(EncodedElement::new(value.as_bytes()).pieces().concat());
         }
         bytes
     }
 
     #[test]
-    fn without_removes_matches_from_either_end() {
+    fn matching_elements_can_be_removed_from_either_end() {
         let bytes = packed(&["a", "10", "a", "b", "a"]);
         let list = PackedList::new(&bytes);
         let without = |from, limit| {
-            let (remaining, removed) = list.without(&Encoded::new(b"a"), from, limit);
-            let texts = elements(&remaining, 0, End::Right)
+            let (remaining, removed) = list.without_matches(&EncodedElement::new(b"a"), from, limit);
+            let texts = iter_encoded(&remaining, 0, End::Right)
                 .map(|element| String::from_utf8(element.to_vec()).unwrap());
             (texts.collect::<Vec<_>>().join(" "), removed)
         };
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn would_exceed_is_exact_to_the_byte() {
+    fn size_limit_check_is_exact_to_the_byte() {
         let values = vec!["x"; 100];
         let bytes = packed(&values);
         let list = PackedList::new(&bytes);

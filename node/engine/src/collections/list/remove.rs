@@ -1,7 +1,7 @@
 //! Removal of list elements.
 
-use super::directory::{Directory, Position};
-use super::element::Encoded;
+use super::directory::{NodeDirectory, Position};
+use super::element::EncodedElement;
 use super::{End, List};
 use crate::memory::SlabAllocator;
 
@@ -11,7 +11,7 @@ impl List {
     /// Returns the fully removed nodes as a separate list that the caller must free. Freeing ten million
     /// elements inline would block for too long.
     pub fn remove_range(&mut self, slabs: &mut SlabAllocator, start: usize, count: usize) -> List {
-        let mut taken = Directory::default();
+        let mut taken = NodeDirectory::default();
         if count > 0 {
             let end = start + count;
             let (first, first_index) = self.nodes.find(start);
@@ -30,7 +30,7 @@ impl List {
                     Some(first)
                 } else {
                     self.nodes.modify(first, |node| node.remove(slabs, first_index, in_first));
-                    self.nodes.after(first)
+                    self.nodes.next_position(first)
                 };
                 if let Some(from) = from {
                     taken = self.nodes.take_between(from, range_end.map(|(last, _)| last));
@@ -57,9 +57,9 @@ impl List {
         from: End,
         limit: usize,
     ) -> usize {
-        let value = Encoded::new(value);
+        let value = EncodedElement::new(value);
         let mut remaining = limit;
-        let mut next = self.end(from);
+        let mut next = self.end_position(from);
         while let Some(at) = next
             && remaining > 0
         {
@@ -68,8 +68,8 @@ impl List {
             let skip = if from == End::Left { 0 } else { equal - removed };
             remaining -= removed;
             next = match from {
-                End::Left => self.nodes.after(at),
-                End::Right => self.nodes.before(at),
+                End::Left => self.nodes.next_position(at),
+                End::Right => self.nodes.previous_position(at),
             };
             if removed > 0 {
                 self.nodes.modify(at, |node| node.remove_equal(slabs, &value, skip, removed));
@@ -79,7 +79,7 @@ impl List {
             {
                 node.free(slabs);
                 if from == End::Left {
-                    next = self.nodes.at_or_after(at);
+                    next = self.nodes.position_at_or_after(at);
                 }
             }
         }

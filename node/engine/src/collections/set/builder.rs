@@ -82,9 +82,9 @@ impl<'h> SetBuilder<'h> {
         if view.len() > self.limits.intset_entries {
             return;
         }
-        let mut bytes = intset::EMPTY.to_vec();
+        let mut bytes = intset::EMPTY_INTSET.to_vec();
         for member in view.members() {
-            let Some(value) = member.integer() else { return };
+            let Some(value) = member.as_integer() else { return };
             intset::insert(&mut bytes, value);
         }
         match &mut self.repr {
@@ -120,9 +120,11 @@ impl BuiltSet {
     /// empty.
     pub fn store<T>(self, store: impl FnOnce(NewValue<'_>) -> T) -> T {
         match self {
-            Self::Packed(set) => {
-                store(NewValue::Packed { value_type: ValueType::Set, bytes: set.bytes(), flag: set.flag() })
-            }
+            Self::Packed(set) => store(NewValue::Packed {
+                value_type: ValueType::Set,
+                bytes: set.bytes(),
+                flag: set.type_specific_flag(),
+            }),
             Self::Object(set) => store(NewValue::Object(Box::new(Object::Set(set)))),
         }
     }

@@ -3,7 +3,7 @@
 //! The first byte is the width in bytes (2, 4 or 8). The little-endian integers follow.
 
 /// The empty intset.
-pub const EMPTY: [u8; 1] = [2];
+pub const EMPTY_INTSET: [u8; 1] = [2];
 
 /// Returns the number of integers.
 #[inline]
@@ -117,7 +117,7 @@ mod tests {
                 0..200,
             )
         ) {
-            let mut set = EMPTY.to_vec();
+            let mut set = EMPTY_INTSET.to_vec();
             let mut model = BTreeSet::new();
             let mut widest = 2;
             for (value, adds) in operations {

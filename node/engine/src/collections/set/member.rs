@@ -2,7 +2,7 @@
 
 use std::ptr::NonNull;
 
-use crate::collections::length::{length_at, length_bytes, write_length};
+use crate::collections::length::{length_prefix_size, read_length_at, write_length};
 use crate::collections::record_table::Record;
 use crate::keyspace::Cell;
 
@@ -19,19 +19,19 @@ unsafe impl Record for MemberRecord {
         // SAFETY: the caller guarantees a live record produced by `write`, which starts with a length prefix
         // followed by that many bytes.
         unsafe {
-            let (length, prefix) = length_at(cell.pointer());
+            let (length, prefix) = read_length_at(cell.pointer());
             std::slice::from_raw_parts(cell.pointer().add(prefix).as_ptr(), length)
         }
     }
 
     #[inline]
-    fn key<'r>(member: &'r &[u8]) -> &'r [u8] {
+    fn read_key<'r>(member: &'r &[u8]) -> &'r [u8] {
         member
     }
 
     #[inline]
     fn size(member: &[u8]) -> usize {
-        length_bytes(member.len()) + member.len()
+        length_prefix_size(member.len()) + member.len()
     }
 
     #[inline]

@@ -75,9 +75,9 @@ impl SetObject {
         self.members.scan(cursor, count, visit)
     }
 
-    /// Visits the next batch of members. See [`RecordTable::batch`].
-    pub fn batch<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a [u8])) -> u64 {
-        self.members.batch(cursor, visit)
+    /// Visits the next batch of members. See [`RecordTable::scan_batch`].
+    pub fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a [u8])) -> u64 {
+        self.members.scan_batch(cursor, visit)
     }
 
     /// Inserts a member without updating the encoding. The member must not be present yet.

@@ -40,7 +40,7 @@ impl PackedCollection for PackedSet {
         &self.bytes
     }
 
-    fn flag(&self) -> bool {
+    fn type_specific_flag(&self) -> bool {
         self.hashtable
     }
 
@@ -56,7 +56,8 @@ impl PackedCollection for PackedSet {
 impl PackedSet {
     /// Creates an empty set.
     pub fn new(encoding: SetEncoding) -> Self {
-        let bytes = if encoding == SetEncoding::IntSet { intset::EMPTY.to_vec() } else { vec![STRINGS_TAG] };
+        let bytes =
+            if encoding == SetEncoding::IntSet { intset::EMPTY_INTSET.to_vec() } else { vec![STRINGS_TAG] };
         Self { bytes, hashtable: encoding == SetEncoding::HashTable }
     }
 
@@ -137,7 +138,7 @@ impl PackedSet {
     }
 
     /// Removes the members at `ranks`, which must be ascending, and passes each one to `visit`.
-    pub fn take_ranks(&mut self, ranks: &[usize], mut visit: impl FnMut(Member<'_>)) {
+    pub fn remove_at_ranks(&mut self, ranks: &[usize], mut visit: impl FnMut(Member<'_>)) {
         let mut remaining = Self { bytes: vec![self.bytes[0]], hashtable: self.hashtable };
         let mut ranks = ranks.iter().copied().peekable();
         for (rank, member) in self.view().members().enumerate() {

@@ -27,7 +27,7 @@ impl<'a> Member<'a> {
     }
 
     /// Returns the member as an integer, if it is a canonical one.
-    pub fn integer(self) -> Option<i64> {
+    pub fn as_integer(self) -> Option<i64> {
         match self {
             Self::Text(text) => parse_i64(text),
             Self::Int(value) => Some(value),

@@ -9,7 +9,7 @@ pub struct ScoreKey(pub u64);
 impl ScoreKey {
     /// Returns the sort key of `score`, which must not be NaN.
     #[inline]
-    pub fn of(score: f64) -> Self {
+    pub fn from_score(score: f64) -> Self {
         // Adding zero turns negative zero into positive zero.
         let bits = (score + 0.0).to_bits();
         let sign = 1 << 63;
@@ -35,10 +35,10 @@ pub enum Boundary<'a> {
 impl Boundary<'_> {
     /// Returns the sort key of the boundary's score, or `None` for a lexicographic boundary.
     #[inline]
-    pub fn order(&self) -> Option<ScoreKey> {
+    pub fn score_key(&self) -> Option<ScoreKey> {
         match self {
-            Self::BeforeScore(score) | Self::AfterScore(score) => Some(ScoreKey::of(*score)),
-            Self::At(member) => Some(ScoreKey::of(member.score)),
+            Self::BeforeScore(score) | Self::AfterScore(score) => Some(ScoreKey::from_score(*score)),
+            Self::At(member) => Some(ScoreKey::from_score(member.score)),
             Self::BeforeMember(_) | Self::AfterMember(_) => None,
         }
     }
@@ -65,9 +65,9 @@ mod tests {
         let scores =
             [f64::NEG_INFINITY, -1e300, -1.5, -1.0, -1e-310, 0.0, 5e-324, 1.0, 1.0000000000000002, 1e300];
         for pair in scores.windows(2) {
-            assert!(ScoreKey::of(pair[0]) < ScoreKey::of(pair[1]), "{pair:?}");
+            assert!(ScoreKey::from_score(pair[0]) < ScoreKey::from_score(pair[1]), "{pair:?}");
         }
-        assert!(ScoreKey::of(1e300) < ScoreKey::of(f64::INFINITY));
-        assert_eq!(ScoreKey::of(-0.0), ScoreKey::of(0.0));
+        assert!(ScoreKey::from_score(1e300) < ScoreKey::from_score(f64::INFINITY));
+        assert_eq!(ScoreKey::from_score(-0.0), ScoreKey::from_score(0.0));
     }
 }

@@ -4,8 +4,8 @@
 use std::ptr::NonNull;
 
 use super::boundary::{Boundary, ScoreKey};
-use super::inner::{Child, INNER_MAX, Inner, NodePointer, can_merge, is_underfull};
-use super::leaf::{Entry, LEAF_MAX, Leaf};
+use super::inner::{CHILDREN_MAX, Child, Inner, NodePointer, can_merge, is_underfull};
+use super::leaf::{Entry, LEAF_ENTRIES_MAX, Leaf};
 use super::record::{ScoredMember, read_at, write_score};
 use crate::memory::SlabAllocator;
 
@@ -34,7 +34,7 @@ struct Location {
 
 /// Whether a node is the first or last on its level, where further inserts are likely.
 #[derive(Clone, Copy)]
-struct Edge {
+struct EdgePosition {
     first: bool,
     last: bool,
 }
@@ -50,7 +50,7 @@ impl Index {
 
     /// Returns the total size of all nodes in bytes. Visits every inner node.
     pub fn memory_bytes(&self) -> usize {
-        fn below(node: NodePointer, height: u8) -> usize {
+        fn subtree_bytes(node: NodePointer, height: u8) -> usize {
             if height == 0 {
                 return SlabAllocator::usable_bytes(size_of::<Leaf>());
             }
@@ -61,9 +61,9 @@ impl Index {
             if height == 1 {
                 return own + inner.len() * SlabAllocator::usable_bytes(size_of::<Leaf>());
             }
-            own + inner.nodes().iter().map(|child| below(*child, height - 1)).sum::<usize>()
+            own + inner.nodes().iter().map(|child| subtree_bytes(*child, height - 1)).sum::<usize>()
         }
-        self.root.map_or(0, |root| below(root, self.height))
+        self.root.map_or(0, |root| subtree_bytes(root, self.height))
     }
 
     /// Returns the number of records before `boundary`.
@@ -119,8 +119,12 @@ impl Index {
         // SAFETY: the caller guarantees that `record` is live and stays unmodified while it is indexed.
         let scored = unsafe { read_at(record) };
         let root = *self.root.get_or_insert_with(|| NodePointer::new_leaf(slabs, Leaf::EMPTY));
-        let new = PendingInsert { record, boundary: Boundary::At(scored), order: ScoreKey::of(scored.score) };
-        let edge = Edge { first: true, last: true };
+        let new = PendingInsert {
+            record,
+            boundary: Boundary::At(scored),
+            order: ScoreKey::from_score(scored.score),
+        };
+        let edge = EdgePosition { first: true, last: true };
         let split = insert_into_subtree(slabs, root, self.height, &new, edge);
         self.len += 1;
         if let Some(right) = split {
@@ -183,7 +187,7 @@ impl Index {
             // SAFETY: `record` is live, the caller guarantees that no reference to it exists, and `old` and
             // `new` are not used again.
             unsafe { write_score(record, score) };
-            return leaf.set_order(index, ScoreKey::of(score));
+            return leaf.set_score_key(index, ScoreKey::from_score(score));
         }
         self.remove(slabs, rank);
         // SAFETY: `record` is live, and no reference to it exists. It was just removed from the index, so it
@@ -198,7 +202,7 @@ impl Index {
     /// records, so they may already be freed.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         if let Some(root) = self.root {
-            let mut leaf_budget = budget.div_ceil(LEAF_MAX / 2);
+            let mut leaf_budget = budget.div_ceil(LEAF_ENTRIES_MAX / 2);
             if free_subtree(slabs, root, self.height, &mut leaf_budget) {
                 *self = Self::EMPTY;
             }
@@ -220,7 +224,7 @@ fn insert_into_subtree(
     node: NodePointer,
     height: u8,
     new: &PendingInsert<'_>,
-    edge: Edge,
+    edge: EdgePosition,
 ) -> Option<Child> {
     if height == 0 {
         return insert_into_leaf(slabs, node, new, edge);
@@ -233,7 +237,7 @@ fn insert_into_subtree(
         let index = inner.find(&new.boundary);
         let child_node = inner.nodes()[index];
         let child_edge =
-            Edge { first: edge.first && index == 0, last: edge.last && index + 1 == inner.len() };
+            EdgePosition { first: edge.first && index == 0, last: edge.last && index + 1 == inner.len() };
         let split = insert_into_subtree(slabs, child_node, height - 1, new, child_edge);
         let inner = node.inner_mut();
         let mut child = inner.child(index);
@@ -260,24 +264,24 @@ unsafe fn insert_child(
     node: NodePointer,
     index: usize,
     child: Child,
-    edge: Edge,
+    edge: EdgePosition,
 ) -> Option<Child> {
     // SAFETY: the caller guarantees that `node` is a live inner node with no other references to it.
     let inner = unsafe { node.inner_mut() };
-    if inner.len() < INNER_MAX {
+    if inner.len() < CHILDREN_MAX {
         inner.insert(index, child);
         return None;
     }
     // Members often arrive in sorted order, so split unevenly at either end of a level to keep nodes full.
-    let at = if edge.last && index == INNER_MAX {
-        INNER_MAX
+    let at = if edge.last && index == CHILDREN_MAX {
+        CHILDREN_MAX
     } else if edge.first && index <= 1 {
         1
     } else {
-        INNER_MAX / 2
+        CHILDREN_MAX / 2
     };
     let mut right = inner.split_off(at);
-    if index <= at && at < INNER_MAX {
+    if index <= at && at < CHILDREN_MAX {
         inner.insert(index, child);
     } else {
         right.insert(index - at, child);
@@ -292,28 +296,28 @@ fn insert_into_leaf(
     slabs: &mut SlabAllocator,
     node: NodePointer,
     new: &PendingInsert<'_>,
-    edge: Edge,
+    edge: EdgePosition,
 ) -> Option<Child> {
     // SAFETY: `insert_into_subtree` only calls this at height 0, so `node` is a live leaf. The index is borrowed
     // mutably, so no other reference exists.
     let leaf = unsafe { node.leaf_mut() };
     let index = leaf.count_before(&new.boundary);
-    if leaf.len() < LEAF_MAX {
+    if leaf.len() < LEAF_ENTRIES_MAX {
         leaf.insert(index, new.record, new.order);
         return None;
     }
-    let at = if edge.last && index == LEAF_MAX {
-        LEAF_MAX
+    let at = if edge.last && index == LEAF_ENTRIES_MAX {
+        LEAF_ENTRIES_MAX
     } else if edge.first && index == 0 {
         0
     } else {
-        LEAF_MAX / 2
+        LEAF_ENTRIES_MAX / 2
     };
     let right = NodePointer::new_leaf(slabs, Leaf::EMPTY);
     // SAFETY: `right` is a newly allocated leaf, so no other reference to it exists.
     let right_leaf = unsafe { right.leaf_mut() };
     leaf.split_into(at, right_leaf);
-    if index <= at && at < LEAF_MAX {
+    if index <= at && at < LEAF_ENTRIES_MAX {
         leaf.insert(index, new.record, new.order);
     } else {
         right_leaf.insert(index - at, new.record, new.order);
@@ -359,7 +363,7 @@ fn remove_from_subtree(slabs: &mut SlabAllocator, node: NodePointer, height: u8,
 /// # Safety
 /// `inner` must be a live node whose children have height `height`.
 unsafe fn merge_if_underfull(slabs: &mut SlabAllocator, inner: &mut Inner, index: usize, height: u8) {
-    let max = if height == 0 { LEAF_MAX } else { INNER_MAX };
+    let max = if height == 0 { LEAF_ENTRIES_MAX } else { CHILDREN_MAX };
     // SAFETY: the children of a live node are live, and the caller guarantees that they have height `height`.
     let len = |index: usize| unsafe { node_len(inner.nodes()[index], height) };
     if !is_underfull(len(index), max) {

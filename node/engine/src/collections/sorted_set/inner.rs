@@ -9,11 +9,11 @@ use super::record::read_at;
 use crate::memory::SlabAllocator;
 
 /// Maximum number of children of an inner node.
-pub const INNER_MAX: usize = 32;
+pub const CHILDREN_MAX: usize = 32;
 
 /// A node that is less than a quarter full is merged with a sibling, if the result is at most three quarters
 /// full.
-const QUARTER: usize = 4;
+const UNDERFULL_DIVISOR: usize = 4;
 
 /// A child node and the metadata that its parent stores for it.
 #[derive(Clone, Copy)]
@@ -104,7 +104,7 @@ impl NodePointer {
             if height == 0 {
                 let leaf = self.leaf();
                 let first = leaf.entries()[0].record();
-                let order = ScoreKey::of(read_at(first).score);
+                let order = ScoreKey::from_score(read_at(first).score);
                 Child { node: self, count: leaf.len() as u32, first, order }
             } else {
                 let inner = self.inner();
@@ -115,14 +115,14 @@ impl NodePointer {
     }
 }
 
-/// An inner node with 1 to [`INNER_MAX`] ordered children, all of the same height.
+/// An inner node with 1 to [`CHILDREN_MAX`] ordered children, all of the same height.
 #[repr(C)]
 pub struct Inner {
     len: u16,
-    counts: [u32; INNER_MAX],
-    orders: [ScoreKey; INNER_MAX],
-    firsts: [NonNull<u8>; INNER_MAX],
-    nodes: [NodePointer; INNER_MAX],
+    counts: [u32; CHILDREN_MAX],
+    orders: [ScoreKey; CHILDREN_MAX],
+    firsts: [NonNull<u8>; CHILDREN_MAX],
+    nodes: [NodePointer; CHILDREN_MAX],
 }
 
 impl Inner {
@@ -131,10 +131,10 @@ impl Inner {
         let dangling = NonNull::dangling();
         let mut inner = Self {
             len: 0,
-            counts: [0; INNER_MAX],
-            orders: [ScoreKey(0); INNER_MAX],
-            firsts: [dangling; INNER_MAX],
-            nodes: [NodePointer(dangling); INNER_MAX],
+            counts: [0; CHILDREN_MAX],
+            orders: [ScoreKey(0); CHILDREN_MAX],
+            firsts: [dangling; CHILDREN_MAX],
+            nodes: [NodePointer(dangling); CHILDREN_MAX],
         };
         for (index, child) in children.iter().enumerate() {
             inner.insert(index, *child);
@@ -219,7 +219,7 @@ impl Inner {
     /// the first child.
     #[inline]
     pub fn find(&self, boundary: &Boundary<'_>) -> usize {
-        let order = boundary.order();
+        let order = boundary.score_key();
         let begins_before = |index: usize| match order {
             Some(order) if self.orders[index] != order => self.orders[index] < order,
             // SAFETY: each child's first record is in the index, so it is live and not modified while the
@@ -257,10 +257,10 @@ impl Inner {
 
 /// Returns true if a node that uses `len` of its `max` slots should be merged with a sibling.
 pub fn is_underfull(len: usize, max: usize) -> bool {
-    len < max / QUARTER
+    len < max / UNDERFULL_DIVISOR
 }
 
 /// Returns true if two nodes with a combined length of `len` may be merged.
 pub fn can_merge(len: usize, max: usize) -> bool {
-    len <= max - max / QUARTER
+    len <= max - max / UNDERFULL_DIVISOR
 }

@@ -11,7 +11,7 @@ use super::boundary::{Boundary, ScoreKey};
 use super::record::{ScoredMember, read_at};
 
 /// Maximum number of entries in a leaf.
-pub const LEAF_MAX: usize = 64;
+pub const LEAF_ENTRIES_MAX: usize = 64;
 
 const POINTER_BITS: u32 = 48;
 const POINTER_MASK: u64 = (1 << POINTER_BITS) - 1;
@@ -55,19 +55,19 @@ impl Entry {
     }
 }
 
-/// Up to [`LEAF_MAX`] ordered entries. Invariant: all of them point to live records.
+/// Up to [`LEAF_ENTRIES_MAX`] ordered entries. Invariant: all of them point to live records.
 #[repr(C)]
 pub struct Leaf {
     /// The tag scale: `tag = (order - base) >> shift`, saturated to 16 bits.
     base: u64,
     shift: u8,
     len: u16,
-    entries: [Entry; LEAF_MAX],
+    entries: [Entry; LEAF_ENTRIES_MAX],
 }
 
 impl Leaf {
     /// The empty leaf.
-    pub const EMPTY: Leaf = Leaf { base: 0, shift: 48, len: 0, entries: [Entry(0); LEAF_MAX] };
+    pub const EMPTY: Leaf = Leaf { base: 0, shift: 48, len: 0, entries: [Entry(0); LEAF_ENTRIES_MAX] };
 
     /// Returns the entries in order.
     #[inline]
@@ -88,7 +88,7 @@ impl Leaf {
     /// Returns the number of entries before `boundary`.
     #[inline]
     pub fn count_before(&self, boundary: &Boundary<'_>) -> usize {
-        let (low, high) = match boundary.order() {
+        let (low, high) = match boundary.score_key() {
             None => (0, self.len()),
             Some(order) => {
                 let tag = self.tag_of(order);
@@ -108,7 +108,7 @@ impl Leaf {
         self.entries[index] = Entry::new(record, self.tag_of(order));
         self.len += 1;
         // The score range of a small leaf is still unknown, so rescale whenever its length doubles.
-        if len < LEAF_MAX / 2 && (len + 1).is_power_of_two() {
+        if len < LEAF_ENTRIES_MAX / 2 && (len + 1).is_power_of_two() {
             self.rescale();
         }
     }
@@ -147,7 +147,7 @@ impl Leaf {
     }
 
     /// Updates the tag after a score change that does not move the entry.
-    pub fn set_order(&mut self, index: usize, order: ScoreKey) {
+    pub fn set_score_key(&mut self, index: usize, order: ScoreKey) {
         self.entries[index] = Entry::new(self.entries[index].record(), self.tag_of(order));
     }
 
@@ -155,16 +155,16 @@ impl Leaf {
         if let [first, .., last] = self.entries() {
             let (low, high) = (first.tag(), last.tag());
             let coarse = high.saturating_sub(low) < TAG_SPAN_MIN || low == 0 || high == TAG_MAX;
-            if coarse && self.order(0) != self.order(self.len() - 1) {
+            if coarse && self.score_key_at(0) != self.score_key_at(self.len() - 1) {
                 self.rescale();
             }
         }
     }
 
     #[inline]
-    fn order(&self, index: usize) -> ScoreKey {
+    fn score_key_at(&self, index: usize) -> ScoreKey {
         // SAFETY: the records of a leaf are live and are not modified while the leaf is borrowed.
-        ScoreKey::of(unsafe { self.entries()[index].read() }.score)
+        ScoreKey::from_score(unsafe { self.entries()[index].read() }.score)
     }
 
     /// Recomputes the tag scale so that the current scores take about its middle half, leaving space for
@@ -175,8 +175,8 @@ impl Leaf {
         if len == 0 {
             return;
         }
-        let first = self.order(0).0;
-        let span = self.order(len - 1).0 - first;
+        let first = self.score_key_at(0).0;
+        let span = self.score_key_at(len - 1).0 - first;
         if span > 0 {
             self.base = first.saturating_sub(span / 2);
             let used_bits = 64 - span.leading_zeros();
@@ -184,7 +184,7 @@ impl Leaf {
             self.shift = (used_bits + 1).saturating_sub(16) as u8;
         }
         for index in 0..len {
-            self.set_order(index, self.order(index));
+            self.set_score_key(index, self.score_key_at(index));
         }
     }
 }

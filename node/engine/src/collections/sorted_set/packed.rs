@@ -8,13 +8,13 @@ use super::record::ScoredMember;
 use crate::collections::length::{LengthPrefix, read_length};
 
 /// A first byte below this value is itself the score.
-const SMALL_END: u8 = 0xf0;
-const I16: u8 = 0xf0;
-const I32: u8 = 0xf1;
+const INLINE_SCORE_LIMIT: u8 = 0xf0;
+const TAG_I16: u8 = 0xf0;
+const TAG_I32: u8 = 0xf1;
 /// Tag of a 6-byte integer, which is enough for a Unix time in milliseconds.
-const I48: u8 = 0xf2;
-const F32: u8 = 0xf3;
-const F64: u8 = 0xf4;
+const TAG_I48: u8 = 0xf2;
+const TAG_F32: u8 = 0xf3;
+const TAG_F64: u8 = 0xf4;
 
 /// An encoded score, for example to pass to a splice.
 #[derive(Clone, Copy, Debug)]
@@ -30,11 +30,11 @@ impl PackedScore {
         let integer = score as i64;
         // Negative zero equals 0 but must keep its sign, so it is not encoded as an integer.
         if integer as f64 == score && !(integer == 0 && score.is_sign_negative()) {
-            if (0..i64::from(SMALL_END)).contains(&integer) {
+            if (0..i64::from(INLINE_SCORE_LIMIT)).contains(&integer) {
                 packed.bytes[0] = integer as u8;
                 return packed;
             }
-            for (tag, count) in [(I16, 2), (I32, 4), (I48, 6)] {
+            for (tag, count) in [(TAG_I16, 2), (TAG_I32, 4), (TAG_I48, 6)] {
                 let unused_bits = 64 - 8 * count as u32;
                 if integer << unused_bits >> unused_bits == integer {
                     return packed.with_tag(tag, &integer.to_le_bytes()[..count]);
@@ -42,9 +42,9 @@ impl PackedScore {
             }
         }
         if f64::from(score as f32) == score {
-            packed.with_tag(F32, &(score as f32).to_le_bytes())
+            packed.with_tag(TAG_F32, &(score as f32).to_le_bytes())
         } else {
-            packed.with_tag(F64, &score.to_le_bytes())
+            packed.with_tag(TAG_F64, &score.to_le_bytes())
         }
     }
 
@@ -65,19 +65,19 @@ impl PackedScore {
 /// Decodes the score at the start of `bytes`. Returns the score and its encoded size.
 #[inline]
 fn read_score(bytes: &[u8]) -> (f64, usize) {
-    fn number<const N: usize>(bytes: &[u8]) -> [u8; N] {
+    fn payload_bytes<const N: usize>(bytes: &[u8]) -> [u8; N] {
         bytes[1..=N].try_into().expect("the slice has length N")
     }
     match bytes[0] {
-        small @ ..SMALL_END => (f64::from(small), 1),
-        I16 => (f64::from(i16::from_le_bytes(number(bytes))), 3),
-        I32 => (f64::from(i32::from_le_bytes(number(bytes))), 5),
-        I48 => {
-            let [a, b, c, d, e, f] = number(bytes);
+        small @ ..INLINE_SCORE_LIMIT => (f64::from(small), 1),
+        TAG_I16 => (f64::from(i16::from_le_bytes(payload_bytes(bytes))), 3),
+        TAG_I32 => (f64::from(i32::from_le_bytes(payload_bytes(bytes))), 5),
+        TAG_I48 => {
+            let [a, b, c, d, e, f] = payload_bytes(bytes);
             ((i64::from_le_bytes([0, 0, a, b, c, d, e, f]) >> 16) as f64, 7)
         }
-        F32 => (f64::from(f32::from_le_bytes(number(bytes))), 5),
-        _ => (f64::from_le_bytes(number(bytes)), 9),
+        TAG_F32 => (f64::from(f32::from_le_bytes(payload_bytes(bytes))), 5),
+        _ => (f64::from_le_bytes(payload_bytes(bytes)), 9),
     }
 }
 
@@ -129,7 +129,7 @@ pub fn find<'a>(bytes: &'a [u8], member: &[u8]) -> Option<PackedMember<'a>> {
 }
 
 /// Returns the number of members and the length of the longest one.
-pub fn measure(bytes: &[u8]) -> (usize, usize) {
+pub fn count_and_max_length(bytes: &[u8]) -> (usize, usize) {
     members(bytes).fold((0, 0), |(count, longest), found| (count + 1, longest.max(found.scored.member.len())))
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ptr::NonNull;
 
 use crate::collections::Record;
-use crate::collections::length::{length_at, length_bytes, write_length};
+use crate::collections::length::{length_prefix_size, read_length_at, write_length};
 use crate::keyspace::Cell;
 
 const SCORE_BYTES: usize = size_of::<f64>();
@@ -46,13 +46,13 @@ unsafe impl Record for ScoredRecord {
     }
 
     #[inline]
-    fn key<'r>(view: &'r ScoredMember<'_>) -> &'r [u8] {
+    fn read_key<'r>(view: &'r ScoredMember<'_>) -> &'r [u8] {
         view.member
     }
 
     #[inline]
     fn size(view: ScoredMember<'_>) -> usize {
-        SCORE_BYTES + length_bytes(view.member.len()) + view.member.len()
+        SCORE_BYTES + length_prefix_size(view.member.len()) + view.member.len()
     }
 
     #[inline]
@@ -78,7 +78,7 @@ pub unsafe fn read_at<'a>(pointer: NonNull<u8>) -> ScoredMember<'a> {
     unsafe {
         let score = pointer.cast::<f64>().read();
         let start = pointer.add(SCORE_BYTES);
-        let (length, prefix_bytes) = length_at(start);
+        let (length, prefix_bytes) = read_length_at(start);
         let member = std::slice::from_raw_parts(start.add(prefix_bytes).as_ptr(), length);
         ScoredMember { score, member }
     }

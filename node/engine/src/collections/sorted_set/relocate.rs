@@ -9,19 +9,19 @@ use crate::memory::SlabAllocator;
 
 /// Cursor flag for the second phase. When it is set, the other bits are the rank at which to resume in the
 /// index.
-const INDEX_PHASE: u64 = 1 << 63;
+const INDEX_PHASE_FLAG: u64 = 1 << 63;
 /// Number of leaves that one step examines.
 const LEAVES_PER_STEP: usize = 16;
 
 impl SortedSet {
     /// See [`Object::relocate`](crate::collections::Object::relocate).
     pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
-        if cursor & INDEX_PHASE != 0 {
-            let mut rank = (cursor & !INDEX_PHASE) as usize;
+        if cursor & INDEX_PHASE_FLAG != 0 {
+            let mut rank = (cursor & !INDEX_PHASE_FLAG) as usize;
             for _ in 0..LEAVES_PER_STEP {
                 rank = self.index.relocate(slabs, rank)?;
             }
-            return Some(INDEX_PHASE | rank as u64);
+            return Some(INDEX_PHASE_FLAG | rank as u64);
         }
         let index = &mut self.index;
         let next = self.table.relocate(slabs, cursor, |record| {
@@ -32,7 +32,7 @@ impl SortedSet {
                 index.set_record(rank, record);
             }
         });
-        Some(next.unwrap_or(INDEX_PHASE))
+        Some(next.unwrap_or(INDEX_PHASE_FLAG))
     }
 }
 
@@ -64,7 +64,7 @@ impl Index {
     /// Relocates the leaf that holds the record at `rank`, and its ancestors. Returns the rank of the first
     /// record in the next leaf, or `None` after the last leaf.
     fn relocate(&mut self, slabs: &mut SlabAllocator, rank: usize) -> Option<usize> {
-        let mut node = self.root.filter(|_| rank < self.len())?.relocated(slabs);
+        let mut node = self.root.filter(|_| rank < self.len())?.relocate(slabs);
         self.root = Some(node);
         let mut local_rank = rank;
         // SAFETY: the descent passes `height` live inner nodes and ends at a live leaf, and `&mut self` gives
@@ -74,7 +74,7 @@ impl Index {
                 let inner = node.inner_mut();
                 let (index, before) = inner.find_rank(local_rank);
                 let mut child = inner.child(index);
-                child.node = child.node.relocated(slabs);
+                child.node = child.node.relocate(slabs);
                 inner.set(index, child);
                 local_rank -= before;
                 node = child.node;
@@ -87,7 +87,7 @@ impl Index {
 impl NodePointer {
     /// Moves the node if its slab is being drained, and returns its current address. The old pointer must
     /// not be used again.
-    fn relocated(self, slabs: &mut SlabAllocator) -> Self {
+    fn relocate(self, slabs: &mut SlabAllocator) -> Self {
         let mut node = self;
         // SAFETY: the node is a live block of `slabs`. The only pointer to it is in its parent or in
         // `Index::root`, and the caller replaces that pointer with the result.

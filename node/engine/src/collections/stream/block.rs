@@ -11,17 +11,17 @@
 use super::StreamId;
 use super::fields::{Elements, Fields};
 use super::storage::BlockStorage;
-use crate::collections::listpack::{self, FIRST, Listpack};
+use crate::collections::listpack::{self, FIRST_ELEMENT_OFFSET, Listpack};
 use crate::memory::SlabBytes;
 
 const FLAG_DELETED: i64 = 1;
 const FLAG_SAME_NAMES: i64 = 2;
 
 /// The flags and the two parts of the ID.
-const FIXED_ELEMENTS: usize = 3;
+const ENTRY_HEADER_ELEMENTS: usize = 3;
 
 /// Estimated encoding overhead, excluding strings. Used to size the first allocation.
-const ENTRY_BYTES: usize = 12;
+const ENTRY_OVERHEAD_BYTES: usize = 12;
 
 /// A block of entries whose IDs are at least the block's master ID.
 #[derive(Clone, Debug)]
@@ -35,13 +35,13 @@ impl Block {
     /// Creates an empty block with `names` as the field names in its header.
     pub fn new<'n>(names: impl ExactSizeIterator<Item = &'n [u8]> + Clone) -> Self {
         let bytes: usize = names.clone().map(<[u8]>::len).sum();
-        let mut pack = Listpack::with_capacity(2 * bytes + (3 + names.len()) * ENTRY_BYTES);
+        let mut pack = Listpack::with_capacity(2 * bytes + (3 + names.len()) * ENTRY_OVERHEAD_BYTES);
         pack.append(|out| {
-            out.int(0);
-            out.int(0);
-            out.int(names.len() as i64);
-            names.for_each(|name| out.string(name));
-            out.int(0);
+            out.push_int(0);
+            out.push_int(0);
+            out.push_int(names.len() as i64);
+            names.for_each(|name| out.push_string(name));
+            out.push_int(0);
         });
         Self { pack: BlockStorage::Open(pack), live: 0, deleted_count: 0 }
     }
@@ -57,7 +57,7 @@ impl Block {
     }
 
     /// Returns the number of entries, including tombstones.
-    pub fn total(&self) -> u64 {
+    pub fn total_entries(&self) -> u64 {
         self.live + self.deleted_count
     }
 
@@ -89,26 +89,26 @@ impl Block {
         fields: impl ExactSizeIterator<Item = &'w [u8]> + Clone,
     ) {
         let pairs = fields.len() / 2;
-        let same_names = self.has_names(fields.clone().step_by(2));
-        self.pack.open().append(|out| {
-            out.int(if same_names { FLAG_SAME_NAMES } else { 0 });
-            out.int(id.ms.wrapping_sub(master_id.ms) as i64);
-            out.int(id.seq.wrapping_sub(master_id.seq) as i64);
+        let same_names = self.has_same_field_names(fields.clone().step_by(2));
+        self.pack.unseal().append(|out| {
+            out.push_int(if same_names { FLAG_SAME_NAMES } else { 0 });
+            out.push_int(id.ms.wrapping_sub(master_id.ms) as i64);
+            out.push_int(id.seq.wrapping_sub(master_id.seq) as i64);
             if same_names {
-                fields.skip(1).step_by(2).for_each(|value| out.string(value));
-                out.int((FIXED_ELEMENTS + pairs) as i64);
+                fields.skip(1).step_by(2).for_each(|value| out.push_string(value));
+                out.push_int((ENTRY_HEADER_ELEMENTS + pairs) as i64);
             } else {
-                out.int(pairs as i64);
-                fields.for_each(|item| out.string(item));
-                out.int((FIXED_ELEMENTS + 1 + 2 * pairs) as i64);
+                out.push_int(pairs as i64);
+                fields.for_each(|item| out.push_string(item));
+                out.push_int((ENTRY_HEADER_ELEMENTS + 1 + 2 * pairs) as i64);
             }
         });
         self.live += 1;
-        self.pack.set_int(FIRST, self.live as i64);
+        self.pack.set_int(FIRST_ELEMENT_OFFSET, self.live as i64);
     }
 
     /// Returns true if `names` equals the field names in the header.
-    fn has_names<'n>(&self, mut names: impl ExactSizeIterator<Item = &'n [u8]>) -> bool {
+    fn has_same_field_names<'n>(&self, mut names: impl ExactSizeIterator<Item = &'n [u8]>) -> bool {
         let mut header_name = self.header().names(self.bytes());
         header_name.len() == names.len()
             && header_name.all(|header_name| names.next().is_some_and(|name| header_name.matches(name)))
@@ -117,8 +117,8 @@ impl Block {
     /// Parses the block header.
     pub fn header(&self) -> BlockHeader {
         let pack = self.bytes();
-        let deleted_count = listpack::skip(pack, FIRST);
-        let (count, names) = listpack::read_int(pack, listpack::skip(pack, deleted_count));
+        let deleted_count = listpack::next_offset(pack, FIRST_ELEMENT_OFFSET);
+        let (count, names) = listpack::read_int(pack, listpack::next_offset(pack, deleted_count));
         BlockHeader { names, name_count: count as usize }
     }
 
@@ -157,15 +157,15 @@ impl Block {
 
     /// Returns the ID of the last entry, even if it is deleted.
     pub fn last_id(&self, master_id: StreamId) -> StreamId {
-        let at = RawEntry::start_before(self.bytes(), listpack::end(self.bytes()));
+        let at = RawEntry::start_before(self.bytes(), listpack::end_offset(self.bytes()));
         let entry = RawEntry::read(self.bytes(), master_id, self.header(), at);
         entry.expect("a block has at least one entry").id
     }
 
     fn set_counts(&mut self, live: u64, deleted_count: u64) {
         (self.live, self.deleted_count) = (live, deleted_count);
-        self.pack.set_int(FIRST, live as i64);
-        let at = listpack::skip(self.bytes(), FIRST);
+        self.pack.set_int(FIRST_ELEMENT_OFFSET, live as i64);
+        let at = listpack::next_offset(self.bytes(), FIRST_ELEMENT_OFFSET);
         self.pack.set_int(at, deleted_count as i64);
     }
 }
@@ -186,7 +186,7 @@ impl BlockHeader {
     pub fn first_entry_offset(self, pack: &[u8]) -> usize {
         let mut names = self.names(pack);
         names.by_ref().for_each(drop);
-        listpack::skip(pack, names.at)
+        listpack::next_offset(pack, names.at)
     }
 }
 
@@ -223,17 +223,17 @@ impl RawEntry {
         let mut end = body;
         // Skip one extra element: the trailing element count.
         for _ in 0..=elements {
-            end = listpack::skip(pack, end);
+            end = listpack::next_offset(pack, end);
         }
         Some(Self { id, flags, start: at, body, pairs, end })
     }
 
     /// Returns the offset of the entry that ends at `end`.
     pub fn start_before(pack: &[u8], end: usize) -> usize {
-        let mut at = listpack::previous(pack, end);
+        let mut at = listpack::previous_offset(pack, end);
         let (elements, _) = listpack::read_int(pack, at);
         for _ in 0..elements {
-            at = listpack::previous(pack, at);
+            at = listpack::previous_offset(pack, at);
         }
         at
     }
@@ -258,15 +258,15 @@ impl RawEntry {
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Vec<&[u8]> {
+    fn split_args(text: &str) -> Vec<&[u8]> {
         text.split(' ').map(str::as_bytes).collect()
     }
 
     fn append(block: &mut Block, ms: u64, text: &str) {
-        block.append(StreamId::new(10, 5), StreamId::new(ms, 1), words(text).into_iter());
+        block.append(StreamId::new(10, 5), StreamId::new(ms, 1), split_args(text).into_iter());
     }
 
-    fn texts(block: &Block) -> Vec<String> {
+    fn entry_strings(block: &Block) -> Vec<String> {
         let (pack, head) = (block.bytes(), block.header());
         let mut at = head.first_entry_offset(pack);
         let mut texts = Vec::new();
@@ -283,8 +283,8 @@ mod tests {
         texts
     }
 
-    fn sample() -> Block {
-        let mut block = Block::new(words("a b").into_iter());
+    fn sample_block() -> Block {
+        let mut block = Block::new(split_args("a b").into_iter());
         append(&mut block, 10, "a 1 b x");
         append(&mut block, 11, "a 2 b y");
         append(&mut block, 12, "b 3 a z");
@@ -293,9 +293,9 @@ mod tests {
     }
 
     #[test]
-    fn field_names_round_trip_whether_shared_with_the_header_or_not() {
-        let block = sample();
-        assert_eq!(texts(&block), ["10-1 a 1 b x", "11-1 a 2 b y", "12-1 b 3 a z", "13-1 a 4"]);
+    fn shared_and_per_entry_field_names_round_trip() {
+        let block = sample_block();
+        assert_eq!(entry_strings(&block), ["10-1 a 1 b x", "11-1 a 2 b y", "12-1 b 3 a z", "13-1 a 4"]);
         assert_eq!(block.last_id(StreamId::new(10, 5)), StreamId::new(13, 1));
         // The second entry stores only its flags, two ID deltas, two values and its element count.
         let pack = block.bytes();
@@ -307,19 +307,19 @@ mod tests {
 
     #[test]
     fn deleted_entries_remain_as_tombstones() {
-        let mut block = sample();
-        let at = RawEntry::start_before(block.bytes(), listpack::end(block.bytes()));
+        let mut block = sample_block();
+        let at = RawEntry::start_before(block.bytes(), listpack::end_offset(block.bytes()));
         block.delete(at);
         assert_eq!(
             block.delete_from_front(StreamId::new(10, 5), |id, deleted| id.ms == 12 || deleted == 9),
             2
         );
         assert_eq!(
-            texts(&block),
+            entry_strings(&block),
             ["10-1 a 1 b x deleted", "11-1 a 2 b y deleted", "12-1 b 3 a z", "13-1 a 4 deleted"]
         );
-        assert_eq!((block.live(), block.total()), (1, 4));
-        assert_eq!(listpack::read_int(block.bytes(), FIRST).0, 1);
+        assert_eq!((block.live(), block.total_entries()), (1, 4));
+        assert_eq!(listpack::read_int(block.bytes(), FIRST_ELEMENT_OFFSET).0, 1);
         assert_eq!(block.last_id(StreamId::new(10, 5)), StreamId::new(13, 1));
     }
 }

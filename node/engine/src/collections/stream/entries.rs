@@ -79,7 +79,7 @@ impl<'a> Entries<'a> {
         let (master_id, block) = if self.backward { self.blocks.next_back() } else { self.blocks.next() }?;
         let (pack, head) = (block.bytes(), block.header());
         self.first = head.first_entry_offset(pack);
-        self.at = if self.backward { listpack::end(pack) } else { self.first };
+        self.at = if self.backward { listpack::end_offset(pack) } else { self.first };
         self.block = Some((*master_id, pack, head));
         self.block
     }

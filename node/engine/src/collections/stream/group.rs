@@ -23,7 +23,7 @@ pub struct ConsumerKey(u32);
 
 /// The owner of a pending entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub enum PendingOwner {
     /// The entry was released and has no owner. `release_seq` increases in order of release.
     Released { release_seq: u64 },
     Consumer {
@@ -36,7 +36,7 @@ pub enum Holder {
 /// A pending entry: delivered but not yet acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingEntry {
-    pub holder: Holder,
+    pub holder: PendingOwner,
     /// The delivery count.
     pub deliveries: u64,
 }
@@ -45,16 +45,16 @@ impl PendingEntry {
     /// Returns the owning consumer, or `None` if the entry was released.
     pub fn consumer(&self) -> Option<ConsumerKey> {
         match self.holder {
-            Holder::Released { .. } => None,
-            Holder::Consumer { key, .. } => Some(key),
+            PendingOwner::Released { .. } => None,
+            PendingOwner::Consumer { key, .. } => Some(key),
         }
     }
 
     /// Returns the Unix time in milliseconds of the last delivery, or 0 if the entry was released.
     pub fn delivered_ms(&self) -> i64 {
         match self.holder {
-            Holder::Released { .. } => 0,
-            Holder::Consumer { delivered_ms, .. } => delivered_ms,
+            PendingOwner::Released { .. } => 0,
+            PendingOwner::Consumer { delivered_ms, .. } => delivered_ms,
         }
     }
 
@@ -68,8 +68,8 @@ impl PendingEntry {
     /// Returns the sort key for claiming: released entries first, then by last delivery time.
     fn claim_order(&self, id: StreamId) -> ClaimOrder {
         match self.holder {
-            Holder::Released { release_seq } => (false, release_seq as i64, id),
-            Holder::Consumer { delivered_ms, .. } => (true, delivered_ms, id),
+            PendingOwner::Released { release_seq } => (false, release_seq as i64, id),
+            PendingOwner::Consumer { delivered_ms, .. } => (true, delivered_ms, id),
         }
     }
 }
@@ -261,15 +261,17 @@ impl Group {
 
     /// Assigns an entry to `consumer` with a delivery count of 1, replacing any previous owner.
     pub fn deliver(&mut self, id: StreamId, consumer: ConsumerKey, now_ms: i64) {
-        let holder = Holder::Consumer { key: consumer, delivered_ms: now_ms };
-        self.put(id, PendingEntry { holder, deliveries: 1 });
+        let holder = PendingOwner::Consumer { key: consumer, delivered_ms: now_ms };
+        self.put_pending(id, PendingEntry { holder, deliveries: 1 });
     }
 
     /// Records a redelivery of an entry to its current owner.
     pub fn redeliver(&mut self, id: StreamId, now_ms: i64) {
-        if let Some(PendingEntry { holder: Holder::Consumer { key, .. }, deliveries }) = self.pending(id) {
-            let holder = Holder::Consumer { key, delivered_ms: now_ms };
-            self.put(id, PendingEntry { holder, deliveries: increment_deliveries(deliveries) });
+        if let Some(PendingEntry { holder: PendingOwner::Consumer { key, .. }, deliveries }) =
+            self.pending(id)
+        {
+            let holder = PendingOwner::Consumer { key, delivered_ms: now_ms };
+            self.put_pending(id, PendingEntry { holder, deliveries: increment_deliveries(deliveries) });
         }
     }
 
@@ -278,8 +280,8 @@ impl Group {
         let Claim { consumer, delivered_ms, deliveries, keep_delivery_count } = claim;
         let before = self.pending(id).map_or(1, |pending| pending.deliveries);
         let counted = if keep_delivery_count { before } else { increment_deliveries(before) };
-        let holder = Holder::Consumer { key: consumer, delivered_ms };
-        self.put(id, PendingEntry { holder, deliveries: deliveries.unwrap_or(counted) });
+        let holder = PendingOwner::Consumer { key: consumer, delivered_ms };
+        self.put_pending(id, PendingEntry { holder, deliveries: deliveries.unwrap_or(counted) });
     }
 
     /// Releases an entry from its owner. It stays pending, and is claimed before any entry that has an owner.
@@ -287,7 +289,7 @@ impl Group {
     pub fn release(&mut self, id: StreamId, deliveries: u64) {
         let release_seq = self.next_release_seq;
         self.next_release_seq += 1;
-        self.put(id, PendingEntry { holder: Holder::Released { release_seq }, deliveries });
+        self.put_pending(id, PendingEntry { holder: PendingOwner::Released { release_seq }, deliveries });
     }
 
     /// Returns the IDs and delivery counts of the released entries, in order of release.
@@ -300,7 +302,7 @@ impl Group {
     }
 
     /// Iterates over the pending entries in claim order: released entries first, then the longest idle.
-    pub fn by_idleness(&mut self) -> impl Iterator<Item = (StreamId, PendingEntry)> {
+    pub fn pending_in_claim_order(&mut self) -> impl Iterator<Item = (StreamId, PendingEntry)> {
         let pending = &self.pending;
         let ranks = || pending.iter().map(|(id, pending)| pending.claim_order(*id)).collect();
         let by_claim_order = self.by_claim_order.get_or_insert_with(ranks);
@@ -308,7 +310,7 @@ impl Group {
     }
 
     /// Inserts or updates a pending entry, and keeps the claim index and the consumers' PELs consistent.
-    fn put(&mut self, id: StreamId, new: PendingEntry) {
+    fn put_pending(&mut self, id: StreamId, new: PendingEntry) {
         let old = self.pending.insert(id, new);
         if let Some(by_claim_order) = &mut self.by_claim_order {
             if let Some(old) = old {
@@ -342,7 +344,7 @@ impl Group {
     }
 
     /// Returns true if the entry is undelivered or unacknowledged in this group.
-    pub fn needs(&self, id: StreamId) -> bool {
+    pub fn needs_entry(&self, id: StreamId) -> bool {
         id > self.last_id || self.pending.contains_key(&id)
     }
 

@@ -17,7 +17,7 @@ pub struct StreamId {
 pub const ID_TEXT_BYTES_MAX: usize = 41;
 
 /// Longer input is rejected, regardless of its content.
-const PARSED_BYTES_MAX: usize = 127;
+const ID_INPUT_BYTES_MAX: usize = 127;
 
 /// An ID argument, which may be incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl ParsedId {
     /// As in Redis's C parser, a NUL byte ends the input, and a number may have leading whitespace, a sign
     /// and leading zeros.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        if text.len() > PARSED_BYTES_MAX {
+        if text.len() > ID_INPUT_BYTES_MAX {
             return None;
         }
         let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn next_and_previous_carry_across_milliseconds() {
+    fn id_increment_and_decrement_carry_across_milliseconds() {
         assert_eq!(StreamId::new(5, u64::MAX).next(), Some(StreamId::new(6, 0)));
         assert_eq!(StreamId::new(6, 0).previous(), Some(StreamId::new(5, u64::MAX)));
         assert_eq!(StreamId::MAX.next(), None);

@@ -229,7 +229,7 @@ fn fits_in_block(block: &Block, bytes: usize, limits: BlockLimits) -> bool {
         0 => BLOCK_BYTES_MAX,
         limit => limit.min(BLOCK_BYTES_MAX),
     };
-    block.bytes().len() + bytes < bytes_max && (limits.entries == 0 || block.total() < limits.entries)
+    block.bytes().len() + bytes < bytes_max && (limits.entries == 0 || block.total_entries() < limits.entries)
 }
 
 #[cfg(test)]
@@ -240,7 +240,7 @@ mod tests {
     const LIMITS: BlockLimits = BlockLimits { bytes: 4_096, entries: 100 };
 
     #[test]
-    fn freed_blocks_are_returned_to_the_os_despite_a_later_live_allocation() {
+    fn freed_blocks_are_returned_to_the_os_despite_heap_fragmentation() {
         let value = vec![b'x'; 3_000];
         let mut log = Log::default();
         for ms in 1..=30_000 {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn sealed_blocks_support_delete_and_loaded_blocks_support_append() {
+    fn sealed_and_loaded_blocks_can_still_be_modified() {
         let mut log = Log::default();
         let limits = BlockLimits { bytes: 0, entries: 300 };
         let append =
@@ -265,7 +265,12 @@ mod tests {
         (1..=200).for_each(|ms| assert!(log.delete(StreamId::new(ms, 0))));
         let mut loaded = Log { last_id: log.last_id, ..Log::default() };
         for (master_id, block) in &log.blocks {
-            loaded.append_block(*master_id, block.bytes(), block.live(), block.total() - block.live());
+            loaded.append_block(
+                *master_id,
+                block.bytes(),
+                block.live(),
+                block.total_entries() - block.live(),
+            );
         }
         append(&mut loaded, 401).unwrap();
         let ids: Vec<u64> = loaded.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id.ms).collect();

@@ -1,6 +1,6 @@
 //! Deleting and trimming entries that consumer groups still reference (`KEEPREF`, `DELREF`, `ACKED`).
 
-use super::trim::{Trim, TrimResult, TrimThreshold};
+use super::trim::{TrimRequest, TrimResult, TrimThreshold};
 use super::{Stream, StreamId};
 
 /// How deletion treats the references that consumer groups hold to an entry.
@@ -28,7 +28,7 @@ pub struct StreamTrimResult {
 impl Stream {
     /// Returns true if any group has not yet read or acknowledged the entry.
     pub fn is_needed(&self, id: StreamId) -> bool {
-        self.groups.iter().any(|(_, group)| group.needs(id))
+        self.groups.iter().any(|(_, group)| group.needs_entry(id))
     }
 
     /// Removes the entry from all PELs. Calls `on_removed` with the name of each group in which it was pending.
@@ -44,7 +44,7 @@ impl Stream {
     ///
     /// As in Redis, approximate trimming becomes exact with `DELREF` and `ACKED`, because group references
     /// prevent the removal of entire blocks.
-    pub fn trim(&mut self, request: &Trim, references: ReferencePolicy) -> StreamTrimResult {
+    pub fn trim(&mut self, request: &TrimRequest, references: ReferencePolicy) -> StreamTrimResult {
         let mut result = StreamTrimResult::default();
         if references == ReferencePolicy::KeepRef {
             result.trimmed = self.log.trim(request);
@@ -58,7 +58,7 @@ impl Stream {
             first_retained = Some(needed);
         }
         let bound = first_retained.map_or(TrimThreshold::MaxLen(0), TrimThreshold::MinId);
-        result.trimmed = self.log.trim(&Trim { bound, approximate: false, limit: None });
+        result.trimmed = self.log.trim(&TrimRequest { bound, approximate: false, limit: None });
         // As in Redis, trimming does not advance `max_deleted_id`. All groups have already read past these
         // entries.
         let max_deleted_id = self.log.max_deleted_id;
@@ -99,7 +99,7 @@ impl Stream {
 
     /// Returns the entries after `first` that are within the trim threshold and that no group needs. Proceeds
     /// block by block, as Redis does.
-    fn unneeded_after(&self, first: StreamId, request: &Trim) -> Vec<StreamId> {
+    fn unneeded_after(&self, first: StreamId, request: &TrimRequest) -> Vec<StreamId> {
         // Every group has read up to this ID.
         let read_by_all = self.groups.iter().map(|(_, group)| group.last_id).min().unwrap_or(StreamId::MAX);
         let (mut removed, mut unneeded) = (0, Vec::new());

@@ -45,7 +45,7 @@ impl BlockStorage {
 
     /// Returns the listpack for appending, unsealing it if necessary.
     #[inline]
-    pub fn open(&mut self) -> &mut Listpack {
+    pub fn unseal(&mut self) -> &mut Listpack {
         if let Self::Sealed(bytes) = self {
             *self = Self::Open(Listpack::from_bytes(bytes));
         }
@@ -61,7 +61,7 @@ impl BlockStorage {
             Self::Open(pack) => pack.set_int(at, value),
             Self::Sealed(bytes) => {
                 if !listpack::overwrite_int(bytes, at, value) {
-                    self.open().set_int(at, value);
+                    self.unseal().set_int(at, value);
                     self.seal();
                 }
             }

@@ -19,7 +19,7 @@ pub enum TrimThreshold {
 
 /// The parameters of a trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trim {
+pub struct TrimRequest {
     pub bound: TrimThreshold,
     /// `~`: remove only entire blocks, so more entries than requested may remain.
     pub approximate: bool,
@@ -52,9 +52,11 @@ impl Log {
     ///
     /// Visits the index entry of each removed block, and scans the entries of one block. If `MAXLEN` without
     /// a limit keeps less than half of the log, it visits the remaining blocks instead.
-    pub fn trim(&mut self, trim: &Trim) -> TrimResult {
+    pub fn trim(&mut self, trim: &TrimRequest) -> TrimResult {
         let cut = match *trim {
-            Trim { bound: TrimThreshold::MaxLen(length), limit: None, .. } if length < self.len / 2 => {
+            TrimRequest { bound: TrimThreshold::MaxLen(length), limit: None, .. }
+                if length < self.len / 2 =>
+            {
                 self.removable_from_back(length)
             }
             _ => self.removable_from_front(trim),
@@ -72,7 +74,7 @@ impl Log {
 
     /// Returns the first ID that an exact trim retains, or `None` if it retains nothing. A block that would
     /// exceed the limit is retained entirely.
-    pub(super) fn first_retained(&self, trim: &Trim) -> Option<StreamId> {
+    pub(super) fn first_retained(&self, trim: &TrimRequest) -> Option<StreamId> {
         let cut = self.removable_from_front(trim);
         let master_id = cut.next?;
         let exceeds_limit = trim.limit.is_some_and(|limit| cut.len + self.blocks[&master_id].live() > limit);
@@ -91,7 +93,7 @@ impl Log {
     }
 
     /// Finds the blocks to remove entirely, scanning from the front.
-    fn removable_from_front(&self, trim: &Trim) -> BlockPrefix {
+    fn removable_from_front(&self, trim: &TrimRequest) -> BlockPrefix {
         let mut cut = BlockPrefix::default();
         let mut rest = self.blocks.iter().peekable();
         while let Some((master_id, block)) = rest.next() {
@@ -174,7 +176,7 @@ impl Log {
             let Some((_, block)) = self.blocks.pop_first() else { return true };
             self.block_bytes -= block.allocated_bytes();
             self.len -= block.live();
-            *budget = budget.saturating_sub(block.total() as usize);
+            *budget = budget.saturating_sub(block.total_entries() as usize);
         }
         self.blocks.is_empty()
     }

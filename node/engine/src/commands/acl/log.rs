@@ -16,7 +16,7 @@ pub(super) fn log(call: &mut Call<'_>) -> CommandResult {
             call.reply.ok();
             return Ok(());
         }
-        3 => usize::try_from(call.integer(2)?).unwrap_or_default(),
+        3 => usize::try_from(call.parse_integer(2)?).unwrap_or_default(),
         _ => return Err(CommandError::unknown_subcommand_or_arity("ACL", call.args.get(1))),
     };
     let entries = call.server.access.log.entries();

@@ -5,7 +5,7 @@ use crate::clock::random_bytes;
 use crate::command_table::CATEGORY_NAMES;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::resp::until_nul;
+use crate::resp::truncate_at_nul;
 
 /// The default and maximum size of a generated password, in bits.
 const PASSWORD_BITS_DEFAULT: i64 = 256;
@@ -25,8 +25,8 @@ pub(super) fn cat(call: &mut Call<'_>) -> CommandResult {
         _ => return Err(CommandError::unknown_subcommand_or_arity("ACL", call.args.get(1))),
     };
     let Some(category) = find_category(name) else {
-        let quoted = &until_nul(name)[..until_nul(name).len().min(QUOTED_BYTES_MAX)];
-        return Err(CommandError::quoting("ERR Unknown category '", quoted, "'"));
+        let quoted = &truncate_at_nul(name)[..truncate_at_nul(name).len().min(QUOTED_BYTES_MAX)];
+        return Err(CommandError::with_quoted_input("ERR Unknown category '", quoted, "'"));
     };
     let found: Vec<_> =
         call.server.commands.all().filter(|spec| spec.categories().contains(category)).collect();
@@ -39,7 +39,7 @@ pub(super) fn cat(call: &mut Call<'_>) -> CommandResult {
 pub(super) fn dryrun(call: &mut Call<'_>) -> CommandResult {
     let (name, args) = (call.args.get(2), call.args.skip(3));
     let Some(user) = call.server.access.users.get(name) else {
-        return Err(CommandError::quoting("ERR User '", name, "' not found"));
+        return Err(CommandError::with_quoted_input("ERR User '", name, "' not found"));
     };
     let entry = call.server.commands.find(args.get(0));
     let entry = match entry {
@@ -49,7 +49,7 @@ pub(super) fn dryrun(call: &mut Call<'_>) -> CommandResult {
         entry => entry,
     };
     let Some(entry) = entry else {
-        return Err(CommandError::quoting("ERR Command '", args.get(0), "' not found"));
+        return Err(CommandError::with_quoted_input("ERR Command '", args.get(0), "' not found"));
     };
     if !entry.spec.accepts_arg_count(args.len()) {
         return Err(CommandError::wrong_arity(entry.spec.name));
@@ -66,7 +66,7 @@ pub(super) fn dryrun(call: &mut Call<'_>) -> CommandResult {
 pub(super) fn genpass(call: &mut Call<'_>) -> CommandResult {
     let bits = match call.args.len() {
         2 => PASSWORD_BITS_DEFAULT,
-        3 => call.integer(2)?,
+        3 => call.parse_integer(2)?,
         _ => return Err(CommandError::unknown_subcommand_or_arity("ACL", call.args.get(1))),
     };
     if !(1..=PASSWORD_BITS_MAX).contains(&bits) {

@@ -10,7 +10,7 @@ use crate::resp::Reply;
 /// ACL SETUSER username [rule ...]
 pub(super) fn setuser(call: &mut Call<'_>) -> CommandResult {
     let rules: Vec<&[u8]> = call.args.iter_from(3).collect();
-    let user = call.server.access.users.build_user(call.args.get(2), &rules, call.server.acl_basis());
+    let user = call.server.access.users.build_user(call.args.get(2), &rules, call.server.acl_rule_context());
     let user = user.map_err(|error| CommandError::new([b"ERR ", error.as_slice()].concat()))?;
     call.server.access.put_user(&mut call.server.clients, Some(call.session), user);
     call.reply.ok();
@@ -45,9 +45,9 @@ pub(super) fn getuser(call: &mut Call<'_>) -> CommandResult {
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"passwords");
-    reply.array(user.passwords().len());
-    user.passwords().for_each(|hash| reply.bulk(hash.as_bytes()));
-    write_selector(reply, user.root());
+    reply.array(user.password_hashes().len());
+    user.password_hashes().for_each(|hash| reply.bulk(hash.as_bytes()));
+    write_selector(reply, user.root_selector());
     reply.bulk(b"selectors");
     reply.array(user.selectors().len());
     for selector in user.selectors() {

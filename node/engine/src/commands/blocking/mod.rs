@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::call::{Call, CommandResult};
 use super::timeout::Timeout;
 use crate::changes::Wait;
-use crate::clients::{SessionFlags, Waiting, WakeCondition};
+use crate::clients::{SessionFlags, WaitReason, WakeCondition};
 
 impl Call<'_> {
     /// Returns whether the client may block. Commands inside a transaction never block.
@@ -36,7 +36,7 @@ impl Call<'_> {
             return Ok(());
         }
         if self.session.blocked.is_some() {
-            self.session.waiting = Waiting::Keys;
+            self.session.waiting = WaitReason::Keys;
             return Ok(());
         }
         let wait = Wait {
@@ -53,7 +53,7 @@ impl Call<'_> {
 
     /// Returns the state that the command passed to [`Call::block_on_keys`] on its first attempt, or `None`
     /// during the first attempt.
-    pub fn memo(&self) -> Option<&[u64]> {
+    pub fn saved_blocking_state(&self) -> Option<&[u64]> {
         Some(&self.session.blocked.as_ref()?.memo)
     }
 }

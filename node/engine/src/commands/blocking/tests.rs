@@ -28,7 +28,7 @@ fn wait_gone(call: &mut Call<'_>) -> CommandResult {
     let timeout = Timeout::from_seconds(call.args.get(2), call.now)?;
     let key = call.key(1);
     if !call.keys.exists(&key) {
-        let waited = i64::from(call.memo().is_some_and(|memo| memo == [7]));
+        let waited = i64::from(call.saved_blocking_state().is_some_and(|memo| memo == [7]));
         call.reply.integer(waited);
         return Ok(());
     }
@@ -86,7 +86,7 @@ fn blocked_clients_are_served_in_fifo_order_before_the_next_command() {
     let received = [&mut first, &mut second, &mut third].map(TestClient::received);
     assert_eq!(received, ["$3\r\none\r\n+PONG\r\n", "$3\r\ntwo\r\n", "$5\r\nthree\r\n"]);
     assert_eq!((host.core.server.blocking.clients_len(), host.core.server.blocking.keys_len()), (0, 0));
-    assert!(!host.core.server.changes.are_wanted());
+    assert!(!host.core.server.changes.has_consumers());
 }
 
 #[test]
@@ -108,13 +108,13 @@ fn blocked_clients_are_served_only_after_exec_completes() {
 }
 
 #[test]
-fn block_times_out_at_its_deadline_not_at_the_next_tick() {
+fn blocked_client_times_out_at_its_deadline_not_at_the_next_tick() {
     let mut host = TestServer::standalone();
     let [mut long, mut short] = connect(&mut host);
     host.run(&mut long, "WAITGETDEL k 60");
     let start_us = crate::clock::monotonic_us();
     host.run(&mut short, "WAITGETDEL k 0.01\nPING");
-    assert_eq!(host.wait_for(&mut short), "*-1\r\n+PONG\r\n");
+    assert_eq!(host.wait_for_output(&mut short), "*-1\r\n+PONG\r\n");
     let waited_us = crate::clock::monotonic_us() - start_us;
     assert!(waited_us >= 10_000, "{waited_us} us");
     assert_eq!((long.received(), host.core.server.blocking.clients_len()), (String::new(), 1));
@@ -152,13 +152,13 @@ fn key_removal_wakes_only_clients_that_wait_for_removal() {
         host.run(&mut writer, end);
         // Active expiry finds the expired key on the next tick.
         let answer = gone.received();
-        let answer = if answer.is_empty() { host.wait_for(&mut gone) } else { answer };
+        let answer = if answer.is_empty() { host.wait_for_output(&mut gone) } else { answer };
         assert_eq!((answer.as_str(), filled.received().as_str()), (":1\r\n", ""), "{end}");
     }
 }
 
 #[test]
-fn expired_key_does_not_wake_blocked_clients_and_is_removed_lazily() {
+fn expired_key_does_not_wake_blocked_clients() {
     let mut host = TestServer::standalone();
     host.core.server.config.enable_debug_command = crate::config::DebugAccess::Enabled;
     host.core.server.housekeeping.active_expiry = false;
@@ -180,7 +180,7 @@ fn blocking_command_delayed_by_client_pause_still_times_out() {
     host.run(&mut waiting, "WAITGETDEL k 0.001");
     assert!(host.run(&mut other, "INFO clients").contains("\r\nblocked_clients:1\r\n"));
     host.run(&mut other, "CLIENT UNPAUSE");
-    assert_eq!(host.wait_for(&mut waiting), "*-1\r\n");
+    assert_eq!(host.wait_for_output(&mut waiting), "*-1\r\n");
 }
 
 #[test]
@@ -209,12 +209,12 @@ fn unblocking_ten_thousand_clients_leaves_no_state_behind() {
     // Unblock the clients one by one, in random order.
     let mut rng = Rng::from_seed(1);
     while !sessions.is_empty() {
-        let mut session = sessions.swap_remove(rng.below(sessions.len() as u64) as usize);
+        let mut session = sessions.swap_remove(rng.next_below(sessions.len() as u64) as usize);
         node.core.server.blocking.unblock(&mut node.core.server.changes, &mut session);
     }
     let blocking = &node.core.server.blocking;
     assert_eq!((blocking.clients_len(), blocking.keys_len(), blocking.wake_on_delete_keys_len()), (0, 0, 0));
-    assert_eq!((blocking.next_deadline_us(), node.core.server.changes.are_wanted()), (None, false));
+    assert_eq!((blocking.next_deadline_us(), node.core.server.changes.has_consumers()), (None, false));
 }
 
 #[test]
@@ -225,10 +225,10 @@ fn killed_or_disconnected_clients_are_no_longer_blocked() {
     for wire in &mut waiting {
         wire.send("WAITGETDEL k 0");
     }
-    host.turn();
+    host.run_until_idle();
     assert_eq!(host.core.server.blocking.clients_len(), 100);
     waiting.truncate(50);
-    host.turn();
+    host.run_until_idle();
     assert_eq!(host.core.server.blocking.clients_len(), 50);
     assert_eq!(
         host.run(&mut killer, "CLIENT KILL TYPE normal SKIPME yes\nSET k v\nGET k"),
@@ -240,15 +240,15 @@ fn killed_or_disconnected_clients_are_no_longer_blocked() {
 
 #[test]
 fn mass_client_kill_closes_connections_in_batches() {
-    const WAITING: usize = 400;
+    const BLOCKED_CLIENT_COUNT: usize = 400;
     let mut host = TestServer::standalone();
-    let mut waiting: Vec<TestClient> = (0..WAITING).map(|_| host.connect()).collect();
+    let mut waiting: Vec<TestClient> = (0..BLOCKED_CLIENT_COUNT).map(|_| host.connect()).collect();
     let mut killer = host.connect();
     for wire in &mut waiting {
         wire.send("WAITGETDEL k 0");
     }
-    while host.core.server.blocking.clients_len() < WAITING {
-        host.turn();
+    while host.core.server.blocking.clients_len() < BLOCKED_CLIENT_COUNT {
+        host.run_until_idle();
     }
     // Run each command in a separate event-loop step.
     let mut run = |host: &mut TestServer, line: &str| {
@@ -257,11 +257,11 @@ fn mass_client_kill_closes_connections_in_batches() {
         killer.received()
     };
     let killed = run(&mut host, "CLIENT KILL TYPE normal SKIPME yes");
-    assert_eq!(killed, format!(":{WAITING}\r\n"));
+    assert_eq!(killed, format!(":{BLOCKED_CLIENT_COUNT}\r\n"));
     assert_eq!(run(&mut host, "SET k v"), "+OK\r\n");
     // Killed clients consume no keys, have no further commands executed and do not delay other clients.
     let mut remaining = host.core.server.clients.len();
-    assert!(remaining > WAITING / 2, "only {remaining} clients are still open");
+    assert!(remaining > BLOCKED_CLIENT_COUNT / 2, "only {remaining} clients are still open");
     assert_eq!(host.core.server.blocking.clients_len(), 0);
     for wire in waiting.iter_mut().rev().take(10) {
         wire.send("SET k w");

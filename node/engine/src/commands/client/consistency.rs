@@ -12,13 +12,13 @@ pub(super) fn consistency(call: &mut Call<'_>) -> CommandResult {
     call.session.ack_replicas = if acknowledged {
         let replicas = match call.args.len() {
             3 => call.server.config.replication.ack_replicas,
-            _ => call.integer(3)?,
+            _ => call.parse_integer(3)?,
         };
         let replicas = u8::try_from(replicas).ok().filter(|replicas| *replicas > 0);
         let replicas =
             replicas.ok_or(CommandError::from_static("ERR numreplicas must be between 1 and 255"))?;
         call.server.replication.keeps_stream = true;
-        call.server.begin_backlog(call.keys.keyspace);
+        call.server.create_backlog(call.keys.keyspace);
         Some(replicas)
     } else if call.is_keyword(2, "EVENTUAL") {
         Some(0)

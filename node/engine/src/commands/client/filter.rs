@@ -4,7 +4,7 @@ use crate::clients::{ClientKind, Session, SessionFlags, host_of};
 use crate::clock::Now;
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
-use crate::resp::{parse_i64, until_nul};
+use crate::resp::{parse_i64, truncate_at_nul};
 
 /// The valid client flag letters, including those that only Valkey sets.
 const FLAG_LETTERS: &[u8] = b"ABEIMNOPRSTUbcdeirtux";
@@ -110,8 +110,9 @@ impl<'a> ClientFilter<'a> {
 impl Condition<'_> {
     fn matches(&self, session: &Session, now: Now) -> bool {
         // Compare as C strings, as Redis does. An unset attribute matches nothing.
-        let equals =
-            |given: &[u8], expected: &[u8]| !given.is_empty() && until_nul(given) == until_nul(expected);
+        let equals = |given: &[u8], expected: &[u8]| {
+            !given.is_empty() && truncate_at_nul(given) == truncate_at_nul(expected)
+        };
         let seconds_since = |then_us: u64| now.monotonic_us.saturating_sub(then_us) / 1_000_000;
         match self {
             Self::Ids(ids) => ids.contains(&session.id),
@@ -122,14 +123,14 @@ impl Condition<'_> {
             Self::Host(host) => equals(host_of(&session.address).as_bytes(), host),
             Self::Flags(letters) => {
                 let client_flags = session.flag_letters();
-                until_nul(letters).iter().all(|letter| client_flags.as_bytes().contains(letter))
+                truncate_at_nul(letters).iter().all(|letter| client_flags.as_bytes().contains(letter))
             }
             Self::Name(name) => equals(&session.name, name),
             Self::LibName(name) => equals(&session.lib_name, name),
             Self::LibVersion(version) => equals(&session.lib_version, version),
             Self::Db(db) => session.db == *db,
             Self::Capa(letters) => {
-                until_nul(letters).is_empty() || session.flags.contains(SessionFlags::CAPA_REDIRECT)
+                truncate_at_nul(letters).is_empty() || session.flags.contains(SessionFlags::CAPA_REDIRECT)
             }
             Self::Age(seconds) => seconds_since(session.created.monotonic_us) >= *seconds,
             Self::Idle(seconds) => seconds_since(session.last_used_us) >= *seconds,
@@ -158,13 +159,13 @@ fn parse_condition<'a>(
     };
     Ok(match filter {
         b"TYPE" => {
-            let kind = std::str::from_utf8(until_nul(value)).ok().and_then(ClientKind::from_name);
+            let kind = std::str::from_utf8(truncate_at_nul(value)).ok().and_then(ClientKind::from_name);
             Condition::Kind(
-                kind.ok_or_else(|| CommandError::quoting("ERR Unknown client type '", value, "'"))?,
+                kind.ok_or_else(|| CommandError::with_quoted_input("ERR Unknown client type '", value, "'"))?,
             )
         }
         b"USER" if call.server.access.users.get(value).is_some() => Condition::User(value),
-        b"USER" => return Err(CommandError::quoting("ERR No such user '", value, "'")),
+        b"USER" => return Err(CommandError::with_quoted_input("ERR No such user '", value, "'")),
         b"ADDR" => Condition::Address(value),
         b"LADDR" => Condition::LocalAddress(value),
         b"IP" => Condition::Host(value),
@@ -197,10 +198,14 @@ fn check_letters<'a>(
     kind: &str,
     filter_name: &str,
 ) -> Result<&'a [u8], CommandError> {
-    if until_nul(value).iter().all(|letter| letters.contains(letter)) {
+    if truncate_at_nul(value).iter().all(|letter| letters.contains(letter)) {
         return Ok(value);
     }
-    Err(CommandError::quoting(&format!("ERR Unknown {kind} found in the {filter_name} filter: "), value, ""))
+    Err(CommandError::with_quoted_input(
+        &format!("ERR Unknown {kind} found in the {filter_name} filter: "),
+        value,
+        "",
+    ))
 }
 
 fn parse_database(call: &Call<'_>, value: &[u8], name: &str) -> Result<usize, CommandError> {

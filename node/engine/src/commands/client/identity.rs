@@ -3,11 +3,11 @@
 use crate::clients::SessionFlags;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::resp::until_nul;
+use crate::resp::truncate_at_nul;
 
 /// Returns whether `text` is safe to print in CLIENT LIST: printable ASCII without spaces.
 fn is_printable(text: &[u8]) -> bool {
-    until_nul(text).iter().all(u8::is_ascii_graphic)
+    truncate_at_nul(text).iter().all(u8::is_ascii_graphic)
 }
 
 /// Validates a client name.
@@ -51,11 +51,11 @@ pub(super) fn setinfo(call: &mut Call<'_>) -> CommandResult {
     } else if call.is_keyword(2, "LIB-VER") {
         &mut call.session.lib_version
     } else {
-        return Err(CommandError::quoting("ERR Unrecognized option '", option, "'"));
+        return Err(CommandError::with_quoted_input("ERR Unrecognized option '", option, "'"));
     };
     if !is_printable(value) {
         let reason = " cannot contain spaces, newlines or special characters.";
-        return Err(CommandError::quoting("ERR ", option, reason));
+        return Err(CommandError::with_quoted_input("ERR ", option, reason));
     }
     *field = value.to_vec();
     call.reply.ok();
@@ -76,7 +76,7 @@ pub(super) fn capa(call: &mut Call<'_>) -> CommandResult {
 mod tests {
     use crate::testing::Node;
 
-    const NOT_PRINTABLE: &str = "cannot contain spaces, newlines or special characters.\r\n";
+    const NOT_PRINTABLE_ERROR: &str = "cannot contain spaces, newlines or special characters.\r\n";
 
     #[test]
     fn client_name_must_be_printable_without_spaces() {
@@ -85,8 +85,8 @@ mod tests {
             ("CLIENT GETNAME", "$-1\r\n"),
             ("CLIENT SETNAME !worker~", "+OK\r\n"),
             ("CLIENT GETNAME", "$8\r\n!worker~\r\n"),
-            ("CLIENT SETNAME a\nb", &format!("-ERR Client names {NOT_PRINTABLE}")),
-            ("CLIENT SETNAME caf\u{e9}", &format!("-ERR Client names {NOT_PRINTABLE}")),
+            ("CLIENT SETNAME a\nb", &format!("-ERR Client names {NOT_PRINTABLE_ERROR}")),
+            ("CLIENT SETNAME caf\u{e9}", &format!("-ERR Client names {NOT_PRINTABLE_ERROR}")),
             ("CLIENT GETNAME", "$8\r\n!worker~\r\n"),
             ("CLIENT SETNAME ", "+OK\r\n"),
             ("CLIENT GETNAME", "$-1\r\n"),
@@ -99,7 +99,7 @@ mod tests {
         node.expect(&[
             ("CLIENT SETINFO lib-name x", "+OK\r\n"),
             ("CLIENT SETINFO LIB-VER 1.0", "+OK\r\n"),
-            ("CLIENT SETINFO Lib-Ver 1\t0", &format!("-ERR Lib-Ver {NOT_PRINTABLE}")),
+            ("CLIENT SETINFO Lib-Ver 1\t0", &format!("-ERR Lib-Ver {NOT_PRINTABLE_ERROR}")),
             ("CLIENT SETINFO age 7", "-ERR Unrecognized option 'age'\r\n"),
         ]);
         assert_eq!(

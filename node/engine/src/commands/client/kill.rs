@@ -46,9 +46,9 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn kill_counts_each_client_once_and_skips_the_caller_by_default() {
+    fn client_kill_counts_each_client_once_and_skips_the_caller() {
         let mut node = Node::standalone();
-        let _sockets = node.connect_others(3);
+        let _sockets = node.connect_extra_clients(3);
         node.expect(&[
             ("CLIENT KILL ID 2 3", ":2\r\n"),
             ("CLIENT KILL ID 2 3", ":0\r\n"),

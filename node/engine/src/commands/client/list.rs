@@ -8,7 +8,7 @@ use crate::commands::call::{Call, CommandResult};
 /// CLIENT INFO
 pub(super) fn info(call: &mut Call<'_>) -> CommandResult {
     let mut lines = Vec::new();
-    caller_line(call).write(call.now, &mut lines);
+    caller_info(call).write(call.now, &mut lines);
     call.reply.verbatim(&lines);
     Ok(())
 }
@@ -25,10 +25,10 @@ pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
         .others()
         .filter(|client| !client.session.flags.contains(SessionFlags::KILLED))
         .filter(|client| filter.matches(&client.session, false, call.now))
-        .map(ClientInfo::other)
+        .map(ClientInfo::for_other_client)
         .collect();
     if filter.matches(call.session, true, call.now) {
-        clients.push(caller_line(call));
+        clients.push(caller_info(call));
     }
     clients.sort_unstable_by_key(|clients| clients.session.id);
     let mut lines = Vec::new();
@@ -40,8 +40,8 @@ pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Returns the line for the calling client.
-fn caller_line<'a>(call: &'a Call<'_>) -> ClientInfo<'a> {
-    ClientInfo::running(call.session, call.spec, call.args, call.reply)
+fn caller_info<'a>(call: &'a Call<'_>) -> ClientInfo<'a> {
+    ClientInfo::for_running_client(call.session, call.spec, call.args, call.reply)
 }
 
 #[cfg(test)]
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn client_list_is_sorted_by_id_and_applies_all_filters() {
         let mut node = Node::standalone();
-        let _sockets = node.connect_others(3);
+        let _sockets = node.connect_extra_clients(3);
         node.run("CLIENT SETNAME me");
         let cases: &[(&str, &[&str])] = &[
             ("CLIENT LIST", &["id=1", "id=2", "id=3", "id=4"]),

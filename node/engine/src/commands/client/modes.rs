@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn on_off_subcommands_set_and_clear_session_flags() {
+    fn on_off_subcommands_toggle_session_flags() {
         let mut node = Node::standalone();
         node.expect(&[
             ("CLIENT NO-EVICT ON", "+OK\r\n"),

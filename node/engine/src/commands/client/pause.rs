@@ -53,7 +53,7 @@ pub(super) fn unblock(call: &mut Call<'_>) -> CommandResult {
         }
         _ => UnblockReason::TimedOut,
     };
-    let id = call.integer(2)?;
+    let id = call.parse_integer(2)?;
     let released = u64::try_from(id).is_ok_and(|id| call.server.unblock_client(id, release));
     call.reply.integer(i64::from(released));
     Ok(())
@@ -61,11 +61,11 @@ pub(super) fn unblock(call: &mut Call<'_>) -> CommandResult {
 
 #[cfg(test)]
 mod tests {
-    use crate::clients::{ClientPause, Waiting};
+    use crate::clients::{ClientPause, WaitReason};
     use crate::testing::{Node, TestServer};
 
     #[test]
-    fn paused_clients_count_as_blocked_and_expiry_is_suspended() {
+    fn client_pause_marks_clients_blocked_and_suspends_expiry() {
         let mut host = TestServer::standalone();
         let (mut admin, mut writer) = (host.connect(), host.connect());
         host.run(&mut admin, "SET k v PX 1");
@@ -83,10 +83,10 @@ mod tests {
     }
 
     #[test]
-    fn pause_write_blocks_only_writes_and_pause_all_blocks_reads_too() {
+    fn pause_mode_determines_which_commands_block() {
         let mut node = Node::standalone();
         node.expect(&[("CLIENT PAUSE 100 write", "+OK\r\n"), ("GET k", "$-1\r\n"), ("SET k v", "")]);
-        assert_eq!(node.session.waiting, Waiting::Pause);
+        assert_eq!(node.session.waiting, WaitReason::Pause);
         node.expect(&[("CLIENT UNPAUSE", "+OK\r\n"), ("SET k v", "+OK\r\n")]);
         node.expect(&[("CLIENT PAUSE 100", "+OK\r\n"), ("GET k", "")]);
         node.advance_ms(100);

@@ -3,17 +3,17 @@
 use crate::clients::{ClientTracking, Redirection, SessionFlags, TrackingMode};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::resp::{Args, until_nul};
+use crate::resp::{Args, truncate_at_nul};
 
-const CANNOT_SWITCH_BCAST: CommandError = CommandError::from_static(
+const BCAST_SWITCH_ERROR: CommandError = CommandError::from_static(
     "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a \
      different mode.",
 );
-const CANNOT_SWITCH_OPT_MODE: CommandError = CommandError::from_static(
+const OPT_MODE_SWITCH_ERROR: CommandError = CommandError::from_static(
     "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a \
      different mode.",
 );
-const NOT_CACHING: CommandError = CommandError::from_static(
+const CACHING_NOT_ALLOWED_ERROR: CommandError = CommandError::from_static(
     "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
 );
 
@@ -68,7 +68,7 @@ impl<'a> Options<'a> {
             return Err(CommandError::from_static("ERR PREFIX option requires BCAST mode to be enabled"));
         }
         if existing.is_some_and(|existing| (existing.mode == TrackingMode::Broadcast) != self.broadcast) {
-            return Err(CANNOT_SWITCH_BCAST);
+            return Err(BCAST_SWITCH_ERROR);
         }
         let mode = match (self.broadcast, self.opt_in, self.opt_out) {
             (true, false, false) => TrackingMode::Broadcast,
@@ -86,7 +86,7 @@ impl<'a> Options<'a> {
         };
         match (existing.map(|existing| existing.mode), mode) {
             (Some(TrackingMode::OptIn), TrackingMode::OptOut)
-            | (Some(TrackingMode::OptOut), TrackingMode::OptIn) => Err(CANNOT_SWITCH_OPT_MODE),
+            | (Some(TrackingMode::OptOut), TrackingMode::OptIn) => Err(OPT_MODE_SWITCH_ERROR),
             _ => Ok(mode),
         }
     }
@@ -101,11 +101,11 @@ impl<'a> Options<'a> {
                 return Err(CommandError::new(
                     [
                         b"ERR Prefix '",
-                        until_nul(prefix),
+                        truncate_at_nul(prefix),
                         b"' overlaps with ",
                         which.as_bytes(),
                         b" prefix '",
-                        until_nul(other),
+                        truncate_at_nul(other),
                         b"'. Prefixes for a single client must not overlap.",
                     ]
                     .concat(),
@@ -118,7 +118,7 @@ impl<'a> Options<'a> {
 
 /// Looks up the REDIRECT target: the client that will receive the invalidation messages.
 fn find_redirect_target(call: &Call<'_>, index: usize) -> Result<Redirection, CommandError> {
-    let id = call.integer(index)?;
+    let id = call.parse_integer(index)?;
     let others = call.server.clients.others().map(|client| &client.session);
     std::iter::once(&*call.session)
         .chain(others)
@@ -165,7 +165,7 @@ pub(super) fn tracking(call: &mut Call<'_>) -> CommandResult {
 /// CLIENT CACHING (YES | NO)
 pub(super) fn caching(call: &mut Call<'_>) -> CommandResult {
     let (yes, no) = (call.is_keyword(2, "YES"), call.is_keyword(2, "NO"));
-    let tracking = call.session.tracking.as_mut().ok_or(NOT_CACHING)?;
+    let tracking = call.session.tracking.as_mut().ok_or(CACHING_NOT_ALLOWED_ERROR)?;
     if yes && tracking.mode != TrackingMode::OptIn {
         return Err(CommandError::from_static(
             "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
@@ -216,7 +216,7 @@ pub(super) fn trackinginfo(call: &mut Call<'_>) -> CommandResult {
             if tracking.no_loop {
                 flags.push("noloop");
             }
-            if call.server.tracking.is_broken(tracking.id) {
+            if call.server.tracking.is_redirect_broken(tracking.id) {
                 flags.push("broken_redirect");
             }
         }

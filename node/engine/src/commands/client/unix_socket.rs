@@ -45,7 +45,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn unix_socket_is_reported_only_to_local_clients() {
+    fn unix_socket_path_is_reported_only_to_local_clients() {
         let mut node = Node::standalone();
         assert_eq!(node.run("CLIENT UNIXSOCKET"), "$-1\r\n");
         node.core.server.config.unixsocket = "/tmp/a.sock".to_owned();

@@ -1,6 +1,6 @@
 //! CLUSTER FLUSHSLOT.
 
-use super::slot_stats::slot;
+use super::slot_stats::parse_slot;
 use super::{require_cluster_mode, row};
 use crate::command_table::{Category, CommandError, Flags};
 use crate::commands::Command;
@@ -17,7 +17,7 @@ const BATCH_KEYS: usize = 1_000;
 /// for long.
 fn flushslot(call: &mut Call<'_>) -> CommandResult {
     require_cluster_mode(call)?;
-    let slot = slot(call, 2)?;
+    let slot = parse_slot(call, 2)?;
     match call.args.len() {
         3 => {}
         4 if call.is_keyword(3, "ASYNC") || call.is_keyword(3, "SYNC") => {}
@@ -54,7 +54,7 @@ fn remove_batch(call: &mut Call<'_>, slot: SlotIndex) -> bool {
 pub(super) const ROW: Command = row("cluster|flushslot", -3, flushslot, FLAGS)
     .with_categories(Category::KEYSPACE)
     .usage("slot [ASYNC | SYNC]")
-    .about("9.0.0", "Delete all keys in a slot.");
+    .with_docs("9.0.0", "Delete all keys in a slot.");
 
 #[cfg(test)]
 mod tests {

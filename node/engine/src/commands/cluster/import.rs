@@ -1,7 +1,7 @@
 //! CLUSTER IMPORTLINK: the receiving side of a slot migration between nodes.
 
 use super::require_cluster_mode;
-use crate::clients::{SessionFlags, Waiting};
+use crate::clients::{SessionFlags, WaitReason};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::stream;
@@ -25,10 +25,10 @@ pub(super) fn importlink(call: &mut Call<'_>) -> CommandResult {
     }
     match call.args.get(2).to_ascii_uppercase().as_slice() {
         b"SLOTS" => accept_slots(call),
-        b"USED" => set_access(call),
+        b"USED" => set_idle_or_frequency(call),
         b"SEEN" => stream::set_consumer_times(call),
         b"MARK" => {
-            call.reply.integer(call.integer(3)?);
+            call.reply.integer(call.parse_integer(3)?);
             if call.server.config.replication.consistency == Consistency::Eventual {
                 call.session.ack_replicas =
                     Some(call.server.replication.has_cluster_replicas(&call.server.clients).into());
@@ -69,16 +69,16 @@ fn accept_slots(call: &mut Call<'_>) -> CommandResult {
         )
     };
     if !accepted.map_err(CommandError::from_static)? {
-        call.server.snapshots.wait(call.session.key);
-        call.session.waiting = Waiting::Snapshot;
+        call.server.snapshots.add_waiter(call.session.key);
+        call.session.waiting = WaitReason::Snapshot;
     }
     Ok(())
 }
 
-fn set_access(call: &mut Call<'_>) -> CommandResult {
+fn set_idle_or_frequency(call: &mut Call<'_>) -> CommandResult {
     let is_frequency = call.is_keyword(3, "FREQ");
     for index in (4..call.args.len()).step_by(2) {
-        let value = u64::try_from(call.integer(index)?).unwrap_or_default();
+        let value = u64::try_from(call.parse_integer(index)?).unwrap_or_default();
         let key = call.key(index + 1);
         let (idle_s, frequency) =
             if is_frequency { (None, Some(value.min(255) as u8)) } else { (Some(value), None) };

@@ -1,6 +1,6 @@
 //! READONLY, READWRITE and ASKING: connection flags that control cluster redirects.
 
-use super::{LOADING_STALE, require_cluster_mode, row};
+use super::{LOADING_STALE_FLAGS, require_cluster_mode, row};
 use crate::clients::SessionFlags;
 use crate::command_table::{Category, Flags};
 use crate::commands::Command;
@@ -29,15 +29,15 @@ fn asking(call: &mut Call<'_>) -> CommandResult {
 }
 
 pub(super) const TABLE: &[Command] = &[
-    row("readonly", 1, readonly, LOADING_STALE.union(Flags::FAST))
+    row("readonly", 1, readonly, LOADING_STALE_FLAGS.union(Flags::FAST))
         .with_categories(Category::CONNECTION)
-        .about("3.0.0", "Allow this connection to read from a replica."),
-    row("readwrite", 1, readwrite, LOADING_STALE.union(Flags::FAST))
+        .with_docs("3.0.0", "Allow this connection to read from a replica."),
+    row("readwrite", 1, readwrite, LOADING_STALE_FLAGS.union(Flags::FAST))
         .with_categories(Category::CONNECTION)
-        .about("3.0.0", "Turn off READONLY for this connection."),
+        .with_docs("3.0.0", "Turn off READONLY for this connection."),
     row("asking", 1, asking, Flags::FAST)
         .with_categories(Category::CONNECTION)
-        .about("3.0.0", "Let the next command use a slot that is being imported."),
+        .with_docs("3.0.0", "Let the next command use a slot that is being imported."),
 ];
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use super::require_cluster_mode;
 use super::slot_tag::slot_tag;
-use crate::command_table::{Category, CommandError, Flags, Group, InvalidKeys, KeyFlags, KeySpec};
+use crate::command_table::{Category, CommandError, Flags, Group, InvalidKeysError, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::generic::scan::reply_scan_batch;
@@ -17,13 +17,14 @@ use crate::slot::{SLOT_COUNT, SlotIndex, key_slot, pattern_slot};
 /// The cursor that starts and ends a scan.
 const ZERO_CURSOR: &[u8] = b"0";
 
-const INVALID_CURSOR: CommandError = CommandError::from_static("ERR Invalid cursor");
+const INVALID_CURSOR_ERROR: CommandError = CommandError::from_static("ERR Invalid cursor");
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
 fn clusterscan(call: &mut Call<'_>) -> CommandResult {
     require_cluster_mode(call)?;
     let text = call.args.get(1);
-    let cursor = if text == ZERO_CURSOR { None } else { Some(Cursor::parse(text).ok_or(INVALID_CURSOR)?) };
+    let cursor =
+        if text == ZERO_CURSOR { None } else { Some(Cursor::parse(text).ok_or(INVALID_CURSOR_ERROR)?) };
     let options = ScanOptions::parse(call.args, 2, ScanTarget::Slots)?;
     let match_slot = options.pattern.and_then(pattern_slot);
     let Some(cursor) = cursor else {
@@ -96,7 +97,7 @@ fn reply_empty_page(call: &mut Call<'_>, next: Option<SlotIndex>) {
 /// Returns the fingerprint of this node's scan positions. Tables are ordered by hash, and each process has
 /// its own hash seed.
 fn fingerprint(call: &Call<'_>) -> String {
-    format!("{:08x}", call.keys.key(b"").hash as u32)
+    format!("{:08x}", call.keys.hash_key(b"").hash as u32)
 }
 
 /// Returns the last slot of the contiguous range that starts at `first` and belongs to this shard.
@@ -106,7 +107,7 @@ fn last_contiguous_slot(call: &Call<'_>, first: SlotIndex) -> SlotIndex {
 }
 
 /// Returns the cursor as the routing key. The initial cursor has none, so any node accepts it.
-fn routing_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+fn routing_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     let is_routed = args.len() > 1 && args.get(1) != ZERO_CURSOR;
     Ok(if is_routed { vec![(1, KeyFlags::NOT_KEY)] } else { Vec::new() })
 }
@@ -119,7 +120,7 @@ pub(super) const TABLE: &[Command] = &[Command::new("clusterscan", -2, Group::Cl
     .first_key_varies()
     .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
     .usage("cursor [MATCH match-pattern] [COUNT count] [TYPE type] [SLOT slot]")
-    .about(
+    .with_docs(
         "9.1.0",
         "Iterate over the keys of the whole cluster. The returned cursor may route to another node.",
     )];
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn cursor_routes_to_its_slot_and_hash_tag_patterns_skip_other_slots() {
+    fn cluster_scan_is_routed_by_cursor_slot_or_pattern_hash_tag() {
         let mut node = node();
         node.run("SET {a}1 v");
         node.expect(&[

@@ -2,16 +2,16 @@
 
 use std::cmp::Reverse;
 
-use super::{LOADING_STALE, require_cluster_mode, row};
+use super::{LOADING_STALE_FLAGS, require_cluster_mode, row};
 use crate::command_table::CommandError;
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::parse_i64;
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
-const DUPLICATE_FILTER: CommandError =
+const DUPLICATE_FILTER_ERROR: CommandError =
     CommandError::from_static("ERR Multiple filters of the same type are disallowed.");
-const INVALID_LIMIT: CommandError =
+const INVALID_LIMIT_ERROR: CommandError =
     CommandError::from_static("ERR Limit has to lie in between 1 and 16384 (maximum number of slots).");
 
 /// CLUSTER SLOT-STATS <SLOTSRANGE start-slot end-slot | ORDERBY metric [LIMIT limit] [ASC | DESC]>
@@ -36,7 +36,7 @@ pub(super) fn slot_stats(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Returns this shard's slots with their key counts.
-fn own_slots(call: &Call<'_>) -> impl Iterator<Item = (SlotIndex, usize)> {
+fn owned_slot_key_counts(call: &Call<'_>) -> impl Iterator<Item = (SlotIndex, usize)> {
     let (topology, database) = (&call.server.topology, call.keys.database());
     SlotIndex::all()
         .filter(|slot| topology.is_owned_by_shard(*slot))
@@ -44,7 +44,7 @@ fn own_slots(call: &Call<'_>) -> impl Iterator<Item = (SlotIndex, usize)> {
 }
 
 fn stats_in_range(call: &Call<'_>) -> Result<Vec<(SlotIndex, usize)>, CommandError> {
-    let (start, end) = (slot(call, 3)?, slot(call, 4)?);
+    let (start, end) = (parse_slot(call, 3)?, parse_slot(call, 4)?);
     if start > end {
         return Err(CommandError::new(format!(
             "ERR Start slot number {} is greater than end slot number {}",
@@ -52,7 +52,7 @@ fn stats_in_range(call: &Call<'_>) -> Result<Vec<(SlotIndex, usize)>, CommandErr
             end.get()
         )));
     }
-    Ok(own_slots(call).filter(|(slot, _)| (start..=end).contains(slot)).collect())
+    Ok(owned_slot_key_counts(call).filter(|(slot, _)| (start..=end).contains(slot)).collect())
 }
 
 fn ordered_stats(call: &Call<'_>) -> Result<Vec<(SlotIndex, usize)>, CommandError> {
@@ -71,11 +71,11 @@ fn ordered_stats(call: &Call<'_>) -> Result<Vec<(SlotIndex, usize)>, CommandErro
             return Err(CommandError::SYNTAX);
         };
         if is_duplicate {
-            return Err(DUPLICATE_FILTER);
+            return Err(DUPLICATE_FILTER_ERROR);
         }
         index += 1;
     }
-    let mut stats: Vec<_> = own_slots(call).collect();
+    let mut stats: Vec<_> = owned_slot_key_counts(call).collect();
     if ascending == Some(true) {
         stats.sort_by_key(|(slot, keys_count)| (*keys_count, *slot));
     } else {
@@ -86,21 +86,21 @@ fn ordered_stats(call: &Call<'_>) -> Result<Vec<(SlotIndex, usize)>, CommandErro
 }
 
 /// Parses argument `index` as a slot number.
-pub(super) fn slot(call: &Call<'_>, index: usize) -> Result<SlotIndex, CommandError> {
+pub(super) fn parse_slot(call: &Call<'_>, index: usize) -> Result<SlotIndex, CommandError> {
     let number = parse_i64(call.args.get(index)).and_then(|number| u16::try_from(number).ok());
     number.and_then(SlotIndex::new).ok_or(CommandError::INVALID_SLOT)
 }
 
 fn parse_limit(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     let limit = parse_i64(call.args.get(index)).filter(|limit| (1..=i64::from(SLOT_COUNT)).contains(limit));
-    limit.map(|limit| limit as usize).ok_or(INVALID_LIMIT)
+    limit.map(|limit| limit as usize).ok_or(INVALID_LIMIT_ERROR)
 }
 
 /// The command table entry, included in CLUSTER's subcommands.
-pub(super) const ROW: Command = row("cluster|slot-stats", -4, slot_stats, LOADING_STALE)
+pub(super) const ROW: Command = row("cluster|slot-stats", -4, slot_stats, LOADING_STALE_FLAGS)
     .tips(&["nondeterministic_output", "request_policy:all_shards"])
     .usage("<SLOTSRANGE start-slot end-slot | ORDERBY metric [LIMIT limit] [ASC | DESC]>")
-    .about("8.0.0", "Return the key count of each slot in this node's shard.");
+    .with_docs("8.0.0", "Return the key count of each slot in this node's shard.");
 
 #[cfg(test)]
 mod tests {

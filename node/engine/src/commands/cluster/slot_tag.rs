@@ -4,9 +4,9 @@ use std::sync::OnceLock;
 
 use crate::slot::{SLOT_COUNT, SlotIndex, key_slot};
 
-const LETTERS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+const TAG_ALPHABET: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 /// Tags of up to this length cover every slot.
-const LENGTH_MAX: usize = 3;
+const TAG_LENGTH_MAX: usize = 3;
 
 /// Returns the first of the shortest hash tags for `slot`. Valkey picks the same tag.
 pub(super) fn slot_tag(slot: SlotIndex) -> &'static str {
@@ -17,8 +17,8 @@ pub(super) fn slot_tag(slot: SlotIndex) -> &'static str {
 fn find_tags() -> Vec<String> {
     let mut tags = vec![String::new(); usize::from(SLOT_COUNT)];
     let mut candidates = vec![String::new()];
-    for _ in 0..LENGTH_MAX {
-        let letters = || LETTERS.iter().map(|letter| char::from(*letter));
+    for _ in 0..TAG_LENGTH_MAX {
+        let letters = || TAG_ALPHABET.iter().map(|letter| char::from(*letter));
         candidates =
             candidates.iter().flat_map(|tag| letters().map(move |letter| format!("{tag}{letter}"))).collect();
         for tag in &candidates {

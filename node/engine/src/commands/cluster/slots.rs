@@ -14,7 +14,7 @@ pub(super) fn keyslot(call: &mut Call<'_>) -> CommandResult {
 /// CLUSTER COUNTKEYSINSLOT slot
 pub(super) fn countkeysinslot(call: &mut Call<'_>) -> CommandResult {
     require_cluster_mode(call)?;
-    let slot = slot_index(call.integer(2)?).ok_or(CommandError::from_static("ERR Invalid slot"))?;
+    let slot = slot_index(call.parse_integer(2)?).ok_or(CommandError::from_static("ERR Invalid slot"))?;
     call.reply.integer(call.keys.database().slot_len(slot) as i64);
     Ok(())
 }
@@ -22,11 +22,11 @@ pub(super) fn countkeysinslot(call: &mut Call<'_>) -> CommandResult {
 /// CLUSTER GETKEYSINSLOT slot count
 pub(super) fn getkeysinslot(call: &mut Call<'_>) -> CommandResult {
     require_cluster_mode(call)?;
-    let (slot, count) = (call.integer(2)?, call.integer(3)?);
+    let (slot, count) = (call.parse_integer(2)?, call.parse_integer(3)?);
     let (Some(slot), Ok(count)) = (slot_index(slot), usize::try_from(count)) else {
         return Err(CommandError::from_static("ERR Invalid slot or number of keys"));
     };
-    let header = call.reply.begin();
+    let header = call.reply.begin_aggregate();
     let mut listed = 0;
     call.keys.database().keys_in_slot(slot, count, |entry| {
         call.reply.bulk(entry.key());

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::BEFORE_AUTH;
+use super::BEFORE_AUTH_FLAGS;
 use crate::access::INTERNAL_USER;
 use crate::acl::DEFAULT_USER;
 use crate::clients::{Challenge, SessionFlags};
@@ -11,7 +11,7 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::client::identity::validate_name;
 use crate::resp::{Protocol, parse_i64};
-use crate::version::HELLO_SERVER;
+use crate::version::HELLO_SERVER_NAME;
 
 /// Authenticates the client as `user`.
 ///
@@ -37,7 +37,7 @@ fn auth(call: &mut Call<'_>) -> CommandResult {
         }
         2 => (DEFAULT_USER, call.args.get(1)),
         3 => (call.args.get(1), call.args.get(2)),
-        4 if call.args.get(1) == INTERNAL_USER && call.server.is_member => return auth_member(call),
+        4 if call.args.get(1) == INTERNAL_USER && call.server.is_member => return auth_cluster_member(call),
         5 | 6 if call.args.get(1) == INTERNAL_USER && call.server.is_member => return auth_relay(call),
         _ => return Err(CommandError::SYNTAX),
     };
@@ -50,7 +50,7 @@ fn auth(call: &mut Call<'_>) -> CommandResult {
 /// `AUTH "internal connection" CHALLENGE number` returns the node's nonce, and
 /// `AUTH "internal connection" PROOF digits` returns the node's own proof. An authenticated peer may send
 /// `SECRET` followed by the cluster's new secret.
-fn auth_member(call: &mut Call<'_>) -> CommandResult {
+fn auth_cluster_member(call: &mut Call<'_>) -> CommandResult {
     let Call { spec, args, reply, session, server, .. } = call;
     let given = args.get(3);
     match args.get(2) {
@@ -60,7 +60,7 @@ fn auth_member(call: &mut Call<'_>) -> CommandResult {
             session.challenge = Some(Box::new(challenge));
         }
         b"PROOF" => {
-            let Some(answer) = server.access.authenticate_member(session, given) else {
+            let Some(answer) = server.access.authenticate_cluster_member(session, given) else {
                 server.log_auth_failure(session, reply, spec, *args, INTERNAL_USER);
                 return Err(CommandError::WRONG_PASS);
             };
@@ -168,7 +168,11 @@ impl<'a> Options<'a> {
                 index += 2;
             } else {
                 let option = call.args.get(index);
-                return Err(CommandError::quoting("ERR Syntax error in HELLO option '", option, "'"));
+                return Err(CommandError::with_quoted_input(
+                    "ERR Syntax error in HELLO option '",
+                    option,
+                    "'",
+                ));
             }
         }
         Ok(options)
@@ -184,7 +188,7 @@ fn write_hello_reply(call: &mut Call<'_>) {
     let version = call.server.config.redis_version.to_string();
     let reply = &mut *call.reply;
     reply.map(if zone.is_empty() { 7 } else { 8 });
-    for (field, value) in [("server", HELLO_SERVER), ("version", &version)] {
+    for (field, value) in [("server", HELLO_SERVER_NAME), ("version", &version)] {
         reply.bulk(field.as_bytes());
         reply.bulk(value.as_bytes());
     }
@@ -206,13 +210,13 @@ fn write_hello_reply(call: &mut Call<'_>) {
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("auth", -2, Group::Connection, auth)
-        .flags(BEFORE_AUTH)
+        .flags(BEFORE_AUTH_FLAGS)
         .usage("[username] password")
-        .about("1.0.0", "Log in with a password and an optional user name."),
+        .with_docs("1.0.0", "Log in with a password and an optional user name."),
     Command::new("hello", -1, Group::Connection, hello)
-        .flags(BEFORE_AUTH)
+        .flags(BEFORE_AUTH_FLAGS)
         .usage("[protover [AUTH username password] [SETNAME clientname]]")
-        .about("6.0.0", "Select the protocol version, and optionally log in and name the connection."),
+        .with_docs("6.0.0", "Select the protocol version, and optionally log in and name the connection."),
 ];
 
 #[cfg(test)]
@@ -228,7 +232,7 @@ mod tests {
         assert!(reply.starts_with("%8\r\n") && reply.ends_with("$17\r\navailability_zone\r\n$4\r\nhere\r\n"));
     }
 
-    const WRONG_PASS: &str = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
+    const WRONG_PASS_REPLY: &str = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
 
     fn node_with_password() -> Node {
         let mut node = Node::standalone();
@@ -261,7 +265,7 @@ mod tests {
             ("HELLO x", "-ERR Protocol version is not an integer or out of range\r\n"),
             ("HELLO 3 SETNAME", "-ERR Syntax error in HELLO option 'SETNAME'\r\n"),
             ("HELLO 3 SETNAME a AUTH default", "-ERR Syntax error in HELLO option 'AUTH'\r\n"),
-            ("HELLO 3 SETNAME a AUTH nobody x", WRONG_PASS),
+            ("HELLO 3 SETNAME a AUTH nobody x", WRONG_PASS_REPLY),
             ("CLIENT GETNAME", "$-1\r\n"),
         ]);
         node.run("HELLO 2 AUTH default anything SETNAME a");
@@ -276,14 +280,14 @@ mod tests {
         }
         assert!(node.run("HELLO 3").starts_with("-NOAUTH HELLO must be called"));
         node.expect(&[
-            ("HELLO 3 AUTH default wrong", WRONG_PASS),
-            ("AUTH secre", WRONG_PASS),
-            ("AUTH secret0", WRONG_PASS),
-            ("AUTH nobody secret", WRONG_PASS),
+            ("HELLO 3 AUTH default wrong", WRONG_PASS_REPLY),
+            ("AUTH secre", WRONG_PASS_REPLY),
+            ("AUTH secret0", WRONG_PASS_REPLY),
+            ("AUTH nobody secret", WRONG_PASS_REPLY),
             ("AUTH a b c", "-ERR syntax error\r\n"),
             ("AUTH secret", "+OK\r\n"),
             ("PING", "+PONG\r\n"),
-            ("AUTH wrong", WRONG_PASS),
+            ("AUTH wrong", WRONG_PASS_REPLY),
             ("PING", "+PONG\r\n"),
         ]);
         let mut node = node_with_password();
@@ -297,13 +301,13 @@ mod tests {
         let challenge = [&b"AUTH"[..], b"internal connection", b"CHALLENGE", ours.as_bytes()];
         let proof = [&b"AUTH"[..], b"internal connection", b"PROOF", ours.as_bytes()];
         let mut node = Node::cluster_member();
-        assert_eq!(node.run_binary(&proof), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&proof), WRONG_PASS_REPLY.as_bytes());
         let theirs = [node.run_binary(&challenge), node.run_binary(&challenge)];
         assert_ne!(theirs[0], theirs[1]);
         assert_eq!((theirs[0].len(), theirs[0][0]), (1 + 64 + 2, b'+'));
-        assert_eq!(node.run_binary(&proof), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&proof), WRONG_PASS_REPLY.as_bytes());
         assert_eq!(node.session.challenge, None);
-        assert_eq!(node.run_binary(&challenge[..3]), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&challenge[..3]), WRONG_PASS_REPLY.as_bytes());
         assert_eq!(Node::standalone().run_binary(&challenge), b"-ERR syntax error\r\n");
     }
 
@@ -315,10 +319,10 @@ mod tests {
         assert_eq!(node.run_binary(&change), b"-ERR syntax error\r\n");
         // The previous secret is accepted only by challenge-response, because it may be derived from a
         // password.
-        assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"old"]), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"old"]), WRONG_PASS_REPLY.as_bytes());
         assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"new"]), b"+OK\r\n");
         assert_eq!(node.run_binary(&change), b"+OK\r\n");
-        assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"new"]), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"new"]), WRONG_PASS_REPLY.as_bytes());
         assert_eq!(node.core.server.access.internal_secret, b"next");
     }
 

@@ -11,7 +11,8 @@ use crate::commands::Command;
 const BASE_FLAGS: Flags = Flags::LOADING.union(Flags::STALE).union(Flags::FAST);
 
 /// Flags of the commands that are allowed before authentication.
-const BEFORE_AUTH: Flags = BASE_FLAGS.union(Flags::NOSCRIPT).union(Flags::NO_AUTH).union(Flags::ALLOW_BUSY);
+const BEFORE_AUTH_FLAGS: Flags =
+    BASE_FLAGS.union(Flags::NOSCRIPT).union(Flags::NO_AUTH).union(Flags::ALLOW_BUSY);
 
 const fn row(name: &'static str, arity: i32, handler: crate::commands::Handler, flags: Flags) -> Command {
     Command::new(name, arity, Group::Connection, handler).flags(flags)

@@ -5,7 +5,7 @@ use crate::clients::SessionFlags;
 use crate::command_table::{CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::memcached::apply_record;
+use crate::commands::memcached::apply_metadata_record;
 use crate::commands::server::port_settings;
 use crate::resp::Protocol;
 
@@ -33,9 +33,9 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
 /// ECHO message
 fn echo(call: &mut Call<'_>) -> CommandResult {
     if call.keys.is_replaying() {
-        apply_record(call, call.args.get(1));
+        apply_metadata_record(call, call.args.get(1));
     }
-    match call.args.large(1) {
+    match call.args.large_arg(1) {
         Some(message) => call.reply.bulk_shared(message),
         None => call.reply.bulk(call.args.get(1)),
     }
@@ -46,6 +46,6 @@ pub(super) const TABLE: &[Command] = &[
     row("ping", -1, ping, Flags::FAST)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .usage("[message]")
-        .about("1.0.0", "Check that the server responds. Returns PONG or the message."),
-    row("echo", 2, echo, BASE_FLAGS).usage("message").about("1.0.0", "Return the message unchanged."),
+        .with_docs("1.0.0", "Check that the server responds. Returns PONG or the message."),
+    row("echo", 2, echo, BASE_FLAGS).usage("message").with_docs("1.0.0", "Return the message unchanged."),
 ];

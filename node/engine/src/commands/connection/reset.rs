@@ -1,6 +1,6 @@
 //! RESET and QUIT.
 
-use super::{BEFORE_AUTH, row};
+use super::{BEFORE_AUTH_FLAGS, row};
 use crate::clients::SessionFlags;
 use crate::command_table::CommandError;
 use crate::commands::Command;
@@ -31,8 +31,9 @@ fn quit(call: &mut Call<'_>) -> CommandResult {
 }
 
 pub(super) const TABLE: &[Command] = &[
-    row("reset", 1, reset, BEFORE_AUTH).about("6.2.0", "Restore the connection to its initial state."),
-    row("quit", -1, quit, BEFORE_AUTH).about("1.0.0", "Close the connection."),
+    row("reset", 1, reset, BEFORE_AUTH_FLAGS)
+        .with_docs("6.2.0", "Restore the connection to its initial state."),
+    row("quit", -1, quit, BEFORE_AUTH_FLAGS).with_docs("1.0.0", "Close the connection."),
 ];
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ fn select(call: &mut Call<'_>) -> CommandResult {
 
 pub(super) const TABLE: &[Command] = &[row("select", 2, select, BASE_FLAGS.union(Flags::ALLOW_BUSY))
     .usage("index")
-    .about("1.0.0", "Switch this connection to another database.")];
+    .with_docs("1.0.0", "Switch this connection to another database.")];
 
 #[cfg(test)]
 mod tests {

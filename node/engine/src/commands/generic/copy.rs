@@ -51,19 +51,19 @@ fn move_key(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+const READ_KEY_FLAGS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("copy", -3, Group::Generic, copy)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
-        .keys(&[KeySpec::one(1, READ), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE))])
+        .keys(&[KeySpec::one(1, READ_KEY_FLAGS), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE))])
         .usage("source destination [DB destination-db] [REPLACE]")
-        .about("6.2.0", "Copy a key's value to another key."),
+        .with_docs("6.2.0", "Copy a key's value to another key."),
     Command::new("move", 3, Group::Generic, move_key)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))])
         .usage("key db")
-        .about("1.0.0", "Transfer a key from the selected database to another one."),
+        .with_docs("1.0.0", "Transfer a key from the selected database to another one."),
 ];
 
 #[cfg(test)]

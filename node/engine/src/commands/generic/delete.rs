@@ -28,11 +28,11 @@ pub(super) const TABLE: &[Command] = &[
         .keys(DELETE_KEYS)
         .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
-        .about("1.0.0", "Delete the given keys."),
+        .with_docs("1.0.0", "Delete the given keys."),
     Command::new("unlink", -2, Group::Generic, del)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(DELETE_KEYS)
         .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
-        .about("4.0.0", "Delete the given keys and free their memory in the background."),
+        .with_docs("4.0.0", "Delete the given keys and free their memory in the background."),
 ];

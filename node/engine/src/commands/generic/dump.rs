@@ -21,7 +21,7 @@ pub(super) const TABLE: &[Command] = &[Command::new("dump", 2, Group::Generic, d
     .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
     .tips(&["nondeterministic_output"])
     .usage("key")
-    .about("2.6.0", "Serialize a key's value for use with RESTORE.")];
+    .with_docs("2.6.0", "Serialize a key's value for use with RESTORE.")];
 
 #[cfg(test)]
 mod tests {

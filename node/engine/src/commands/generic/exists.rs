@@ -46,16 +46,16 @@ pub(super) const TABLE: &[Command] = &[
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO)])
         .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
-        .about("1.0.0", "Count how many of the given keys exist."),
+        .with_docs("1.0.0", "Count how many of the given keys exist."),
     Command::new("touch", -2, Group::Generic, touch)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO)])
         .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
-        .about("3.2.1", "Mark keys as recently used and count how many exist."),
+        .with_docs("3.2.1", "Mark keys as recently used and count how many exist."),
     Command::new("type", 2, Group::Generic, type_of)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("1.0.0", "Return the data type of a key."),
+        .with_docs("1.0.0", "Return the data type of a key."),
 ];

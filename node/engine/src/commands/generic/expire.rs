@@ -3,9 +3,9 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::expiry::{TimeFormat, any_deadline, remove_as_expired};
+use crate::commands::expiry::{TimeFormat, parse_any_deadline, remove_as_expired};
 use crate::config::EventClass;
-use crate::resp::until_nul;
+use crate::resp::truncate_at_nul;
 
 /// The NX, XX, GT and LT conditions on the current expiry.
 #[derive(Clone, Copy, Default)]
@@ -34,7 +34,7 @@ impl ExpireConditions {
                 index if call.is_keyword(index, "GT") => &mut conditions.gt,
                 index if call.is_keyword(index, "LT") => &mut conditions.lt,
                 _ => {
-                    let option = until_nul(call.args.get(index));
+                    let option = truncate_at_nul(call.args.get(index));
                     return Err(CommandError::new([b"ERR Unsupported option ", option].concat()));
                 }
             };
@@ -85,7 +85,7 @@ fn pexpireat(call: &mut Call<'_>) -> CommandResult {
 
 fn set_deadline(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
     let conditions = ExpireConditions::parse(call, call.args.len())?;
-    let deadline_ms = any_deadline(call, 2, form)?;
+    let deadline_ms = parse_any_deadline(call, 2, form)?;
     let key = call.key(1);
     let applies = match call.keys.read_for_write(&key) {
         Some(entry) => conditions.are_met(entry.expiry_ms(), deadline_ms),
@@ -148,60 +148,60 @@ fn reply_deadline(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
     Ok(())
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::FAST);
-const READ: Flags = Flags::READONLY.union(Flags::FAST);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::FAST);
+const READ_FLAGS: Flags = Flags::READONLY.union(Flags::FAST);
 const UPDATE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
 const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
-const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
+const NONDETERMINISTIC_TIPS: &[&str] = &["nondeterministic_output"];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("expire", -3, Group::Generic, expire)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key seconds [NX | XX | GT | LT]")
-        .about("1.0.0", "Set a key's time to live in seconds."),
+        .with_docs("1.0.0", "Set a key's time to live in seconds."),
     Command::new("pexpire", -3, Group::Generic, pexpire)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key milliseconds [NX | XX | GT | LT]")
-        .about("2.6.0", "Set a key's time to live in milliseconds."),
+        .with_docs("2.6.0", "Set a key's time to live in milliseconds."),
     Command::new("expireat", -3, Group::Generic, expireat)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key unix-time-seconds [NX | XX | GT | LT]")
-        .about("1.2.0", "Expire a key at a Unix time given in seconds."),
+        .with_docs("1.2.0", "Expire a key at a Unix time given in seconds."),
     Command::new("pexpireat", -3, Group::Generic, pexpireat)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key unix-time-milliseconds [NX | XX | GT | LT]")
-        .about("2.6.0", "Expire a key at a Unix time given in milliseconds."),
+        .with_docs("2.6.0", "Expire a key at a Unix time given in milliseconds."),
     Command::new("persist", 2, Group::Generic, persist)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key")
-        .about("2.2.0", "Clear a key's time to live."),
+        .with_docs("2.2.0", "Clear a key's time to live."),
     Command::new("ttl", 2, Group::Generic, ttl)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
-        .tips(NONDETERMINISTIC)
+        .tips(NONDETERMINISTIC_TIPS)
         .usage("key")
-        .about("1.0.0", "Return a key's remaining time to live in seconds."),
+        .with_docs("1.0.0", "Return a key's remaining time to live in seconds."),
     Command::new("pttl", 2, Group::Generic, pttl)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
-        .tips(NONDETERMINISTIC)
+        .tips(NONDETERMINISTIC_TIPS)
         .usage("key")
-        .about("2.6.0", "Return a key's remaining time to live in milliseconds."),
+        .with_docs("2.6.0", "Return a key's remaining time to live in milliseconds."),
     Command::new("expiretime", 2, Group::Generic, expiretime)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage("key")
-        .about("7.0.0", "Return a key's expiry as a Unix time in seconds."),
+        .with_docs("7.0.0", "Return a key's expiry as a Unix time in seconds."),
     Command::new("pexpiretime", 2, Group::Generic, pexpiretime)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage("key")
-        .about("7.0.0", "Return a key's expiry as a Unix time in milliseconds."),
+        .with_docs("7.0.0", "Return a key's expiry as a Unix time in milliseconds."),
 ];
 
 #[cfg(test)]

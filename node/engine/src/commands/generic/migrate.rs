@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::changes::Wait;
-use crate::clients::{Waiting, WakeCondition, Watch};
+use crate::clients::{WaitReason, WakeCondition, Watch};
 use crate::command_table::{
-    BeginSearch, Category, CommandError, FindKeys, Flags, Group, InvalidKeys, KeyFlags, KeySpec,
+    BeginSearch, Category, CommandError, FindKeys, Flags, Group, InvalidKeysError, KeyFlags, KeySpec,
 };
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -19,17 +19,17 @@ use crate::resp::Args;
 const FIRST_OPTION_INDEX: usize = 6;
 const DEFAULT_TIMEOUT_MS: u64 = 1_000;
 
-const KEY_AND_KEYS: CommandError = CommandError::from_static(
+const KEY_WITH_KEYS_OPTION_ERROR: CommandError = CommandError::from_static(
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
 );
-const IN_EXEC: CommandError = CommandError::from_static(
+const IN_TRANSACTION_ERROR: CommandError = CommandError::from_static(
     "ERR MIGRATE is not allowed in a transaction or script because it blocks on another server",
 );
-const TOO_MANY_MIGRATIONS: CommandError =
+const TOO_MANY_MIGRATIONS_ERROR: CommandError =
     CommandError::from_static("ERR too many MIGRATE commands are running, try again later");
-const NO_THREAD: CommandError =
+const THREAD_SPAWN_ERROR: CommandError =
     CommandError::from_static("IOERR cannot start a thread to connect to the target instance");
-const KEY_CHANGED: CommandError = CommandError::from_static(
+const KEY_CHANGED_ERROR: CommandError = CommandError::from_static(
     "ERR a key was changed while it was sent to the target instance; the key was not deleted, and \
          the target has an older value",
 );
@@ -62,7 +62,7 @@ impl<'a> Options<'a> {
                     options.credentials = (index + 1..=index + count).map(|index| args.get(index)).collect();
                     index += count;
                 }
-                b"KEYS" if !args.get(3).is_empty() => return Err(KEY_AND_KEYS),
+                b"KEYS" if !args.get(3).is_empty() => return Err(KEY_WITH_KEYS_OPTION_ERROR),
                 b"KEYS" => {
                     options.keys = Some(index + 1);
                     break;
@@ -83,12 +83,12 @@ impl<'a> Options<'a> {
 /// MIGRATE host port <key | ""> destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password]
 /// [KEYS key [key ...]]
 fn migrate(call: &mut Call<'_>) -> CommandResult {
-    if let Some([id]) = call.memo() {
+    if let Some([id]) = call.saved_blocking_state() {
         let id = *id;
-        return finish(call, id);
+        return finish_migration(call, id);
     }
     let options = Options::parse(call.args)?;
-    let (timeout_ms, db) = (call.integer(5)?, call.integer(4)?);
+    let (timeout_ms, db) = (call.parse_integer(5)?, call.parse_integer(4)?);
     let mut keys: Vec<HashedKey<'_>> = options.key_indices(call.args).map(|index| call.key(index)).collect();
     keys.retain(|key| call.keys.read(key).is_some());
     if keys.is_empty() {
@@ -96,10 +96,10 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     if !call.may_block() {
-        return Err(IN_EXEC);
+        return Err(IN_TRANSACTION_ERROR);
     }
     if call.server.migrations.is_full() {
-        return Err(TOO_MANY_MIGRATIONS);
+        return Err(TOO_MANY_MIGRATIONS_ERROR);
     }
     let mut request = Vec::new();
     if !options.credentials.is_empty() {
@@ -118,12 +118,13 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
         request,
         preamble_count: 1 + usize::from(!options.credentials.is_empty()),
         key_count: keys.len(),
-        security: call.server.link_security(),
+        security: call.server.link_tls_config(),
     };
     let db = call.keys.db;
     let removed: &[HashedKey<'_>] = if options.copy { &[] } else { &keys };
     let watches = removed.iter().map(|key| call.server.add_internal_watch(db, key)).collect();
-    let id = call.server.migrations.begin(call.session.key, watches, transfer).map_err(|_| NO_THREAD)?;
+    let id =
+        call.server.migrations.begin(call.session.key, watches, transfer).map_err(|_| THREAD_SPAWN_ERROR)?;
     call.server.blocking.block(
         &mut call.server.changes,
         call.session,
@@ -161,9 +162,9 @@ fn push_command(request: &mut Vec<u8>, args: &[&[u8]]) {
 
 /// Deletes the keys that the target has stored, then replies. If the transfer is still running, keeps the
 /// client blocked.
-fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
-    let Some((keys, Outcome { stored, error })) = call.server.migrations.take_done(id) else {
-        call.session.waiting = Waiting::Keys;
+fn finish_migration(call: &mut Call<'_>, id: u64) -> CommandResult {
+    let Some((keys, Outcome { stored, error })) = call.server.migrations.take_finished(id) else {
+        call.session.waiting = WaitReason::Keys;
         return Ok(());
     };
     let mut removed: Vec<Watch> = Vec::new();
@@ -171,7 +172,7 @@ fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
     for (index, watch) in keys.into_iter().enumerate() {
         let has_changed = call.server.watches.has_changed(&watch);
         call.server.remove_internal_watch(&watch);
-        let key = watch.name.hashed();
+        let key = watch.name.as_hashed_key();
         if !stored.get(index).is_some_and(|stored| *stored) || !call.keys.exists(&key) {
             continue;
         }
@@ -188,7 +189,7 @@ fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
     }
     match error {
         Some(error) => Err(CommandError::new(error)),
-        None if changed => Err(KEY_CHANGED),
+        None if changed => Err(KEY_CHANGED_ERROR),
         None => {
             call.reply.ok();
             Ok(())
@@ -198,20 +199,20 @@ fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
 
 /// Returns the key arguments: either the single key or the keys after KEYS. If an option is invalid, returns
 /// the single key, which the command will not touch.
-fn migrated_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+fn migrated_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     let indices = match Options::parse(args) {
         Ok(options) => options.key_indices(args),
-        Err(error) if error == KEY_AND_KEYS => return Err(InvalidKeys),
+        Err(error) if error == KEY_WITH_KEYS_OPTION_ERROR => return Err(InvalidKeysError),
         Err(_) => 3..4,
     };
-    Ok(indices.filter(|index| *index < args.len()).map(|index| (index, FLAGS)).collect())
+    Ok(indices.filter(|index| *index < args.len()).map(|index| (index, KEY_FLAGS)).collect())
 }
 
-const FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
+const KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 const KEYS: &[KeySpec] = &[
-    KeySpec::one(3, FLAGS),
+    KeySpec::one(3, KEY_FLAGS),
     KeySpec {
-        flags: FLAGS.union(KeyFlags::INCOMPLETE),
+        flags: KEY_FLAGS.union(KeyFlags::INCOMPLETE),
         begin: BeginSearch::Keyword("KEYS", -2),
         find: FindKeys::Range { last: -1, step: 1, limit: 0 },
         notes: None,
@@ -229,4 +230,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("migrate", -6, Group::Generi
         "host port <key | \"\"> destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] \
          [KEYS key [key ...]]",
     )
-    .about("2.6.0", "Move or copy keys to another server.")];
+    .with_docs("2.6.0", "Move or copy keys to another server.")];

@@ -18,7 +18,7 @@ mod sort_pattern;
 use crate::command_table::KeyFlags;
 use crate::commands::Command;
 
-const READ_AND_DELETE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
+const READ_AND_DELETE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 const MULTI_SHARD_SUM_TIPS: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
 
 /// The command tables of all submodules.

@@ -97,17 +97,17 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     Group::Generic,
     &[
         subcommand("object|encoding", encoding)
-            .about("2.2.3", "Return how a key's value is encoded internally."),
+            .with_docs("2.2.3", "Return how a key's value is encoded internally."),
         subcommand("object|freq", freq)
-            .about("4.0.0", "Return a key's access frequency on a logarithmic scale."),
+            .with_docs("4.0.0", "Return a key's access frequency on a logarithmic scale."),
         subcommand("object|idletime", idletime)
-            .about("2.2.3", "Return the number of seconds since a key was last accessed."),
+            .with_docs("2.2.3", "Return the number of seconds since a key was last accessed."),
         subcommand("object|refcount", refcount)
-            .about("2.2.3", "Return the number of references to a key's value."),
+            .with_docs("2.2.3", "Return the number of references to a key's value."),
         help::row("object|help", Group::Generic, "6.2.0"),
     ],
 )
-.about("2.2.3", "Inspect a value's encoding and access statistics.")];
+.with_docs("2.2.3", "Inspect a value's encoding and access statistics.")];
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! RENAME and RENAMENX.
 
-use super::READ_AND_DELETE;
+use super::READ_AND_DELETE_KEY_FLAGS;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -43,14 +43,20 @@ fn rename_and_notify(call: &mut Call<'_>, from: &HashedKey<'_>, to: &HashedKey<'
 pub(super) const TABLE: &[Command] = &[
     Command::new("rename", 3, Group::Generic, rename)
         .flags(Flags::WRITE)
-        .keys(&[KeySpec::one(1, READ_AND_DELETE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE))])
+        .keys(&[
+            KeySpec::one(1, READ_AND_DELETE_KEY_FLAGS),
+            KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE)),
+        ])
         .usage("key newkey")
-        .about("1.0.0", "Rename a key, replacing any existing key with the new name."),
+        .with_docs("1.0.0", "Rename a key, replacing any existing key with the new name."),
     Command::new("renamenx", 3, Group::Generic, renamenx)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, READ_AND_DELETE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::INSERT))])
+        .keys(&[
+            KeySpec::one(1, READ_AND_DELETE_KEY_FLAGS),
+            KeySpec::one(2, KeyFlags::OW.union(KeyFlags::INSERT)),
+        ])
         .usage("key newkey")
-        .about("1.0.0", "Rename a key unless the new name is already taken."),
+        .with_docs("1.0.0", "Rename a key unless the new name is already taken."),
 ];
 
 #[cfg(test)]

@@ -8,9 +8,10 @@ use crate::keyspace::NewExpiry;
 use crate::memory_limit;
 use crate::rdb::read::{BuiltValue, LoadOptions, PayloadError, read_payload};
 
-const BUSY_KEY: CommandError = CommandError::from_static("BUSYKEY Target key name already exists.");
-const BAD_FOOTER: CommandError = CommandError::from_static("ERR DUMP payload version or checksum are wrong");
-const BAD_FORMAT: CommandError = CommandError::from_static("ERR Bad data format");
+const BUSY_KEY_ERROR: CommandError = CommandError::from_static("BUSYKEY Target key name already exists.");
+const BAD_FOOTER_ERROR: CommandError =
+    CommandError::from_static("ERR DUMP payload version or checksum are wrong");
+const BAD_FORMAT_ERROR: CommandError = CommandError::from_static("ERR Bad data format");
 
 /// The options that follow the payload.
 #[derive(Default)]
@@ -33,12 +34,12 @@ impl Options {
                 options.absolute = true;
             } else if call.is_keyword(index, "IDLETIME") && has_value && options.frequency.is_none() {
                 index += 1;
-                let idle_s = u64::try_from(call.integer(index)?)
+                let idle_s = u64::try_from(call.parse_integer(index)?)
                     .map_err(|_| CommandError::from_static("ERR Invalid IDLETIME value, must be >= 0"))?;
                 options.idle_s = Some(idle_s);
             } else if call.is_keyword(index, "FREQ") && has_value && options.idle_s.is_none() {
                 index += 1;
-                let frequency = u8::try_from(call.integer(index)?).map_err(|_| {
+                let frequency = u8::try_from(call.parse_integer(index)?).map_err(|_| {
                     CommandError::from_static("ERR Invalid FREQ value, must be >= 0 and <= 255")
                 })?;
                 options.frequency = Some(frequency);
@@ -57,9 +58,9 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let exists = call.keys.exists(&key);
     if exists && !options.replace {
-        return Err(BUSY_KEY);
+        return Err(BUSY_KEY_ERROR);
     }
-    let ttl_ms = call.integer(2)?;
+    let ttl_ms = call.parse_integer(2)?;
     if ttl_ms < 0 {
         return Err(CommandError::from_static("ERR Invalid TTL value, must be >= 0"));
     }
@@ -84,7 +85,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
         let value = match built {
             BuiltValue::Value(value) => value,
             // As in Valkey, an empty collection is invalid.
-            BuiltValue::Empty => return Err(BAD_FORMAT),
+            BuiltValue::Empty => return Err(BAD_FORMAT_ERROR),
             BuiltValue::Expired => return Ok(false),
         };
         if is_expired || value.len_bytes() as u64 > bytes_max {
@@ -99,8 +100,8 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
         Ok(true)
     });
     let stored = stored.map_err(|error| match error {
-        PayloadError::Footer => BAD_FOOTER,
-        PayloadError::Format => BAD_FORMAT,
+        PayloadError::Footer => BAD_FOOTER_ERROR,
+        PayloadError::Format => BAD_FORMAT_ERROR,
     })??;
     if stored {
         call.record_change(EventClass::GENERIC, "restore", &key);
@@ -126,21 +127,21 @@ fn replicate_restore(call: &mut Call<'_>, deadline_ms: i64) {
     call.replicate(&args);
 }
 
-const DANGEROUS: Category = Category::KEYSPACE.union(Category::DANGEROUS);
+const DANGEROUS_CATEGORIES: Category = Category::KEYSPACE.union(Category::DANGEROUS);
 const OVERWRITE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE))];
 const USAGE: &str = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]";
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("restore", -4, Group::Generic, restore)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
-        .with_categories(DANGEROUS)
+        .with_categories(DANGEROUS_CATEGORIES)
         .keys(OVERWRITE_KEY)
         .usage(USAGE)
-        .about("2.6.0", "Create a key from a DUMP payload."),
+        .with_docs("2.6.0", "Create a key from a DUMP payload."),
     Command::new("restore-asking", -4, Group::Server, restore)
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::ASKING))
-        .with_categories(DANGEROUS)
+        .with_categories(DANGEROUS_CATEGORIES)
         .keys(OVERWRITE_KEY)
         .usage(USAGE)
-        .about("3.0.0", "Like RESTORE, for keys that are migrating between cluster nodes."),
+        .with_docs("3.0.0", "Like RESTORE, for keys that are migrating between cluster nodes."),
 ];

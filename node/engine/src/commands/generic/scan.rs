@@ -3,17 +3,17 @@
 use crate::command_table::{Category, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, cursor};
+use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
 use crate::glob;
 use crate::keyspace::EntryRef;
 use crate::slot::{SlotIndex, pattern_slot};
 
 /// Maximum number of table scan steps that one SCAN call takes while it has visited fewer than COUNT keys.
-const STEPS_MAX: usize = 16;
+const SCAN_STEPS_MAX: usize = 16;
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 fn scan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = cursor(call, 1)?;
+    let cursor = parse_cursor_arg(call, 1)?;
     let options = ScanOptions::parse(call.args, 2, ScanTarget::Keys)?;
     let slot = options.pattern.and_then(|pattern| single_slot_for_pattern(call, pattern));
     call.reply.array(2);
@@ -36,7 +36,7 @@ pub fn reply_scan_batch(
     let mut found: Vec<&[u8]> = Vec::new();
     let mut expired: Vec<Vec<u8>> = Vec::new();
     let mut seen = 0;
-    for _ in 0..STEPS_MAX {
+    for _ in 0..SCAN_STEPS_MAX {
         let remaining = options.count.saturating_sub(seen).max(1);
         let visit = |entry| {
             seen += 1;
@@ -62,7 +62,7 @@ pub fn reply_scan_batch(
     found.into_iter().for_each(|key| call.reply.bulk(key));
     // Looking up an expired key deletes it, if this node is allowed to expire keys.
     for format_cursor in expired {
-        let key = call.keys.key(&format_cursor);
+        let key = call.keys.hash_key(&format_cursor);
         call.keys.exists(&key);
     }
 }
@@ -86,7 +86,7 @@ fn keys(call: &mut Call<'_>) -> CommandResult {
     let all = pattern == b"*";
     let slot = single_slot_for_pattern(call, pattern);
     let now_ms = call.keys.expiry_now_ms();
-    let array_start = call.reply.begin();
+    let array_start = call.reply.begin_aggregate();
     let mut count = 0;
     let mut visit = |entry: EntryRef<'_>| {
         if !entry.is_expired(now_ms) && (all || glob::matches(pattern, entry.key(), false)) {
@@ -117,7 +117,7 @@ fn dbsize(call: &mut Call<'_>) -> CommandResult {
 
 /// RANDOMKEY
 fn randomkey(call: &mut Call<'_>) -> CommandResult {
-    match call.keys.random(&mut call.server.rng) {
+    match call.keys.random_key(&mut call.server.rng) {
         Some(key) => call.reply.bulk(&key),
         None => call.reply.null(),
     }
@@ -129,22 +129,22 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY)
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
         .usage("cursor [MATCH pattern] [COUNT count] [TYPE type]")
-        .about("2.8.0", "Return the next batch of keys and a cursor to continue from."),
+        .with_docs("2.8.0", "Return the next batch of keys and a cursor to continue from."),
     Command::new("keys", 2, Group::Generic, keys)
         .flags(Flags::READONLY)
         .with_categories(Category::KEYSPACE.union(Category::DANGEROUS))
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
         .usage("pattern")
-        .about("1.0.0", "List all keys that match a pattern."),
+        .with_docs("1.0.0", "List all keys that match a pattern."),
     Command::new("dbsize", 1, Group::Server, dbsize)
         .flags(Flags::READONLY.union(Flags::FAST))
         .with_categories(Category::KEYSPACE)
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
-        .about("1.0.0", "Count the keys in the selected database."),
+        .with_docs("1.0.0", "Count the keys in the selected database."),
     Command::new("randomkey", 1, Group::Generic, randomkey)
         .flags(Flags::READONLY)
         .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
-        .about("1.0.0", "Return a random key."),
+        .with_docs("1.0.0", "Return a random key."),
 ];
 
 #[cfg(test)]

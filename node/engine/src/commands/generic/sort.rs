@@ -3,34 +3,34 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use super::sort_elements::{Elements, read};
-use super::sort_options::{SortOptions, sort_keys, sort_ro_keys};
+use super::sort_elements::{Elements, read_elements};
+use super::sort_options::{SortOptions, find_sort_keys, find_sort_ro_keys};
 use super::sort_pattern::Pattern;
 use crate::command_table::{BeginSearch, Category, CommandError, FindKeys, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::list::store::store as store_list;
 use crate::commands::string_value::{bytes_of, reply_string};
-use crate::resp::{parse_score, until_nul};
+use crate::resp::{parse_score, truncate_at_nul};
 
-const NOT_A_SCORE: CommandError =
+const INVALID_SCORE_ERROR: CommandError =
     CommandError::from_static("ERR One or more scores can't be converted into double");
 
 /// SORT key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]
 fn sort(call: &mut Call<'_>) -> CommandResult {
     let options = SortOptions::parse(call, true)?;
-    run(call, options)
+    run_sort(call, options)
 }
 
 /// SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]
 fn sort_ro(call: &mut Call<'_>) -> CommandResult {
     let options = SortOptions::parse(call, false)?;
-    run(call, options)
+    run_sort(call, options)
 }
 
-fn run(call: &mut Call<'_>, mut options: SortOptions<'_>) -> CommandResult {
+fn run_sort(call: &mut Call<'_>, mut options: SortOptions<'_>) -> CommandResult {
     let mut elements = Elements::default();
-    let window = read(call, &mut options, &mut elements)?;
+    let window = read_elements(call, &mut options, &mut elements)?;
     let mut sorted: Vec<&[u8]> = elements.iter().collect();
     if !options.unsorted {
         sort_elements(call, &options, &mut sorted)?;
@@ -46,7 +46,7 @@ fn run(call: &mut Call<'_>, mut options: SortOptions<'_>) -> CommandResult {
             Ok(())
         }
         None => {
-            reply(call, &options, selected);
+            reply_sorted(call, &options, selected);
             Ok(())
         }
     }
@@ -77,7 +77,7 @@ fn sort_elements(
     // Redis compares NUL-terminated strings unless it stores the result.
     let compare_strings = |one: &[u8], other: &[u8]| match options.store {
         Some(_) => one.cmp(other),
-        None => until_nul(one).cmp(until_nul(other)),
+        None => truncate_at_nul(one).cmp(truncate_at_nul(other)),
     };
     match (options.alpha, options.by) {
         (true, None) => elements.sort_by(|one, other| apply_direction(compare_strings(one, other))),
@@ -103,7 +103,7 @@ fn sort_elements(
         (false, by) => {
             let mut decorated = Vec::with_capacity(elements.len());
             for element in elements.iter() {
-                decorated.push((score(call, by, element)?, *element));
+                decorated.push((numeric_sort_key(call, by, element)?, *element));
             }
             decorated.sort_by(|(one, first), (other, second)| {
                 apply_direction(
@@ -118,8 +118,12 @@ fn sort_elements(
 }
 
 /// Returns the numeric sort key of an element. It is never NaN.
-fn score(call: &mut Call<'_>, by: Option<Pattern<'_>>, element: &[u8]) -> Result<f64, CommandError> {
-    let number = |text: &[u8]| parse_score(until_nul(text)).ok_or(NOT_A_SCORE);
+fn numeric_sort_key(
+    call: &mut Call<'_>,
+    by: Option<Pattern<'_>>,
+    element: &[u8],
+) -> Result<f64, CommandError> {
+    let number = |text: &[u8]| parse_score(truncate_at_nul(text)).ok_or(INVALID_SCORE_ERROR);
     match by {
         None => number(element),
         Some(pattern) => {
@@ -128,7 +132,7 @@ fn score(call: &mut Call<'_>, by: Option<Pattern<'_>>, element: &[u8]) -> Result
     }
 }
 
-fn reply(call: &mut Call<'_>, options: &SortOptions<'_>, elements: &[&[u8]]) {
+fn reply_sorted(call: &mut Call<'_>, options: &SortOptions<'_>, elements: &[&[u8]]) {
     call.reply.array(elements.len() * options.get.len().max(1));
     for element in elements {
         if options.get.is_empty() {
@@ -191,16 +195,16 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .with_categories(CATEGORIES)
         .keys(&[SOURCE_KEY, PATTERN_KEYS, DESTINATION_KEY])
-        .with_key_finder(sort_keys)
+        .with_key_finder(find_sort_keys)
         .usage("key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]")
-        .about("1.0.0", "Sort a list, set or sorted set, and return or store the result."),
+        .with_docs("1.0.0", "Sort a list, set or sorted set, and return or store the result."),
     Command::new("sort_ro", -2, Group::Generic, sort_ro)
         .flags(Flags::READONLY)
         .with_categories(CATEGORIES)
         .keys(&[SOURCE_KEY, PATTERN_KEYS])
-        .with_key_finder(sort_ro_keys)
+        .with_key_finder(find_sort_ro_keys)
         .usage("key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]")
-        .about("7.0.0", "Sort a list, set or sorted set and return the result (read-only)."),
+        .with_docs("7.0.0", "Sort a list, set or sorted set and return the result (read-only)."),
 ];
 
 #[cfg(test)]
@@ -257,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn store_overwrites_the_destination_and_an_empty_result_deletes_it() {
+    fn sort_store_overwrites_or_deletes_the_destination() {
         let mut node = Node::standalone();
         node.run("SADD s 5 b 3 a");
         node.expect(&[

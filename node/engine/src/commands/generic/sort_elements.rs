@@ -35,7 +35,7 @@ impl Elements {
 
 /// Copies the key's elements into `elements` and returns the range of them that LIMIT selects. If no sorting
 /// is needed, a list or sorted set is copied only within that range.
-pub(super) fn read(
+pub(super) fn read_elements(
     call: &mut Call<'_>,
     options: &mut SortOptions<'_>,
     elements: &mut Elements,
@@ -52,7 +52,7 @@ pub(super) fn read(
             let set = SetView::new(entry.collection());
             let mut digits = itoa::Buffer::new();
             set.members().for_each(|member| elements.push(member.text(&mut digits)));
-            Ok(options.window(set.len()))
+            Ok(options.limit_range(set.len()))
         }
         ValueType::SortedSet => {
             let window = read_sorted_set(entry, options, elements);
@@ -65,8 +65,8 @@ pub(super) fn read(
 }
 
 fn read_list(entry: EntryRef<'_>, options: &SortOptions<'_>, elements: &mut Elements) -> Range<usize> {
-    let Some(list) = ListRef::of(entry.collection()) else { return 0..0 };
-    let window = options.window(list.len());
+    let Some(list) = ListRef::from_collection(entry.collection()) else { return 0..0 };
+    let window = options.limit_range(list.len());
     let (first, direction, count) = match (options.unsorted, options.descending) {
         _ if window.is_empty() && options.unsorted => return 0..0,
         (false, _) => (0, End::Right, list.len()),
@@ -80,8 +80,8 @@ fn read_list(entry: EntryRef<'_>, options: &SortOptions<'_>, elements: &mut Elem
 }
 
 fn read_sorted_set(entry: EntryRef<'_>, options: &SortOptions<'_>, elements: &mut Elements) -> Range<usize> {
-    let Some(set) = ZsetRef::of(entry.collection()) else { return 0..0 };
-    let window = options.window(set.len());
+    let Some(set) = ZsetRef::from_collection(entry.collection()) else { return 0..0 };
+    let window = options.limit_range(set.len());
     let (rank, direction, count) = match (options.unsorted, options.descending) {
         _ if window.is_empty() && options.unsorted => return 0..0,
         (false, _) => (0, Direction::Ascending, set.len()),

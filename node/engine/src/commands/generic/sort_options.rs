@@ -3,21 +3,21 @@
 use std::ops::Range;
 
 use super::sort_pattern::Pattern;
-use crate::command_table::{CommandError, InvalidKeys, KeyFlags};
+use crate::command_table::{CommandError, InvalidKeysError, KeyFlags};
 use crate::commands::call::Call;
 use crate::resp::Args;
 use crate::slot::{key_slot, pattern_slot};
 
-const BY_DENIED: CommandError = CommandError::from_static(
+const BY_CROSS_SLOT_ERROR: CommandError = CommandError::from_static(
     "ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
 );
-const GET_DENIED: CommandError = CommandError::from_static(
+const GET_CROSS_SLOT_ERROR: CommandError = CommandError::from_static(
     "ERR GET option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
 );
 
-const BY_NOT_ALLOWED: CommandError =
+const BY_ACL_DENIED_ERROR: CommandError =
     CommandError::from_static("ERR BY option of SORT denied due to insufficient ACL permissions.");
-const GET_NOT_ALLOWED: CommandError =
+const GET_ACL_DENIED_ERROR: CommandError =
     CommandError::from_static("ERR GET option of SORT denied due to insufficient ACL permissions.");
 
 /// The SORT arguments that follow the key.
@@ -62,7 +62,8 @@ impl<'a> SortOptions<'a> {
             } else if is("ALPHA", 0) {
                 options.alpha = true;
             } else if is("LIMIT", 2) {
-                (options.offset, options.count) = (call.integer(index + 1)?, call.integer(index + 2)?);
+                (options.offset, options.count) =
+                    (call.parse_integer(index + 1)?, call.parse_integer(index + 2)?);
                 consumed = 3;
             } else if may_store && is("STORE", 1) {
                 options.store = Some(index + 1);
@@ -74,10 +75,10 @@ impl<'a> SortOptions<'a> {
                 let text = call.args.get(index + 1);
                 let pattern = Pattern::parse(text);
                 if pattern != Pattern::Element && may_cross_slots(call, text) {
-                    return Err(GET_DENIED);
+                    return Err(GET_CROSS_SLOT_ERROR);
                 }
                 if !call.may_read_all_keys() {
-                    return Err(GET_NOT_ALLOWED);
+                    return Err(GET_ACL_DENIED_ERROR);
                 }
                 options.get.push(pattern);
                 consumed = 2;
@@ -95,9 +96,9 @@ impl<'a> SortOptions<'a> {
         if !matches!(pattern, Pattern::Key { .. }) {
             self.unsorted = true;
         } else if may_cross_slots(call, text) {
-            return Err(BY_DENIED);
+            return Err(BY_CROSS_SLOT_ERROR);
         } else if !call.may_read_all_keys() {
-            return Err(BY_NOT_ALLOWED);
+            return Err(BY_ACL_DENIED_ERROR);
         }
         Ok(())
     }
@@ -112,7 +113,7 @@ impl<'a> SortOptions<'a> {
     }
 
     /// Returns the range that LIMIT selects out of `length` elements.
-    pub fn window(&self, length: usize) -> Range<usize> {
+    pub fn limit_range(&self, length: usize) -> Range<usize> {
         let start = usize::try_from(self.offset.max(0)).map_or(length, |start| start.min(length));
         let count = usize::try_from(self.count).unwrap_or(length);
         start..start.saturating_add(count).min(length)
@@ -125,7 +126,7 @@ fn may_cross_slots(call: &Call<'_>, pattern: &[u8]) -> bool {
 }
 
 /// Returns the source key and the destination of the last STORE option, at any position.
-pub(super) fn sort_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+pub(super) fn find_sort_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     let is = |index, word: &str| args.get(index).eq_ignore_ascii_case(word.as_bytes());
     let mut keys = vec![(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
     let mut index = 2;
@@ -144,6 +145,6 @@ pub(super) fn sort_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, Invali
 }
 
 /// Returns the source key. The keys that the patterns produce cannot be known in advance.
-pub(super) fn sort_ro_keys(_args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+pub(super) fn find_sort_ro_keys(_args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     Ok(vec![(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
 }

@@ -3,7 +3,7 @@
 use crate::collections::HashView;
 use crate::commands::string_value::string_value;
 use crate::keyspace::{EntryRef, Keys, Value, ValueType};
-use crate::resp::until_nul;
+use crate::resp::truncate_at_nul;
 
 /// A BY or GET pattern, which maps an element to a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ impl<'a> Pattern<'a> {
     /// Parses `prefix*suffix` or `prefix*suffix->field`. As in Redis, `*` and `->` are only recognized before
     /// the first NUL.
     pub fn parse(text: &'a [u8]) -> Self {
-        let searchable = until_nul(text);
+        let searchable = truncate_at_nul(text);
         if searchable == b"#" {
             return Self::Element;
         }
@@ -46,7 +46,7 @@ impl<'a> Pattern<'a> {
     /// access.
     pub fn read<'k>(self, keys: &'k mut Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
-        let key = keys.key(&name);
+        let key = keys.hash_key(&name);
         let now_ms = keys.expiry_now_ms();
         self.value_in(keys.read(&key)?, now_ms)
     }
@@ -54,7 +54,7 @@ impl<'a> Pattern<'a> {
     /// Repeats a successful [`read`](Self::read) without side effects.
     pub fn peek<'k>(self, keys: &'k Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
-        let key = keys.key(&name);
+        let key = keys.hash_key(&name);
         self.value_in(keys.database().find(&key)?, keys.expiry_now_ms())
     }
 
@@ -75,7 +75,7 @@ mod tests {
     use super::Pattern;
 
     #[test]
-    fn pattern_splits_at_the_first_star_and_requires_a_nonempty_field() {
+    fn sort_pattern_is_split_into_prefix_suffix_and_hash_field() {
         let key = |prefix, suffix, field| Pattern::Key { prefix, suffix, field };
         assert_eq!(Pattern::parse(b"#"), Pattern::Element);
         assert_eq!(Pattern::parse(b"nosort"), Pattern::NoWildcard);

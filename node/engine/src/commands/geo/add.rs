@@ -52,4 +52,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("geoadd", -5, Group::Geo, ge
     .usage("key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]")
     .flags(Flags::WRITE.union(Flags::DENYOOM))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
-    .about("3.2.0", "Add members with their coordinates, or update their positions.")];
+    .with_docs("3.2.0", "Add members with their coordinates, or update their positions.")];

@@ -6,7 +6,7 @@ use crate::commands::call::Call;
 use crate::geo::Polygon;
 use crate::resp::parse_i64;
 
-const TOO_FEW_VERTICES: CommandError =
+const TOO_FEW_VERTICES_ERROR: CommandError =
     CommandError::from_static("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices");
 
 /// Parses a vertex count at argument `index`, followed by the longitude and latitude of each vertex. Returns
@@ -19,11 +19,12 @@ pub(super) fn parse_polygon(call: &Call<'_>, index: usize) -> Result<(Polygon, u
     let count = count.ok_or(CommandError::from_static("ERR invalid number of vertices"))?;
     let available = (call.args.len() - index - 1) / 2;
     // Check the count against the arguments before allocating.
-    let count = usize::try_from(count).ok().filter(|count| *count <= available).ok_or(TOO_FEW_VERTICES)?;
+    let count =
+        usize::try_from(count).ok().filter(|count| *count <= available).ok_or(TOO_FEW_VERTICES_ERROR)?;
     if count < Polygon::VERTICES_MIN {
-        return Err(TOO_FEW_VERTICES);
+        return Err(TOO_FEW_VERTICES_ERROR);
     }
     let vertices = (0..count).map(|vertex| parse_point(call, index + 1 + 2 * vertex));
-    let polygon = Polygon::new(vertices.collect::<Result<_, _>>()?).ok_or(TOO_FEW_VERTICES)?;
+    let polygon = Polygon::new(vertices.collect::<Result<_, _>>()?).ok_or(TOO_FEW_VERTICES_ERROR)?;
     Ok((polygon, 1 + 2 * count))
 }

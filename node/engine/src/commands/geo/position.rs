@@ -52,22 +52,22 @@ fn geodist(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("geopos", -2, Group::Geo, geopos)
         .usage("key [member [member ...]]")
         .flags(Flags::READONLY)
-        .keys(READ)
-        .about("3.2.0", "Return the coordinates of members."),
+        .keys(READ_KEY)
+        .with_docs("3.2.0", "Return the coordinates of members."),
     Command::new("geohash", -2, Group::Geo, geohash)
         .usage("key [member [member ...]]")
         .flags(Flags::READONLY)
-        .keys(READ)
-        .about("3.2.0", "Return the geohash strings of members."),
+        .keys(READ_KEY)
+        .with_docs("3.2.0", "Return the geohash strings of members."),
     Command::new("geodist", -4, Group::Geo, geodist)
         .usage("key member1 member2 [M | KM | FT | MI]")
         .flags(Flags::READONLY)
-        .keys(READ)
-        .about("3.2.0", "Return how far apart two members are."),
+        .keys(READ_KEY)
+        .with_docs("3.2.0", "Return how far apart two members are."),
 ];

@@ -4,7 +4,7 @@ use super::parse_point;
 use super::search::{Query, reply_matches};
 use crate::collections::sorted_set::ScoredMember;
 use crate::command_table::{
-    BeginSearch, CommandError, FindKeys, Flags, Group, InvalidKeys, KeyFlags, KeySpec,
+    BeginSearch, CommandError, FindKeys, Flags, Group, InvalidKeysError, KeyFlags, KeySpec,
 };
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -13,31 +13,31 @@ use crate::commands::sorted_set::value::ZsetRef;
 use crate::resp::Args;
 
 /// Index of the first option when the centre is given as coordinates, and when it is given as a member.
-const OPTIONS_AFTER_POINT: usize = 6;
-const OPTIONS_AFTER_MEMBER: usize = 5;
+const POINT_OPTIONS_INDEX: usize = 6;
+const MEMBER_OPTIONS_INDEX: usize = 5;
 
 /// GEORADIUS key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC] [STORE key | STOREDIST key]
 fn georadius(call: &mut Call<'_>) -> CommandResult {
-    search(call, OPTIONS_AFTER_POINT, true)
+    search(call, POINT_OPTIONS_INDEX, true)
 }
 
 /// GEORADIUS_RO key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC]
 fn georadius_ro(call: &mut Call<'_>) -> CommandResult {
-    search(call, OPTIONS_AFTER_POINT, false)
+    search(call, POINT_OPTIONS_INDEX, false)
 }
 
 /// GEORADIUSBYMEMBER key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC] [STORE key | STOREDIST key]
 fn georadiusbymember(call: &mut Call<'_>) -> CommandResult {
-    search(call, OPTIONS_AFTER_MEMBER, true)
+    search(call, MEMBER_OPTIONS_INDEX, true)
 }
 
 /// GEORADIUSBYMEMBER_RO key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC]
 fn georadiusbymember_ro(call: &mut Call<'_>) -> CommandResult {
-    search(call, OPTIONS_AFTER_MEMBER, false)
+    search(call, MEMBER_OPTIONS_INDEX, false)
 }
 
 /// Replies with the members inside the circle, or stores them. `options` is the index of the first option.
@@ -45,9 +45,9 @@ fn search(call: &mut Call<'_>, options: usize, may_store: bool) -> CommandResult
     let key = call.key(1);
     let exists = ZsetRef::read(&mut call.keys, &key)?.is_some();
     let entry = if exists { call.keys.database().find(&key) } else { None };
-    let set = entry.and_then(|entry| ZsetRef::of(entry.collection()));
+    let set = entry.and_then(|entry| ZsetRef::from_collection(entry.collection()));
     let mut query = Query::default();
-    if options == OPTIONS_AFTER_POINT {
+    if options == POINT_OPTIONS_INDEX {
         query.center = Some(parse_point(call, 2)?);
         query.parse_radius(call, 4)?;
     } else if let Some(set) = set {
@@ -95,7 +95,7 @@ fn parse_options(
             "ERR STORE option in GEORADIUS is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
         ));
     }
-    query.check_any()?;
+    query.check_any_option()?;
     Ok(destination)
 }
 
@@ -113,10 +113,10 @@ fn parse_store_option(args: Args<'_>, index: usize) -> Option<bool> {
 }
 
 /// Returns the source key and the destination of the last STORE or STOREDIST option.
-fn radius_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+fn find_radius_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     let mut found = vec![(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
     let mut destination = None;
-    let mut index = OPTIONS_AFTER_MEMBER;
+    let mut index = MEMBER_OPTIONS_INDEX;
     while index < args.len() {
         if parse_store_option(args, index).is_some() {
             index += 1;
@@ -128,10 +128,10 @@ fn radius_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     Ok(found)
 }
 
-const READ: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
+const READ_KEY: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
 const DESTINATION_FLAGS: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE).union(KeyFlags::VARIABLE_FLAGS);
 
-const fn destination_after(keyword: &'static str, first: usize) -> KeySpec {
+const fn destination_key_spec(keyword: &'static str, first: usize) -> KeySpec {
     KeySpec {
         flags: DESTINATION_FLAGS,
         begin: BeginSearch::Keyword(keyword, first as i32),
@@ -140,14 +140,14 @@ const fn destination_after(keyword: &'static str, first: usize) -> KeySpec {
     }
 }
 const POINT_KEYS: &[KeySpec] = &[
-    READ,
-    destination_after("STORE", OPTIONS_AFTER_POINT),
-    destination_after("STOREDIST", OPTIONS_AFTER_POINT),
+    READ_KEY,
+    destination_key_spec("STORE", POINT_OPTIONS_INDEX),
+    destination_key_spec("STOREDIST", POINT_OPTIONS_INDEX),
 ];
 const MEMBER_KEYS: &[KeySpec] = &[
-    READ,
-    destination_after("STORE", OPTIONS_AFTER_MEMBER),
-    destination_after("STOREDIST", OPTIONS_AFTER_MEMBER),
+    READ_KEY,
+    destination_key_spec("STORE", MEMBER_OPTIONS_INDEX),
+    destination_key_spec("STOREDIST", MEMBER_OPTIONS_INDEX),
 ];
 
 pub(super) const TABLE: &[Command] = &[
@@ -155,24 +155,24 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]")
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(POINT_KEYS)
-        .with_key_finder(radius_keys)
-        .about("3.2.0", "Return or store the members within a radius of a point."),
+        .with_key_finder(find_radius_keys)
+        .with_docs("3.2.0", "Return or store the members within a radius of a point."),
     Command::new("georadius_ro", -6, Group::Geo, georadius_ro)
         .usage("key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]")
         .flags(Flags::READONLY)
-        .keys(&[READ])
-        .about("3.2.10", "Return the members within a radius of a point (read-only)."),
+        .keys(&[READ_KEY])
+        .with_docs("3.2.10", "Return the members within a radius of a point (read-only)."),
     Command::new("georadiusbymember", -5, Group::Geo, georadiusbymember)
         .usage("key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]")
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(MEMBER_KEYS)
-        .with_key_finder(radius_keys)
-        .about("3.2.0", "Return or store the members within a radius of a member."),
+        .with_key_finder(find_radius_keys)
+        .with_docs("3.2.0", "Return or store the members within a radius of a member."),
     Command::new("georadiusbymember_ro", -5, Group::Geo, georadiusbymember_ro)
         .usage("key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]")
         .flags(Flags::READONLY)
-        .keys(&[READ])
-        .about("3.2.10", "Return the members within a radius of a member (read-only)."),
+        .keys(&[READ_KEY])
+        .with_docs("3.2.10", "Return the members within a radius of a member (read-only)."),
 ];
 
 #[cfg(test)]

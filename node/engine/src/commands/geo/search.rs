@@ -9,7 +9,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::sorted_set::store::store;
 use crate::commands::sorted_set::value::ZsetRef;
 use crate::geo::{Point, Shape, covering_cells};
-use crate::resp::{Reply, parse_score, until_nul};
+use crate::resp::{Reply, parse_score, truncate_at_nul};
 
 /// A parsed geo search.
 #[derive(Default)]
@@ -70,8 +70,8 @@ impl Query {
         } else if is("DESC") {
             self.order = Some(Direction::Descending);
         } else if is("COUNT") && index + 1 < call.args.len() {
-            let count = usize::try_from(call.integer(index + 1)?).unwrap_or(0);
-            self.count = Some(count).filter(|count| *count > 0).ok_or(COUNT_TOO_SMALL)?;
+            let count = usize::try_from(call.parse_integer(index + 1)?).unwrap_or(0);
+            self.count = Some(count).filter(|count| *count > 0).ok_or(COUNT_TOO_SMALL_ERROR)?;
             return Ok(Some(2));
         } else {
             return Ok(None);
@@ -87,7 +87,7 @@ impl Query {
         let member = call.args.get(index);
         let score = set.score(member).ok_or_else(|| {
             // As in Redis, the member name in the error is cut at the first NUL.
-            CommandError::new([b"ERR member ", until_nul(member), b" does not exist"].concat())
+            CommandError::new([b"ERR member ", truncate_at_nul(member), b" does not exist"].concat())
         })?;
         self.center = Some(Point::from_score(score));
         Ok(())
@@ -116,7 +116,7 @@ impl Query {
     ///
     /// # Errors
     /// Fails if ANY was given without COUNT.
-    pub fn check_any(&self) -> CommandResult {
+    pub fn check_any_option(&self) -> CommandResult {
         if self.any && self.count == 0 {
             return Err(CommandError::from_static("ERR the ANY argument requires COUNT argument"));
         }
@@ -194,7 +194,7 @@ impl Query {
         if self.shape.is_none() {
             return Err(exactly_one(b"BYRADIUS, BYBOX and BYPOLYGON"));
         }
-        self.check_any()
+        self.check_any_option()
     }
 
     /// Returns the members inside the shape.
@@ -206,7 +206,7 @@ impl Query {
             if found.len() >= limit {
                 break;
             }
-            let (from, to) = cell.scores();
+            let (from, to) = cell.score_range();
             let first = set.rank(&Boundary::BeforeScore(from));
             for scored in set.iter(first, Direction::Ascending).take_while(|scored| scored.score < to) {
                 let point = Point::from_score(scored.score);
@@ -248,7 +248,7 @@ fn parse_length(call: &Call<'_>, index: usize, error: &'static str) -> Result<f6
     parse_score(call.args.get(index)).ok_or(CommandError::from_static(error))
 }
 
-const COUNT_TOO_SMALL: CommandError = CommandError::from_static("ERR COUNT must be > 0");
+const COUNT_TOO_SMALL_ERROR: CommandError = CommandError::from_static("ERR COUNT must be > 0");
 
 /// A member inside the search shape.
 pub(super) struct GeoMatch<'s> {
@@ -264,7 +264,9 @@ fn geosearch(call: &mut Call<'_>) -> CommandResult {
     // Look up the key first, so that WRONGTYPE precedes option errors. The second lookup is a shared borrow,
     // which lets the parser borrow `call` too.
     let set = match ZsetRef::read(&mut call.keys, &key)? {
-        Some(_) => call.keys.database().find(&key).and_then(|entry| ZsetRef::of(entry.collection())),
+        Some(_) => {
+            call.keys.database().find(&key).and_then(|entry| ZsetRef::from_collection(entry.collection()))
+        }
         None => None,
     };
     let query = Query::parse(call, 1, set, false)?;
@@ -279,7 +281,7 @@ fn geosearchstore(call: &mut Call<'_>) -> CommandResult {
     let source = call.key(2);
     let exists = ZsetRef::read(&mut call.keys, &source)?.is_some();
     let entry = if exists { call.keys.database().find(&source) } else { None };
-    let set = entry.and_then(|entry| ZsetRef::of(entry.collection()));
+    let set = entry.and_then(|entry| ZsetRef::from_collection(entry.collection()));
     let query = Query::parse(call, 2, set, true)?;
     let found = set.map_or(Vec::new(), |set| query.search(set));
     let members = query.members_to_store(&found);
@@ -309,14 +311,14 @@ pub(super) fn reply_matches(reply: &mut Reply, query: &Query, found: Vec<GeoMatc
     }
 }
 
-const READ: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
+const READ_KEY: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("geosearch", -7, Group::Geo, geosearch)
         .usage("key [FROMMEMBER member | FROMLONLAT longitude latitude] <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI> | BYPOLYGON num-vertices longitude latitude [longitude latitude ...]> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]")
         .flags(Flags::READONLY)
-        .keys(&[READ])
-        .about("6.2.0", "Return the members inside a circle, rectangle or polygon."),
+        .keys(&[READ_KEY])
+        .with_docs("6.2.0", "Return the members inside a circle, rectangle or polygon."),
     Command::new("geosearchstore", -8, Group::Geo, geosearchstore)
         .usage("destination source [FROMMEMBER member | FROMLONLAT longitude latitude] <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI> | BYPOLYGON num-vertices longitude latitude [longitude latitude ...]> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]")
         .flags(Flags::WRITE.union(Flags::DENYOOM))
@@ -324,5 +326,5 @@ pub(super) const TABLE: &[Command] = &[
             KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)),
             KeySpec::one(2, KeyFlags::RO.union(KeyFlags::ACCESS)),
         ])
-        .about("6.2.0", "Store the members inside a circle, rectangle or polygon in a sorted set."),
+        .with_docs("6.2.0", "Store the members inside a circle, rectangle or polygon in a sorted set."),
 ];

@@ -12,7 +12,7 @@ use crate::resp::parse_i64;
 
 /// HINCRBY key field increment
 fn hincrby(call: &mut Call<'_>) -> CommandResult {
-    let increment = call.integer(3)?;
+    let increment = call.parse_integer(3)?;
     let mut new = 0;
     let updated = update_field(call, "hincrby", |old| {
         let old = match old {
@@ -48,7 +48,7 @@ fn hincrbyfloat(call: &mut Call<'_>) -> CommandResult {
             .checked_add(increment)
             .ok_or(CommandError::from_static("ERR increment would produce NaN or Infinity"))?;
         let mut text = Vec::new();
-        new.push_to(&mut text);
+        new.write_decimal(&mut text);
         Ok(text)
     })?;
     // Replicate the result, because floating-point addition may round differently on a replica.
@@ -104,20 +104,23 @@ fn update_field(
     Ok(UpdatedField { value, expiry_ms, replaced_expired })
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hincrby", 4, Group::Hash, hincrby)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(KEY)
         .usage("key field increment")
-        .about("2.0.0", "Increment a hash field by an integer; a missing field counts as 0."),
+        .with_docs("2.0.0", "Increment a hash field by an integer; a missing field counts as 0."),
     Command::new("hincrbyfloat", 4, Group::Hash, hincrbyfloat)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(KEY)
         .usage("key field increment")
-        .about("2.6.0", "Increment a hash field by a floating-point number; a missing field counts as 0."),
+        .with_docs(
+            "2.6.0",
+            "Increment a hash field by a floating-point number; a missing field counts as 0.",
+        ),
 ];
 
 #[cfg(test)]

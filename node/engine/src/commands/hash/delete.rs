@@ -38,4 +38,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("hdel", -3, Group::Hash, hde
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
     .usage("key field [field ...]")
-    .about("2.0.0", "Delete hash fields; removing the last field deletes the key.")];
+    .with_docs("2.0.0", "Delete hash fields; removing the last field deletes the key.")];

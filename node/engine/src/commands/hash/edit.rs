@@ -48,8 +48,8 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     pub fn prepare_for_fields(&mut self, count: usize) {
         if count > self.limits.entries {
             match self.edit.representation() {
-                Representation::Packed(hash) => hash.mark_hashtable(),
-                Representation::Object(object) => object.hash().0.mark_hashtable(),
+                Representation::Packed(hash) => hash.set_hashtable_encoding(),
+                Representation::Object(object) => object.expect_hash().0.set_hashtable_encoding(),
             }
         }
     }
@@ -60,7 +60,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         let now_ms = self.now_ms;
         match self.edit.representation() {
             Representation::Packed(hash) => hash.view().field(name),
-            Representation::Object(object) => object.hash().0.field(name, now_ms),
+            Representation::Object(object) => object.expect_hash().0.field(name, now_ms),
         }
     }
 
@@ -72,9 +72,9 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         match self.edit.representation() {
             Representation::Packed(_) => false,
             Representation::Object(object) => {
-                let hash = object.hash().0;
+                let hash = object.expect_hash().0;
                 let exists_at = |time_ms| hash.field(name, time_ms).is_some();
-                hash.may_have_expired(now_ms) && exists_at(i64::MIN) && !exists_at(now_ms)
+                hash.may_have_expired_fields(now_ms) && exists_at(i64::MIN) && !exists_at(now_ms)
             }
         }
     }
@@ -92,7 +92,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
                 new
             }
             Representation::Object(object) => {
-                let (hash, slabs) = object.hash();
+                let (hash, slabs) = object.expect_hash();
                 hash.put(slabs, name, value, expiry, &self.limits, self.now_ms)
             }
         }
@@ -104,7 +104,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         match self.edit.representation() {
             Representation::Packed(hash) => hash.remove(name),
             Representation::Object(object) => {
-                let (hash, slabs) = object.hash();
+                let (hash, slabs) = object.expect_hash();
                 hash.remove(slabs, name, self.now_ms)
             }
         }
@@ -123,7 +123,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
             // Fields of a packed hash never have an expiry.
             Representation::Packed(_) => true,
             Representation::Object(object) => {
-                let (hash, slabs) = object.hash();
+                let (hash, slabs) = object.expect_hash();
                 hash.set_expiry(slabs, name, expiry_ms, self.now_ms)
             }
         }
@@ -136,7 +136,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         let expires = match self.edit.representation() {
             Representation::Packed(_) => false,
             Representation::Object(object) => {
-                object.object.hash().is_some_and(HashObject::needs_expiry_tracking)
+                object.object.as_hash().is_some_and(HashObject::needs_expiry_tracking)
             }
         };
         match self.edit.finish() {

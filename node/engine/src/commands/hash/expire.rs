@@ -5,14 +5,14 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::edit_outcome::finish_edit;
-use crate::commands::expiry::{TimeFormat, non_negative_deadline};
+use crate::commands::expiry::{TimeFormat, parse_non_negative_deadline};
 use crate::commands::generic::expire::ExpireConditions;
 use crate::config::EventClass;
 
 /// Reply code for a field that does not exist.
-const NO_FIELD: i64 = -2;
+const NO_FIELD_CODE: i64 = -2;
 /// Reply code for a field without an expiry.
-const NO_EXPIRY: i64 = -1;
+const NO_EXPIRY_CODE: i64 = -1;
 
 /// Parses `FIELDS numfields`, given the index of the keyword. Returns the index of the first field and
 /// `numfields`.
@@ -20,7 +20,7 @@ const NO_EXPIRY: i64 = -1;
 /// # Errors
 /// Fails if `numfields` is not an integer.
 pub(super) fn parse_numfields(call: &Call<'_>, keyword_index: usize) -> Result<(usize, i64), CommandError> {
-    Ok((keyword_index + 2, call.integer(keyword_index + 1)?))
+    Ok((keyword_index + 2, call.parse_integer(keyword_index + 1)?))
 }
 
 /// Returns the index of the FIELDS keyword, searching from argument `from`. The last argument is never a
@@ -30,7 +30,7 @@ pub(super) fn find_fields_keyword(call: &Call<'_>, from: usize) -> Option<usize>
 }
 
 /// The error for a `numfields` that does not match the number of fields given.
-pub(super) const WRONG_COUNT: CommandError = CommandError::from_static(
+pub(super) const NUMFIELDS_MISMATCH_ERROR: CommandError = CommandError::from_static(
     "ERR numfields should be greater than 0 and match the provided number of fields",
 );
 
@@ -70,13 +70,13 @@ fn hpexpireat(call: &mut Call<'_>) -> CommandResult {
 /// Sets the expiry of fields. Replies per field: 1 if the expiry was set, 2 if it is in the past and the
 /// field was deleted, 0 if a condition was not met, -2 if the field does not exist.
 fn set_deadlines(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
-    let keyword_index = find_fields_keyword(call, 3).ok_or(WRONG_COUNT)?;
+    let keyword_index = find_fields_keyword(call, 3).ok_or(NUMFIELDS_MISMATCH_ERROR)?;
     let conditions = ExpireConditions::parse(call, keyword_index)?;
     let (first, count) = parse_numfields(call, keyword_index)?;
     if count <= 0 || count != (call.args.len() - first) as i64 {
-        return Err(WRONG_COUNT);
+        return Err(NUMFIELDS_MISMATCH_ERROR);
     }
-    let deadline_ms = non_negative_deadline(call, 2, form)?;
+    let deadline_ms = parse_non_negative_deadline(call, 2, form)?;
     let is_expired = call.keys.is_already_expired(deadline_ms);
     let key = call.key(1);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
@@ -84,7 +84,7 @@ fn set_deadlines(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
     let mut changed = Vec::new();
     for name in call.args.iter_from(first) {
         let answer = match hash.field(name).map(|field| field.expiry_ms) {
-            None => NO_FIELD,
+            None => NO_FIELD_CODE,
             Some(current_ms) if !conditions.are_met(current_ms, deadline_ms) => 0,
             Some(_) if is_expired => {
                 hash.remove(name);
@@ -128,15 +128,15 @@ pub(super) fn replicate_deadline(call: &mut Call<'_>, deadline_ms: Option<i64>, 
 
 /// HPERSIST key FIELDS numfields field [field ...]
 fn hpersist(call: &mut Call<'_>) -> CommandResult {
-    let first = parse_fields_clause(call, WRONG_COUNT)?;
+    let first = parse_fields_clause(call, NUMFIELDS_MISMATCH_ERROR)?;
     let key = call.key(1);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
     call.reply.array(call.args.len() - first);
     let mut changed = Vec::new();
     for name in call.args.iter_from(first) {
         let answer = match hash.field(name).map(|field| field.expiry_ms) {
-            None => NO_FIELD,
-            Some(None) => NO_EXPIRY,
+            None => NO_FIELD_CODE,
+            Some(None) => NO_EXPIRY_CODE,
             Some(Some(_)) => i64::from(hash.set_expiry(name, None)),
         };
         if answer > 0 {
@@ -180,67 +180,67 @@ fn reply_deadlines(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
     call.reply.array(call.args.len() - first);
     for name in call.args.iter_from(first) {
         call.reply.integer(match hash.and_then(|hash| hash.field(name)) {
-            None => NO_FIELD,
-            Some(field) => {
-                field.expiry_ms.map_or(NO_EXPIRY, |at_ms| form.convert_deadline(at_ms, call.now.unix_ms()))
-            }
+            None => NO_FIELD_CODE,
+            Some(field) => field
+                .expiry_ms
+                .map_or(NO_EXPIRY_CODE, |at_ms| form.convert_deadline(at_ms, call.now.unix_ms())),
         });
     }
     Ok(())
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::FAST);
-const READ: Flags = Flags::READONLY.union(Flags::FAST);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::FAST);
+const READ_FLAGS: Flags = Flags::READONLY.union(Flags::FAST);
 const UPDATE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
 const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 const FIELDS_USAGE: &str = "key FIELDS numfields field [field ...]";
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hexpire", -6, Group::Hash, hexpire)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Set the time to live of hash fields in seconds."),
+        .with_docs("9.0.0", "Set the time to live of hash fields in seconds."),
     Command::new("hpexpire", -6, Group::Hash, hpexpire)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Set the time to live of hash fields in milliseconds."),
+        .with_docs("9.0.0", "Set the time to live of hash fields in milliseconds."),
     Command::new("hexpireat", -6, Group::Hash, hexpireat)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Expire hash fields at a Unix time given in seconds."),
+        .with_docs("9.0.0", "Expire hash fields at a Unix time given in seconds."),
     Command::new("hpexpireat", -6, Group::Hash, hpexpireat)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Expire hash fields at a Unix time given in milliseconds."),
+        .with_docs("9.0.0", "Expire hash fields at a Unix time given in milliseconds."),
     Command::new("hpersist", -5, Group::Hash, hpersist)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage(FIELDS_USAGE)
-        .about("9.0.0", "Clear the time to live of hash fields."),
+        .with_docs("9.0.0", "Clear the time to live of hash fields."),
     Command::new("httl", -5, Group::Hash, httl)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage(FIELDS_USAGE)
-        .about("9.0.0", "Return the remaining time to live of hash fields in seconds."),
+        .with_docs("9.0.0", "Return the remaining time to live of hash fields in seconds."),
     Command::new("hpttl", -5, Group::Hash, hpttl)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage(FIELDS_USAGE)
-        .about("9.0.0", "Return the remaining time to live of hash fields in milliseconds."),
+        .with_docs("9.0.0", "Return the remaining time to live of hash fields in milliseconds."),
     Command::new("hexpiretime", -5, Group::Hash, hexpiretime)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage(FIELDS_USAGE)
-        .about("9.0.0", "Return the expiry of hash fields as Unix times in seconds."),
+        .with_docs("9.0.0", "Return the expiry of hash fields as Unix times in seconds."),
     Command::new("hpexpiretime", -5, Group::Hash, hpexpiretime)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage(FIELDS_USAGE)
-        .about("9.0.0", "Return the expiry of hash fields as Unix times in milliseconds."),
+        .with_docs("9.0.0", "Return the expiry of hash fields as Unix times in milliseconds."),
 ];
 
 #[cfg(test)]
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn past_expiry_deletes_the_field_and_deletes_the_key_with_its_last_field() {
+    fn past_expiry_deletes_the_field_and_the_emptied_hash() {
         Node::standalone().expect(&[
             ("HSET h a 1 b 2", ":2\r\n"),
             ("HEXPIRE h 0 XX FIELDS 1 a", "*1\r\n:0\r\n"),

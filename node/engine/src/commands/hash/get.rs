@@ -54,34 +54,34 @@ fn hexists(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: Flags = Flags::READONLY.union(Flags::FAST);
+const READ_FLAGS: Flags = Flags::READONLY.union(Flags::FAST);
 const METADATA_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
 const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hget", 3, Group::Hash, hget)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage("key field")
-        .about("2.0.0", "Return one field's value from a hash."),
+        .with_docs("2.0.0", "Return one field's value from a hash."),
     Command::new("hmget", -3, Group::Hash, hmget)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage("key field [field ...]")
-        .about("2.0.0", "Return the values of several hash fields."),
+        .with_docs("2.0.0", "Return the values of several hash fields."),
     Command::new("hlen", 2, Group::Hash, hlen)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(METADATA_KEY)
         .usage("key")
-        .about("2.0.0", "Count the fields in a hash."),
+        .with_docs("2.0.0", "Count the fields in a hash."),
     Command::new("hstrlen", 3, Group::Hash, hstrlen)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(METADATA_KEY)
         .usage("key field")
-        .about("3.2.0", "Return the length in bytes of a hash field's value."),
+        .with_docs("3.2.0", "Return the length in bytes of a hash field's value."),
     Command::new("hexists", 3, Group::Hash, hexists)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(METADATA_KEY)
         .usage("key field")
-        .about("2.0.0", "Check whether a hash contains a field."),
+        .with_docs("2.0.0", "Check whether a hash contains a field."),
 ];

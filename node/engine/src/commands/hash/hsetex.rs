@@ -3,13 +3,13 @@
 
 use super::edit::HashEdit;
 use super::expire::{
-    WRONG_COUNT, find_fields_keyword, parse_fields_clause, parse_numfields, replicate_deadline,
+    NUMFIELDS_MISMATCH_ERROR, find_fields_keyword, parse_fields_clause, parse_numfields, replicate_deadline,
 };
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::edit_outcome::finish_edit;
-use crate::commands::expiry::{ExpiryOption, non_negative_deadline};
+use crate::commands::expiry::{ExpiryOption, parse_non_negative_deadline};
 use crate::commands::options::{Condition, Options, OptionsCommand};
 use crate::config::EventClass;
 use crate::keyspace::NewExpiry;
@@ -25,12 +25,12 @@ fn parse_options_and_fields<'a>(
     command: OptionsCommand,
     width: usize,
 ) -> Result<(Options<'a>, usize), CommandError> {
-    let keyword_index = find_fields_keyword(call, 1).ok_or(WRONG_COUNT)?;
+    let keyword_index = find_fields_keyword(call, 1).ok_or(NUMFIELDS_MISMATCH_ERROR)?;
     let options = Options::parse(call.args, 2, keyword_index, command)?;
     let (first, count) = parse_numfields(call, keyword_index)?;
     let remaining = i64::try_from(call.args.len() - first).ok().filter(|length| *length > 0);
     if count <= 0 || count.checked_mul(width as i64) != remaining {
-        return Err(WRONG_COUNT);
+        return Err(NUMFIELDS_MISMATCH_ERROR);
     }
     Ok((options, first))
 }
@@ -44,7 +44,7 @@ fn new_expiry(call: &Call<'_>, option: ExpiryOption) -> Result<NewExpiry, Comman
         ExpiryOption::Unspecified | ExpiryOption::Persist => Ok(NewExpiry::None),
         ExpiryOption::Keep => Ok(NewExpiry::Keep),
         ExpiryOption::At { format: form, index } => {
-            non_negative_deadline(call, index, form).map(NewExpiry::At)
+            parse_non_negative_deadline(call, index, form).map(NewExpiry::At)
         }
     }
 }
@@ -204,7 +204,7 @@ fn hgetex(call: &mut Call<'_>) -> CommandResult {
 
 /// HGETDEL key FIELDS numfields field [field ...]
 fn hgetdel(call: &mut Call<'_>) -> CommandResult {
-    let first = parse_fields_clause(call, WRONG_COUNT)?;
+    let first = parse_fields_clause(call, NUMFIELDS_MISMATCH_ERROR)?;
     let key = call.key(1);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
     call.reply.array(call.args.len() - first);
@@ -227,7 +227,7 @@ fn hgetdel(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS);
+const READ_WRITE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hsetex", -6, Group::Hash, hsetex)
@@ -237,20 +237,20 @@ pub(super) const TABLE: &[Command] = &[
             "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
              PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         )
-        .about("9.0.0", "Set hash fields, optionally with conditions and an expiry."),
+        .with_docs("9.0.0", "Set hash fields, optionally with conditions and an expiry."),
     Command::new("hgetex", -5, Group::Hash, hgetex)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, READ.union(KeyFlags::UPDATE))])
+        .keys(&[KeySpec::one(1, READ_WRITE_KEY_FLAGS.union(KeyFlags::UPDATE))])
         .usage(
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
              PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]",
         )
-        .about("9.0.0", "Return the values of hash fields and optionally set or clear their expiry."),
+        .with_docs("9.0.0", "Return the values of hash fields and optionally set or clear their expiry."),
     Command::new("hgetdel", -5, Group::Hash, hgetdel)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, READ.union(KeyFlags::DELETE))])
+        .keys(&[KeySpec::one(1, READ_WRITE_KEY_FLAGS.union(KeyFlags::DELETE))])
         .usage("key FIELDS numfields field [field ...]")
-        .about("9.1.0", "Delete hash fields and return their values."),
+        .with_docs("9.1.0", "Delete hash fields and return their values."),
 ];
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use crate::collections::{Field, HashView};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::sampling::{checked_repeats, sample, sampling_count};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, cursor};
+use crate::commands::sampling::{checked_sample_count, parse_sample_count, sample};
+use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
 use crate::resp::Reply;
 
 /// HGETALL key
@@ -48,12 +48,12 @@ fn reply_all_fields(call: &mut Call<'_>, select: fn(Field<'_>) -> &[u8]) -> Comm
 
 /// Returns the number of unexpired fields.
 fn live_len(hash: &HashView<'_>) -> usize {
-    if hash.may_have_expired() { hash.fields().count() } else { hash.len() }
+    if hash.may_have_expired_fields() { hash.fields().count() } else { hash.len() }
 }
 
 /// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]
 fn hscan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = cursor(call, 2)?;
+    let cursor = parse_cursor_arg(call, 2)?;
     let key = call.key(1);
     let Some(hash) = read_hash(&mut call.keys, &key)? else {
         call.reply.array(2);
@@ -91,7 +91,7 @@ fn hrandfield(call: &mut Call<'_>) -> CommandResult {
         }
         return Ok(());
     }
-    let count = sampling_count(call, 2)?;
+    let count = parse_sample_count(call, 2)?;
     let with_values = call.args.len() > 3;
     if call.args.len() > 4 || with_values && !call.is_keyword(3, "WITHVALUES") {
         return Err(CommandError::SYNTAX);
@@ -106,16 +106,16 @@ fn hrandfield(call: &mut Call<'_>) -> CommandResult {
     let sampler = FieldSampler::new(&hash);
     let rng = &mut call.server.rng;
     if count < 0 {
-        let repeats = checked_repeats(count)?;
+        let repeats = checked_sample_count(count)?;
         // If all fields have expired, there is nothing to sample.
         let repeats = if sampler.len() == 0 { 0 } else { repeats };
-        begin_fields(call.reply, repeats, with_values);
+        write_fields_header(call.reply, repeats, with_values);
         (0..repeats)
             .filter_map(|_| sampler.random_field(rng))
             .for_each(|field| reply_field(call.reply, field, with_values));
     } else {
         let count = sampler.len().min(count as usize);
-        begin_fields(call.reply, count, with_values);
+        write_fields_header(call.reply, count, with_values);
         if count == sampler.len() {
             hash.fields().for_each(|field| reply_field(call.reply, field, with_values));
         } else {
@@ -129,7 +129,7 @@ fn hrandfield(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Writes the array header for `count` fields. With values, RESP3 uses nested pairs and RESP2 a flat list.
-fn begin_fields(reply: &mut Reply, count: usize, with_values: bool) {
+fn write_fields_header(reply: &mut Reply, count: usize, with_values: bool) {
     reply.array(if with_values && !reply.is_resp3() { 2 * count } else { count });
 }
 
@@ -154,7 +154,7 @@ impl<'h, 'a> FieldSampler<'h, 'a> {
     fn new(hash: &'h HashView<'a>) -> Self {
         // Ranks include expired fields. Collecting the live fields excludes them; that is slower but rarely
         // needed.
-        if hash.is_large() && !hash.may_have_expired() {
+        if hash.is_large() && !hash.may_have_expired_fields() {
             Self::Large(hash)
         } else {
             Self::Collected(hash.fields().collect())
@@ -176,45 +176,45 @@ impl<'h, 'a> FieldSampler<'h, 'a> {
     }
 
     fn random_field(&self, rng: &mut Rng) -> Option<Field<'a>> {
-        self.nth(rng.below(self.len() as u64) as usize)
+        self.nth(rng.next_below(self.len() as u64) as usize)
     }
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
-const UNORDERED: &[&str] = &["nondeterministic_output_order"];
-const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const UNORDERED_TIPS: &[&str] = &["nondeterministic_output_order"];
+const NONDETERMINISTIC_TIPS: &[&str] = &["nondeterministic_output"];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hgetall", 2, Group::Hash, hgetall)
         .flags(Flags::READONLY)
-        .keys(READ)
-        .tips(UNORDERED)
+        .keys(READ_KEY)
+        .tips(UNORDERED_TIPS)
         .usage("key")
-        .about("2.0.0", "Return every field and value in a hash."),
+        .with_docs("2.0.0", "Return every field and value in a hash."),
     Command::new("hkeys", 2, Group::Hash, hkeys)
         .flags(Flags::READONLY)
-        .keys(READ)
-        .tips(UNORDERED)
+        .keys(READ_KEY)
+        .tips(UNORDERED_TIPS)
         .usage("key")
-        .about("2.0.0", "Return every field name in a hash."),
+        .with_docs("2.0.0", "Return every field name in a hash."),
     Command::new("hvals", 2, Group::Hash, hvals)
         .flags(Flags::READONLY)
-        .keys(READ)
-        .tips(UNORDERED)
+        .keys(READ_KEY)
+        .tips(UNORDERED_TIPS)
         .usage("key")
-        .about("2.0.0", "Return every value in a hash."),
+        .with_docs("2.0.0", "Return every value in a hash."),
     Command::new("hscan", -3, Group::Hash, hscan)
         .flags(Flags::READONLY)
-        .keys(READ)
-        .tips(NONDETERMINISTIC)
+        .keys(READ_KEY)
+        .tips(NONDETERMINISTIC_TIPS)
         .usage("key cursor [MATCH pattern] [COUNT count] [NOVALUES]")
-        .about("2.8.0", "Return the next batch of hash fields and a cursor to continue from."),
+        .with_docs("2.8.0", "Return the next batch of hash fields and a cursor to continue from."),
     Command::new("hrandfield", -2, Group::Hash, hrandfield)
         .flags(Flags::READONLY)
-        .keys(READ)
-        .tips(NONDETERMINISTIC)
+        .keys(READ_KEY)
+        .tips(NONDETERMINISTIC_TIPS)
         .usage("key [count [WITHVALUES]]")
-        .about("6.2.0", "Return randomly chosen fields of a hash."),
+        .with_docs("6.2.0", "Return randomly chosen fields of a hash."),
 ];
 
 #[cfg(test)]

@@ -61,25 +61,25 @@ fn hsetnx(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const UPDATE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hset", -4, Group::Hash, hset)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key field value [field value ...]")
-        .about("2.0.0", "Set hash fields, creating the hash if needed."),
+        .with_docs("2.0.0", "Set hash fields, creating the hash if needed."),
     Command::new("hmset", -4, Group::Hash, hmset)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(UPDATE_KEY)
         .usage("key field value [field value ...]")
-        .about("2.0.0", "Set hash fields, like HSET, but reply OK instead of a count."),
+        .with_docs("2.0.0", "Set hash fields, like HSET, but reply OK instead of a count."),
     Command::new("hsetnx", 4, Group::Hash, hsetnx)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key field value")
-        .about("2.0.0", "Set a hash field unless it already exists."),
+        .with_docs("2.0.0", "Set a hash field unless it already exists."),
 ];
 
 #[cfg(test)]
@@ -87,7 +87,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn hash_converts_to_hashtable_by_count_or_value_length_and_never_back() {
+    fn hash_converts_permanently_to_hashtable_above_listpack_limits() {
         let mut node = Node::standalone();
         node.expect(&[
             ("CONFIG SET hash-max-listpack-entries 2", "+OK\r\n"),

@@ -6,9 +6,9 @@ use super::usage::{Argument, Kind, parse};
 use crate::command_table::CommandSpec;
 use crate::resp::Reply;
 
-/// Argument names of type integer. [`FLOATS`], [`KEYS`], [`PATTERNS`] and `unix-time-*` have their own types,
+/// Argument names of type integer. [`FLOAT_ARG_NAMES`], [`KEY_ARG_NAMES`], [`PATTERN_ARG_NAMES`] and `unix-time-*` have their own types,
 /// and every other argument is a string.
-const INTEGERS: &[&str] = &[
+const INTEGER_ARG_NAMES: &[&str] = &[
     "bit",
     "bits",
     "client-id",
@@ -50,10 +50,10 @@ const INTEGERS: &[&str] = &[
     "version",
     "weight",
 ];
-const FLOATS: &[&str] = &["height", "latitude", "longitude", "radius", "score", "width"];
-const KEYS: &[&str] =
+const FLOAT_ARG_NAMES: &[&str] = &["height", "latitude", "longitude", "radius", "score", "width"];
+const KEY_ARG_NAMES: &[&str] =
     &["destination", "destkey", "dst", "key", "key1", "key2", "newkey", "source", "sourcekey", "src"];
-const PATTERNS: &[&str] = &["match-pattern", "pattern"];
+const PATTERN_ARG_NAMES: &[&str] = &["match-pattern", "pattern"];
 
 /// Writes a command's arguments as an array of maps.
 pub(super) fn write_arguments(reply: &mut Reply, spec: &CommandSpec) {
@@ -71,7 +71,7 @@ fn write_list(reply: &mut Reply, arguments: &[Argument], keys: &mut Range<usize>
 
 impl Argument {
     fn is_key(&self) -> bool {
-        matches!(self.kind, Kind::Value(name) if KEYS.contains(&name))
+        matches!(self.kind, Kind::Value(name) if KEY_ARG_NAMES.contains(&name))
     }
 
     fn type_name(&self) -> &'static str {
@@ -79,10 +79,10 @@ impl Argument {
             Kind::Token => "pure-token",
             Kind::OneOf(_) => "oneof",
             Kind::Block(_) => "block",
-            Kind::Value(name) if KEYS.contains(&name) => "key",
-            Kind::Value(name) if INTEGERS.contains(&name) => "integer",
-            Kind::Value(name) if FLOATS.contains(&name) => "double",
-            Kind::Value(name) if PATTERNS.contains(&name) => "pattern",
+            Kind::Value(name) if KEY_ARG_NAMES.contains(&name) => "key",
+            Kind::Value(name) if INTEGER_ARG_NAMES.contains(&name) => "integer",
+            Kind::Value(name) if FLOAT_ARG_NAMES.contains(&name) => "double",
+            Kind::Value(name) if PATTERN_ARG_NAMES.contains(&name) => "pattern",
             Kind::Value(name) if name.starts_with("unix-time-") => "unix-time",
             Kind::Value(_) => "string",
         }
@@ -101,7 +101,7 @@ impl Argument {
     /// Writes the argument. `keys` yields the indexes of the key specifications not yet assigned to an
     /// earlier argument.
     fn write(&self, reply: &mut Reply, keys: &mut Range<usize>) {
-        let header = reply.begin();
+        let header = reply.begin_aggregate();
         let mut pairs = 2;
         let write_field = |reply: &mut Reply, name: &str, value: &str| {
             reply.bulk(name.as_bytes());

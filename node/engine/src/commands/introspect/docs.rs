@@ -9,7 +9,7 @@ use crate::resp::Reply;
 
 /// COMMAND DOCS [name ...]
 pub(super) fn docs(call: &mut Call<'_>) -> CommandResult {
-    let header = call.reply.begin();
+    let header = call.reply.begin_aggregate();
     let mut count = 0;
     let describe = |entry: Entry| {
         write_docs(call.reply, entry);

@@ -56,7 +56,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn getkeys_returns_keys_of_valid_commands_and_rejects_invalid_ones() {
+    fn getkeys_returns_keys_only_for_valid_commands() {
         Node::standalone().expect(&[
             ("COMMAND GETKEYS MSET a 1 b 2", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
             ("COMMAND GETKEYS OBJECT ENCODING k", "*1\r\n$1\r\nk\r\n"),
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn set_key_flags_depend_on_its_options() {
+    fn key_flags_of_the_set_command_depend_on_its_options() {
         let mut node = Node::standalone();
         let flags_of =
             |node: &mut Node, command: &str| node.run(&format!("COMMAND GETKEYSANDFLAGS {command}"));

@@ -12,7 +12,7 @@ use crate::resp::Reply;
 pub(super) fn command(call: &mut Call<'_>) -> CommandResult {
     let commands = registry().top_level();
     call.reply.array(commands.len());
-    commands.iter().for_each(|entry| write_row(call.reply, *entry));
+    commands.iter().for_each(|entry| write_command_info(call.reply, *entry));
     Ok(())
 }
 
@@ -25,14 +25,14 @@ pub(super) fn info(call: &mut Call<'_>) -> CommandResult {
     call.reply.array(names.len());
     for name in names {
         match find_by_full_name(name) {
-            Some(entry) => write_row(call.reply, entry),
+            Some(entry) => write_command_info(call.reply, entry),
             None => call.reply.null(),
         }
     }
     Ok(())
 }
 
-fn write_row(reply: &mut Reply, entry: Entry) {
+fn write_command_info(reply: &mut Reply, entry: Entry) {
     let spec = entry.spec;
     reply.array(10);
     reply.bulk(spec.name.as_bytes());
@@ -50,12 +50,16 @@ fn write_row(reply: &mut Reply, entry: Entry) {
     reply.set(spec.key_specs.len());
     spec.key_specs.iter().for_each(|keys| write_key_spec(reply, keys));
     reply.array(registry().subcommands(entry).len());
-    registry().subcommands(entry).iter().copied().for_each(|subcommand| write_row(reply, subcommand));
+    registry()
+        .subcommands(entry)
+        .iter()
+        .copied()
+        .for_each(|subcommand| write_command_info(reply, subcommand));
 }
 
 /// Writes a set of simple strings.
 fn write_names<'a>(reply: &mut Reply, names: impl Iterator<Item = &'a str>) {
-    let header = reply.begin();
+    let header = reply.begin_aggregate();
     let mut count = 0;
     for name in names {
         reply.simple(name);
@@ -76,13 +80,17 @@ fn write_key_spec(reply: &mut Reply, keys: &KeySpec) {
     reply.bulk(b"begin_search");
     match keys.begin {
         BeginSearch::Index(index) => {
-            write_search(reply, "index", &[("index", FieldValue::Number(index as i64))])
+            write_key_search_step(reply, "index", &[("index", FieldValue::Number(index as i64))])
         }
         BeginSearch::Keyword(keyword, from) => {
             let from = FieldValue::Number(i64::from(from));
-            write_search(reply, "keyword", &[("keyword", FieldValue::Text(keyword)), ("startfrom", from)]);
+            write_key_search_step(
+                reply,
+                "keyword",
+                &[("keyword", FieldValue::Text(keyword)), ("startfrom", from)],
+            );
         }
-        BeginSearch::Unknown => write_search(reply, "unknown", &[]),
+        BeginSearch::Unknown => write_key_search_step(reply, "unknown", &[]),
     }
     reply.bulk(b"find_keys");
     let numbers = |names: [&'static str; 3], values: [i64; 3]| {
@@ -91,13 +99,13 @@ fn write_key_spec(reply: &mut Reply, keys: &KeySpec) {
     match keys.find {
         FindKeys::Range { last, step, limit } => {
             let values = [i64::from(last), step as i64, limit as i64];
-            write_search(reply, "range", &numbers(["lastkey", "keystep", "limit"], values));
+            write_key_search_step(reply, "range", &numbers(["lastkey", "keystep", "limit"], values));
         }
         FindKeys::Count { count, first, step } => {
             let values = [count, first, step].map(|number| number as i64);
-            write_search(reply, "keynum", &numbers(["keynumidx", "firstkey", "keystep"], values));
+            write_key_search_step(reply, "keynum", &numbers(["keynumidx", "firstkey", "keystep"], values));
         }
-        FindKeys::Unknown => write_search(reply, "unknown", &[]),
+        FindKeys::Unknown => write_key_search_step(reply, "unknown", &[]),
     }
 }
 
@@ -107,7 +115,7 @@ enum FieldValue {
 }
 
 /// Writes the `begin_search` or `find_keys` part of a key specification: its type and that type's fields.
-fn write_search(reply: &mut Reply, kind: &str, fields: &[(&str, FieldValue)]) {
+fn write_key_search_step(reply: &mut Reply, kind: &str, fields: &[(&str, FieldValue)]) {
     reply.map(2);
     reply.bulk(b"type");
     reply.bulk(kind.as_bytes());

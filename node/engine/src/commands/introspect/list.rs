@@ -35,8 +35,8 @@ impl Filter<'_> {
 
 /// COMMAND LIST [FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]
 pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
-    let filter = filter(call)?;
-    let header = call.reply.begin();
+    let filter = parse_filter(call)?;
+    let header = call.reply.begin_aggregate();
     let mut listed = 0;
     for spec in registry().all().filter(|spec| filter.matches(spec)) {
         call.reply.bulk(spec.name.as_bytes());
@@ -46,7 +46,7 @@ pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn filter<'a>(call: &Call<'a>) -> Result<Filter<'a>, CommandError> {
+fn parse_filter<'a>(call: &Call<'a>) -> Result<Filter<'a>, CommandError> {
     let value = call.args.get(4);
     match call.args.len() {
         2 => Ok(Filter::All),

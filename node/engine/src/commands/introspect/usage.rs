@@ -42,7 +42,7 @@ impl Argument {
 /// Parses a usage line.
 pub(super) fn parse(usage: &'static str) -> Vec<Argument> {
     let mut parser = UsageParser { rest: usage };
-    parser.alternatives(None).pop().unwrap_or_default()
+    parser.parse_alternatives(None).pop().unwrap_or_default()
 }
 
 /// A parser that holds the unread rest of a usage line.
@@ -64,7 +64,7 @@ impl UsageParser {
     }
 
     /// Parses sequences separated by `|`, up to the closing bracket or the end of the line.
-    fn alternatives(&mut self, closing: Option<&'static str>) -> Vec<Vec<Argument>> {
+    fn parse_alternatives(&mut self, closing: Option<&'static str>) -> Vec<Vec<Argument>> {
         let mut all = Vec::new();
         let mut sequence: Vec<Argument> = Vec::new();
         let mut all_repeated = false;
@@ -72,7 +72,7 @@ impl UsageParser {
             match word {
                 _ if Some(word) == closing => break,
                 "|" => all.push(attach_tokens(std::mem::take(&mut sequence))),
-                "[" => match self.alternatives(Some("]")) {
+                "[" => match self.parse_alternatives(Some("]")) {
                     // `x | y [x | y ...]`: everything parsed so far repeats.
                     repeated
                         if repeated.len() > 1 && repeated.last().is_some_and(|last| is_repetition(last)) =>
@@ -84,15 +84,15 @@ impl UsageParser {
                         let body = repeated.pop().unwrap_or_default();
                         mark_repeated(&mut sequence, &body[..body.len() - 1]);
                     }
-                    choices => sequence.push(Argument { optional: true, ..one_of(choices) }),
+                    choices => sequence.push(Argument { optional: true, ..into_one_of(choices) }),
                 },
-                "<" => sequence.push(one_of(self.alternatives(Some(">")))),
+                "<" => sequence.push(into_one_of(self.parse_alternatives(Some(">")))),
                 _ => sequence.push(Argument::from(word)),
             }
         }
         all.push(attach_tokens(sequence));
         if all_repeated {
-            return vec![vec![Argument { multiple: true, ..one_of(all) }]];
+            return vec![vec![Argument { multiple: true, ..into_one_of(all) }]];
         }
         all
     }
@@ -160,7 +160,7 @@ fn into_block(mut arguments: Vec<Argument>) -> Argument {
     Argument { token, ..Argument::new(Kind::Block(arguments)) }
 }
 
-fn one_of(mut choices: Vec<Vec<Argument>>) -> Argument {
+fn into_one_of(mut choices: Vec<Vec<Argument>>) -> Argument {
     if choices.len() == 1 {
         return into_block(choices.remove(0));
     }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn keyword_attaches_to_the_following_value_or_block() {
+    fn usage_keyword_is_the_token_of_the_following_argument() {
         let arguments = parse("[COUNT count] [LIMIT offset count] GET pattern [GET pattern ...]");
         assert_eq!(arguments.len(), 3);
         assert_eq!((arguments[0].token, &arguments[0].kind), (Some("COUNT"), &Kind::Value("count")));

@@ -86,8 +86,8 @@ fn move_or_block(call: &mut Call<'_>, from_end: End, to_end: End, timeout: Timeo
         call.reply.null();
         return Ok(());
     }
-    const SOURCE: Range<usize> = 1..2;
-    call.block_on_keys(SOURCE, WAIT_FOR_LIST, timeout, [])
+    const SOURCE_KEY_RANGE: Range<usize> = 1..2;
+    call.block_on_keys(SOURCE_KEY_RANGE, WAIT_FOR_LIST, timeout, [])
 }
 
 const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING);
@@ -98,30 +98,30 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FLAGS)
         .keys(&[KeySpec::range(1, -2, 1, POP_KEY_FLAGS)])
         .usage("key [key ...] timeout")
-        .about("2.0.0", "Pop the head of the first non-empty list, blocking while all are empty."),
+        .with_docs("2.0.0", "Pop the head of the first non-empty list, blocking while all are empty."),
     Command::new("brpop", -3, Group::List, brpop)
         .flags(FLAGS)
         .keys(&[KeySpec::range(1, -2, 1, POP_KEY_FLAGS)])
         .usage("key [key ...] timeout")
-        .about("2.0.0", "Pop the tail of the first non-empty list, blocking while all are empty."),
+        .with_docs("2.0.0", "Pop the tail of the first non-empty list, blocking while all are empty."),
     Command::new("blmove", 6, Group::List, blmove)
         .flags(FLAGS.union(Flags::DENYOOM))
         .keys(MOVE_KEYS)
         .usage("source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout")
-        .about("6.2.0", "Move an element between lists, blocking while the source is empty."),
+        .with_docs("6.2.0", "Move an element between lists, blocking while the source is empty."),
     Command::new("brpoplpush", 4, Group::List, brpoplpush)
         .flags(FLAGS.union(Flags::DENYOOM))
         .keys(MOVE_KEYS)
         .usage("source destination timeout")
-        .about(
+        .with_docs(
             "2.2.0",
             "Move the tail of one list to the head of another, blocking while the source is empty.",
         ),
     Command::new("blmpop", -5, Group::List, blmpop)
         .flags(FLAGS)
-        .keys(&[KeySpec::counted(2, 1, POP_KEY_FLAGS)])
+        .keys(&[KeySpec::with_numkeys(2, 1, POP_KEY_FLAGS)])
         .usage("timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]")
-        .about("7.0.0", "Pop elements from the first non-empty list, blocking while all are empty."),
+        .with_docs("7.0.0", "Pop elements from the first non-empty list, blocking while all are empty."),
 ];
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::value::ListRef;
 use crate::collections::list::packed::PackedList;
-use crate::collections::list::{Element, Encoded, End, Fill, List};
+use crate::collections::list::{Element, EncodedElement, End, Fill, List};
 use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::command_table::CommandError;
 use crate::config::Config;
@@ -15,7 +15,7 @@ const REPACK_BYTES_MAX: usize = PACKED_BYTES_MAX / 2;
 
 /// The current representation of a list.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum ListRepresentation {
     Missing,
     Packed,
     Object,
@@ -26,7 +26,7 @@ pub(super) struct ListEdit<'c, 'a> {
     keys: &'c mut Keys<'a>,
     key: HashedKey<'c>,
     fill: Fill,
-    form: Form,
+    form: ListRepresentation,
     len: usize,
     /// True if an operation may have shrunk the list enough to change its encoding.
     may_have_shrunk: bool,
@@ -40,11 +40,12 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     #[inline]
     pub fn open(keys: &'c mut Keys<'a>, config: &Config, key: &HashedKey<'c>) -> Result<Self, CommandError> {
         let fill = Fill::new(config.packed.list_max_listpack_size);
-        let (form, len) = match keys.collection_for_write(key, ValueType::List)?.and_then(ListRef::of) {
-            None => (Form::Missing, 0),
-            Some(list @ ListRef::Packed(_)) => (Form::Packed, list.len()),
-            Some(list @ ListRef::Object(_)) => (Form::Object, list.len()),
-        };
+        let (form, len) =
+            match keys.collection_for_write(key, ValueType::List)?.and_then(ListRef::from_collection) {
+                None => (ListRepresentation::Missing, 0),
+                Some(list @ ListRef::Packed(_)) => (ListRepresentation::Packed, list.len()),
+                Some(list @ ListRef::Object(_)) => (ListRepresentation::Object, list.len()),
+            };
         Ok(Self { keys, key: *key, fill, form, len, may_have_shrunk: false })
     }
 
@@ -57,13 +58,15 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// Returns a read-only view of the list's current contents.
     pub fn get(&mut self) -> Option<ListRef<'_>> {
         match self.keys.peek(&self.key) {
-            Some(entry) if self.form != Form::Missing => ListRef::of(entry.collection()),
+            Some(entry) if self.form != ListRepresentation::Missing => {
+                ListRef::from_collection(entry.collection())
+            }
             _ => None,
         }
     }
 
     #[inline]
-    fn object(&mut self) -> Option<(&mut List, &mut SlabAllocator)> {
+    fn object_mut(&mut self) -> Option<(&mut List, &mut SlabAllocator)> {
         self.keys.object_mut(&self.key)?.into_list()
     }
 
@@ -71,12 +74,12 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     #[inline]
     pub fn push(&mut self, end: End, values: &[&[u8]]) {
         let bytes = values.iter().map(|value| value.len()).sum();
-        if self.form != Form::Object && !self.push_packed(end, values, bytes) {
+        if self.form != ListRepresentation::Object && !self.push_packed(end, values, bytes) {
             self.convert_to_object();
         }
         let fill = self.fill;
-        if self.form == Form::Object
-            && let Some((list, slabs)) = self.object()
+        if self.form == ListRepresentation::Object
+            && let Some((list, slabs)) = self.object_mut()
         {
             list.prepare_to_grow(fill, bytes, values.len());
             values.iter().for_each(|value| list.push(slabs, end, value));
@@ -95,12 +98,12 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         let pieces;
         let mut joined = Vec::new();
         let encoded: &[&[u8]] = if let [value] = values {
-            single = Encoded::new(value);
+            single = EncodedElement::new(value);
             pieces = single.pieces();
             &pieces
         } else {
             let mut add = |value: &&[u8]| {
-                Encoded::new(value).pieces().iter().for_each(|piece| joined.extend_from_slice(piece));
+                EncodedElement::new(value).pieces().iter().for_each(|piece| joined.extend_from_slice(piece));
             };
             match end {
                 End::Left => values.iter().rev().for_each(&mut add),
@@ -125,7 +128,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
             return false;
         }
         let count = new_len.to_le_bytes();
-        if self.form == Form::Missing {
+        if self.form == ListRepresentation::Missing {
             let bytes = [&count, encoded.concat().as_slice()].concat();
             self.set_packed(&bytes, NewExpiry::None);
             return true;
@@ -162,22 +165,22 @@ impl<'c, 'a> ListEdit<'c, 'a> {
             Some(ListRef::Object(_)) => return,
             None => (Vec::new(), 0),
         };
-        let expiry = if self.form == Form::Missing { NewExpiry::None } else { NewExpiry::Keep };
+        let expiry = if self.form == ListRepresentation::Missing { NewExpiry::None } else { NewExpiry::Keep };
         let mut database = self.keys.database_mut();
         let list = List::from_encoded(database.allocator_and_hasher().0, &elements, count);
         database.set(&self.key, NewValue::Object(Box::new(Object::List(list))), expiry);
-        self.form = Form::Object;
+        self.form = ListRepresentation::Object;
     }
 
     /// Converts the encoding as needed to accept one more element of size `bytes`. Commands call this before
     /// they know whether the element will be stored.
     pub fn prepare_insert(&mut self, bytes: usize) {
-        if self.form == Form::Packed && !self.stays_packed(bytes, 1) {
+        if self.form == ListRepresentation::Packed && !self.stays_packed(bytes, 1) {
             self.convert_to_object();
         }
         let fill = self.fill;
-        if self.form == Form::Object
-            && let Some((list, _)) = self.object()
+        if self.form == ListRepresentation::Object
+            && let Some((list, _)) = self.object_mut()
         {
             list.prepare_to_grow(fill, bytes, 1);
         }
@@ -186,7 +189,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// Inserts an element on the given `side` of the element at `index`. Call [`prepare_insert`](Self::make_room)
     /// first.
     pub fn insert(&mut self, index: usize, side: End, value: &[u8]) {
-        let encoded = Encoded::new(value);
+        let encoded = EncodedElement::new(value);
         if self.can_splice(encoded.size()) {
             let index = index + usize::from(side == End::Right);
             if let Some(at) = self.packed_offset(index) {
@@ -194,7 +197,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
                 let count = ((self.len + 1) as u16).to_le_bytes();
                 self.splice(0, PackedList::COUNT_BYTES, &[&count]);
             }
-        } else if let Some((list, slabs)) = self.object() {
+        } else if let Some((list, slabs)) = self.object_mut() {
             list.insert(slabs, index, side, value);
         }
         self.len += 1;
@@ -203,12 +206,12 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// Replaces the element at `index`, which must be less than `len()`. Call [`prepare_insert`](Self::make_room)
     /// first.
     pub fn replace(&mut self, index: usize, value: &[u8]) {
-        let encoded = Encoded::new(value);
+        let encoded = EncodedElement::new(value);
         if self.can_splice(encoded.size()) {
             if let (Some(from), Some(to)) = (self.packed_offset(index), self.packed_offset(index + 1)) {
                 self.splice(from, to - from, &encoded.pieces());
             }
-        } else if let Some((list, slabs)) = self.object() {
+        } else if let Some((list, slabs)) = self.object_mut() {
             list.replace(slabs, index, value);
             self.may_have_shrunk = true;
         }
@@ -257,14 +260,14 @@ impl<'c, 'a> ListEdit<'c, 'a> {
             return;
         }
         self.len -= count;
-        if self.form == Form::Object && self.len > 0 {
+        if self.form == ListRepresentation::Object && self.len > 0 {
             return self.remove_range_from_object(start, count, before_removal);
         }
         let Some(list) = self.get() else { return };
         before_removal(list);
         if self.len == 0 {
             self.keys.remove(&self.key);
-            self.form = Form::Missing;
+            self.form = ListRepresentation::Missing;
         } else if let (Some(from), Some(to)) = (self.packed_offset(start), self.packed_offset(start + count))
         {
             let remaining = (self.len as u16).to_le_bytes();
@@ -284,12 +287,12 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         count: usize,
         before_removal: impl FnOnce(ListRef<'_>),
     ) {
-        let Some((list, slabs)) = self.object() else { return };
+        let Some((list, slabs)) = self.object_mut() else { return };
         before_removal(ListRef::Object(list));
         let removed = list.remove_range(slabs, start, count);
         self.may_have_shrunk = list.is_one_node();
         if !removed.is_empty() {
-            self.keys.keyspace.discard(Object::List(removed));
+            self.keys.keyspace.free_trimmed_part(Object::List(removed));
         }
     }
 
@@ -297,22 +300,22 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// removed. Removing the last element deletes the key. Call [`repack_if_small`](Self::settle) afterwards.
     pub fn remove_equal(&mut self, value: &[u8], from: End, limit: usize) -> usize {
         self.may_have_shrunk = true;
-        let removed = if self.form == Form::Object {
-            self.object().map_or(0, |(list, slabs)| list.remove_equal(slabs, value, from, limit))
+        let removed = if self.form == ListRepresentation::Object {
+            self.object_mut().map_or(0, |(list, slabs)| list.remove_equal(slabs, value, from, limit))
         } else {
             self.remove_equal_packed(value, from, limit)
         };
         self.len -= removed;
         if self.len == 0 {
             self.keys.remove(&self.key);
-            self.form = Form::Missing;
+            self.form = ListRepresentation::Missing;
         }
         removed
     }
 
     fn remove_equal_packed(&mut self, value: &[u8], from: End, limit: usize) -> usize {
         let Some(ListRef::Packed(list)) = self.get() else { return 0 };
-        let (retained, removed) = list.without(&Encoded::new(value), from, limit);
+        let (retained, removed) = list.without_matches(&EncodedElement::new(value), from, limit);
         let old_bytes = list.bytes().len();
         if removed > 0 {
             let count = ((self.len - removed) as u16).to_le_bytes();
@@ -325,11 +328,11 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// and packs it if it fits.
     #[inline]
     pub fn repack_if_small(&mut self) {
-        if self.form != Form::Object || !self.may_have_shrunk {
+        if self.form != ListRepresentation::Object || !self.may_have_shrunk {
             return;
         }
         let fill = self.fill;
-        let Some((list, _)) = self.object() else { return };
+        let Some((list, _)) = self.object_mut() else { return };
         list.convert_after_shrinking(fill);
         let Some((elements, count)) = list.listpack_elements() else { return };
         if elements.len() < REPACK_BYTES_MAX {
@@ -341,7 +344,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     fn set_packed(&mut self, bytes: &[u8], expiry: NewExpiry) {
         let value = NewValue::Packed { value_type: ValueType::List, bytes, flag: false };
         self.keys.database_mut().set(&self.key, value, expiry);
-        self.form = Form::Packed;
+        self.form = ListRepresentation::Packed;
     }
 
     #[inline]

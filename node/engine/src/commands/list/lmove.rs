@@ -13,15 +13,15 @@ use crate::keyspace::HashedKey;
 /// LMOVE source destination LEFT | RIGHT LEFT | RIGHT
 fn lmove(call: &mut Call<'_>) -> CommandResult {
     let (from_end, to_end) = (parse_end(call, 3)?, parse_end(call, 4)?);
-    reply_moved(call, from_end, to_end)
+    move_and_reply(call, from_end, to_end)
 }
 
 /// RPOPLPUSH source destination
 fn rpoplpush(call: &mut Call<'_>) -> CommandResult {
-    reply_moved(call, End::Right, End::Left)
+    move_and_reply(call, End::Right, End::Left)
 }
 
-fn reply_moved(call: &mut Call<'_>, from_end: End, to_end: End) -> CommandResult {
+fn move_and_reply(call: &mut Call<'_>, from_end: End, to_end: End) -> CommandResult {
     let (from, to) = (call.key(1), call.key(2));
     if !move_element(call, &from, from_end, &to, to_end)? {
         call.reply.null();
@@ -139,7 +139,7 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(MOVE_KEYS)
         .usage("source destination <LEFT | RIGHT> <LEFT | RIGHT>")
-        .about(
+        .with_docs(
             "6.2.0",
             "Move an element from either end of one list to either end of another, and return it.",
         ),
@@ -147,12 +147,12 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(MOVE_KEYS)
         .usage("source destination")
-        .about("1.2.0", "Move the tail of one list to the head of another, and return it."),
+        .with_docs("1.2.0", "Move the tail of one list to the head of another, and return it."),
     Command::new("lmpop", -4, Group::List, lmpop)
         .flags(Flags::WRITE)
-        .keys(&[KeySpec::counted(1, 1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
+        .keys(&[KeySpec::with_numkeys(1, 1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
         .usage("numkeys key [key ...] <LEFT | RIGHT> [COUNT count]")
-        .about("7.0.0", "Pop elements from the first non-empty list among the given keys."),
+        .with_docs("7.0.0", "Pop elements from the first non-empty list among the given keys."),
 ];
 
 #[cfg(test)]

@@ -74,18 +74,18 @@ fn parse_count(text: &[u8]) -> Result<usize, CommandError> {
     count.ok_or(CommandError::from_static("ERR value is out of range, must be positive"))
 }
 
-const POP: Flags = Flags::WRITE.union(Flags::FAST);
+const POP_FLAGS: Flags = Flags::WRITE.union(Flags::FAST);
 const POP_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("lpop", -2, Group::List, lpop)
-        .flags(POP)
+        .flags(POP_FLAGS)
         .keys(POP_KEY)
         .usage("key [count]")
-        .about("1.0.0", "Pop elements from the head of a list."),
+        .with_docs("1.0.0", "Pop elements from the head of a list."),
     Command::new("rpop", -2, Group::List, rpop)
-        .flags(POP)
+        .flags(POP_FLAGS)
         .keys(POP_KEY)
         .usage("key [count]")
-        .about("1.0.0", "Pop elements from the tail of a list."),
+        .with_docs("1.0.0", "Pop elements from the tail of a list."),
 ];

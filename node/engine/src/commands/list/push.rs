@@ -54,28 +54,28 @@ fn notify_pushed(call: &mut Call<'_>, end: End, key: &HashedKey<'_>) {
     call.record_change(EventClass::LIST, event, key);
 }
 
-const PUSH: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
-const INSERT: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))];
+const PUSH_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
+const INSERT_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("lpush", -3, Group::List, lpush)
-        .flags(PUSH)
-        .keys(INSERT)
+        .flags(PUSH_FLAGS)
+        .keys(INSERT_KEY)
         .usage("key element [element ...]")
-        .about("1.0.0", "Push elements onto the head of a list."),
+        .with_docs("1.0.0", "Push elements onto the head of a list."),
     Command::new("rpush", -3, Group::List, rpush)
-        .flags(PUSH)
-        .keys(INSERT)
+        .flags(PUSH_FLAGS)
+        .keys(INSERT_KEY)
         .usage("key element [element ...]")
-        .about("1.0.0", "Push elements onto the tail of a list."),
+        .with_docs("1.0.0", "Push elements onto the tail of a list."),
     Command::new("lpushx", -3, Group::List, lpushx)
-        .flags(PUSH)
-        .keys(INSERT)
+        .flags(PUSH_FLAGS)
+        .keys(INSERT_KEY)
         .usage("key element [element ...]")
-        .about("2.2.0", "Push elements onto the head of a list, only if the list exists."),
+        .with_docs("2.2.0", "Push elements onto the head of a list, only if the list exists."),
     Command::new("rpushx", -3, Group::List, rpushx)
-        .flags(PUSH)
-        .keys(INSERT)
+        .flags(PUSH_FLAGS)
+        .keys(INSERT_KEY)
         .usage("key element [element ...]")
-        .about("2.2.0", "Push elements onto the tail of a list, only if the list exists."),
+        .with_docs("2.2.0", "Push elements onto the tail of a list, only if the list exists."),
 ];

@@ -28,7 +28,7 @@ pub(in crate::commands) fn resolve_range(length: usize, start: i64, end: i64) ->
 /// LINDEX key index
 fn lindex(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let signed_index = call.integer(2);
+    let signed_index = call.parse_integer(2);
     let Some(list) = ListRef::read(&mut call.keys, &key)? else {
         call.reply.null();
         return Ok(());
@@ -44,7 +44,7 @@ fn lindex(call: &mut Call<'_>) -> CommandResult {
 
 /// LRANGE key start stop
 fn lrange(call: &mut Call<'_>) -> CommandResult {
-    let (start, end) = (call.integer(2)?, call.integer(3)?);
+    let (start, end) = (call.parse_integer(2)?, call.parse_integer(3)?);
     let key = call.key(1);
     let Some(list) = ListRef::read(&mut call.keys, &key)? else {
         call.reply.array(0);
@@ -60,7 +60,7 @@ fn lrange(call: &mut Call<'_>) -> CommandResult {
 
 /// LTRIM key start stop
 fn ltrim(call: &mut Call<'_>) -> CommandResult {
-    let (start, end) = (call.integer(2)?, call.integer(3)?);
+    let (start, end) = (call.parse_integer(2)?, call.parse_integer(3)?);
     let key = call.key(1);
     let mut list = ListEdit::open(&mut call.keys, &call.server.config, &key)?;
     let length = list.len();
@@ -85,7 +85,7 @@ fn ltrim(call: &mut Call<'_>) -> CommandResult {
 /// LSET key index element
 fn lset(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let signed_index = call.integer(2);
+    let signed_index = call.parse_integer(2);
     let value = call.args.get(3);
     let mut list = ListEdit::open(&mut call.keys, &call.server.config, &key)?;
     if list.len() == 0 {
@@ -101,7 +101,7 @@ fn lset(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 /// LLEN key
 fn llen(call: &mut Call<'_>) -> CommandResult {
@@ -114,29 +114,29 @@ fn llen(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[
     Command::new("lindex", 3, Group::List, lindex)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key index")
-        .about("1.0.0", "Return the list element at an index."),
+        .with_docs("1.0.0", "Return the list element at an index."),
     Command::new("lrange", 4, Group::List, lrange)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key start stop")
-        .about("1.0.0", "Return the list elements in an index range."),
+        .with_docs("1.0.0", "Return the list elements in an index range."),
     Command::new("ltrim", 4, Group::List, ltrim)
         .flags(Flags::WRITE)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key start stop")
-        .about("1.0.0", "Trim a list to an index range."),
+        .with_docs("1.0.0", "Trim a list to an index range."),
     Command::new("lset", 4, Group::List, lset)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key index element")
-        .about("1.0.0", "Replace the list element at an index."),
+        .with_docs("1.0.0", "Replace the list element at an index."),
     Command::new("llen", 2, Group::List, llen)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("1.0.0", "Count the elements in a list."),
+        .with_docs("1.0.0", "Count the elements in a list."),
 ];
 
 #[cfg(test)]

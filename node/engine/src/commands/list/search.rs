@@ -30,8 +30,8 @@ impl<'a> Needle<'a> {
 }
 
 /// Parses argument `index` as an integer that can be negated, which excludes `i64::MIN`.
-fn parse_negatable(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
-    match call.integer(index)? {
+fn parse_negatable_integer(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
+    match call.parse_integer(index)? {
         i64::MIN => Err(CommandError::from_static(
             "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
         )),
@@ -41,7 +41,7 @@ fn parse_negatable(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
 
 /// LREM key count element
 fn lrem(call: &mut Call<'_>) -> CommandResult {
-    let number = parse_negatable(call, 2)?;
+    let number = parse_negatable_integer(call, 2)?;
     let key = call.key(1);
     let (from, limit) = match number {
         0 => (End::Left, usize::MAX),
@@ -105,7 +105,7 @@ impl LposOptions {
         while index < call.args.len() {
             let has_next = index + 1 < call.args.len();
             if call.is_keyword(index, "RANK") && has_next {
-                let rank = parse_negatable(call, index + 1)?;
+                let rank = parse_negatable_integer(call, index + 1)?;
                 search.from = if rank < 0 { End::Right } else { End::Left };
                 search.skip = rank.unsigned_abs().checked_sub(1).ok_or(CommandError::from_static(
                     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
@@ -171,15 +171,15 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key count element")
-        .about("1.0.0", "Remove occurrences of a value from a list."),
+        .with_docs("1.0.0", "Remove occurrences of a value from a list."),
     Command::new("linsert", 5, Group::List, linsert)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key <BEFORE | AFTER> pivot element")
-        .about("2.2.0", "Insert an element before or after a pivot element of a list."),
+        .with_docs("2.2.0", "Insert an element before or after a pivot element of a list."),
     Command::new("lpos", -3, Group::List, lpos)
         .flags(Flags::READONLY)
         .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .usage("key element [RANK rank] [COUNT num-matches] [MAXLEN len]")
-        .about("6.0.6", "Return the positions of a value in a list."),
+        .with_docs("6.0.6", "Return the positions of a value in a list."),
 ];

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::collections::list::packed::PackedList;
-use crate::collections::list::{Encoded, End, Fill, List};
+use crate::collections::list::{EncodedElement, End, Fill, List};
 use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
@@ -42,10 +42,10 @@ pub(in crate::commands) fn store(
 
 /// Returns the number of bytes that `values` would take in a listpack.
 fn listpack_bytes(values: &[Cow<'_, [u8]>]) -> usize {
-    values.iter().map(|value| Encoded::new(value).listpack_bytes()).sum()
+    values.iter().map(|value| EncodedElement::new(value).listpack_bytes()).sum()
 }
 
-fn fill(call: &Call<'_>) -> Fill {
+fn configured_fill(call: &Call<'_>) -> Fill {
     Fill::new(call.server.config.packed.list_max_listpack_size)
 }
 
@@ -53,22 +53,22 @@ fn fill(call: &Call<'_>) -> Fill {
 /// `listpack` encoding.
 fn build_packed(call: &Call<'_>, values: &[Cow<'_, [u8]>]) -> Option<Vec<u8>> {
     let count = u16::try_from(values.len()).ok()?;
-    let size: usize = values.iter().map(|value| Encoded::new(value).size()).sum();
+    let size: usize = values.iter().map(|value| EncodedElement::new(value).size()).sum();
     if PackedList::COUNT_BYTES + size > PACKED_BYTES_MAX
-        || PackedList::EMPTY.would_exceed(fill(call), listpack_bytes(values), values.len())
+        || PackedList::EMPTY.would_exceed(configured_fill(call), listpack_bytes(values), values.len())
     {
         return None;
     }
     let mut bytes = count.to_le_bytes().to_vec();
     for value in values {
-        Encoded::new(value).pieces().iter().for_each(|piece| bytes.extend_from_slice(piece));
+        EncodedElement::new(value).pieces().iter().for_each(|piece| bytes.extend_from_slice(piece));
     }
     Some(bytes)
 }
 
 /// Builds a list object, which is stored outside the key's entry.
 fn build_object(call: &mut Call<'_>, values: &[Cow<'_, [u8]>]) -> List {
-    let fill = fill(call);
+    let fill = configured_fill(call);
     let mut database = call.keys.database_mut();
     let slabs = database.allocator_and_hasher().0;
     let mut list = List::from_encoded(slabs, &[], 0);

@@ -15,7 +15,7 @@ pub(in crate::commands) enum ListRef<'a> {
 impl<'a> ListRef<'a> {
     /// Views `collection` as a list.
     #[inline]
-    pub fn of(collection: Collection<'a>) -> Option<Self> {
+    pub fn from_collection(collection: Collection<'a>) -> Option<Self> {
         match collection {
             Collection::Packed { bytes, .. } => Some(Self::Packed(PackedList::new(bytes))),
             Collection::Object(object) => object.as_list().map(Self::Object),
@@ -28,7 +28,7 @@ impl<'a> ListRef<'a> {
     /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
-        Ok(keys.collection(key, ValueType::List)?.and_then(Self::of))
+        Ok(keys.collection(key, ValueType::List)?.and_then(Self::from_collection))
     }
 
     #[inline]

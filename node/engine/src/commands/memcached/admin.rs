@@ -1,24 +1,24 @@
 //! memcached's administrative commands. Those that tune its slab allocator or LRU have no effect here.
 
 use super::dump::{metadump, mgdump};
-use super::{BAD_FORMAT, reply_line};
+use super::{BAD_FORMAT_ERROR, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::forward_to_python;
 use crate::commands::server::config::change_for_client;
 use crate::resp::{Args, parse_i64, parse_u64};
 
-const ERROR: CommandError = CommandError::from_static("ERROR");
-const MEGABYTES_MIN: u64 = 8;
-const MEGABYTES_MAX: u64 = 1_000_000_000;
+const GENERIC_ERROR: CommandError = CommandError::from_static("ERROR");
+const MEMLIMIT_MB_MIN: u64 = 8;
+const MEMLIMIT_MB_MAX: u64 = 1_000_000_000;
 
 /// cache_memlimit megabytes [noreply]
 pub(super) fn cache_memlimit(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    let megabytes = parse_u64(extra_args.get(0)).ok_or(ERROR)?;
-    if megabytes < MEGABYTES_MIN {
+    let megabytes = parse_u64(extra_args.get(0)).ok_or(GENERIC_ERROR)?;
+    if megabytes < MEMLIMIT_MB_MIN {
         return reply_line(call, b"MEMLIMIT_TOO_SMALL cannot set maxbytes to less than 8m");
     }
-    if megabytes > MEGABYTES_MAX {
+    if megabytes > MEMLIMIT_MB_MAX {
         return reply_line(call, b"MEMLIMIT_ADJUST_FAILED input value is megabytes not bytes");
     }
     let value = format!("{megabytes}mb");
@@ -34,10 +34,10 @@ pub(super) fn lru_crawler(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandR
         (b"mgdump", 2) => mgdump(call),
         (b"enable" | b"disable", 1) | (b"crawl", 2) => reply_line(call, b"OK"),
         (b"sleep" | b"tocrawl", 2) => {
-            parse_u64(extra_args.get(1)).ok_or(BAD_FORMAT)?;
+            parse_u64(extra_args.get(1)).ok_or(BAD_FORMAT_ERROR)?;
             reply_line(call, b"OK")
         }
-        _ => Err(ERROR),
+        _ => Err(GENERIC_ERROR),
     }
 }
 
@@ -48,14 +48,14 @@ pub(super) fn slabs(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult 
         b"automove" if extra_args.len() > 1 => reply_line(call, b"OK"),
         b"reassign" if extra_args.len() == 3 => {
             let [source, destination] =
-                [1, 2].map(|index| parse_i64(extra_args.get(index)).ok_or(BAD_FORMAT));
+                [1, 2].map(|index| parse_i64(extra_args.get(index)).ok_or(BAD_FORMAT_ERROR));
             if source? == destination? {
                 reply_line(call, b"SAME src and dst class are identical")
             } else {
                 reply_line(call, b"NOSPARE source class has no spare pages")
             }
         }
-        _ => Err(ERROR),
+        _ => Err(GENERIC_ERROR),
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) fn slabs(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult 
 pub(super) fn lru(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     match extra_args.get(0) {
         b"tune" | b"mode" | b"temp_ttl" if extra_args.len() > 1 => reply_line(call, b"OK"),
-        _ => Err(ERROR),
+        _ => Err(GENERIC_ERROR),
     }
 }
 

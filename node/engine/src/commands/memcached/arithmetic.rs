@@ -9,10 +9,11 @@ use crate::commands::string_value::string_value;
 use crate::config::EventClass;
 use crate::keyspace::{EntryRef, HashedKey, Item, ItemState, NewExpiry, NewValue, Value};
 use crate::observe::HitCounts;
-use crate::resp::{Args, NOT_A_NUMBER, parse_i64, parse_u64};
+use crate::resp::{Args, NOT_A_NUMBER_ERROR, parse_i64, parse_u64};
 
-const INVALID_DELTA: CommandError = CommandError::from_static("CLIENT_ERROR invalid numeric delta argument");
-const NON_NUMERIC_VALUE: CommandError = CommandError::from_static(NOT_A_NUMBER);
+const INVALID_DELTA_ERROR: CommandError =
+    CommandError::from_static("CLIENT_ERROR invalid numeric delta argument");
+const NON_NUMERIC_VALUE_ERROR: CommandError = CommandError::from_static(NOT_A_NUMBER_ERROR);
 
 /// incr key value [noreply]
 pub(super) fn incr(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
@@ -26,7 +27,7 @@ pub(super) fn decr(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult 
 
 fn incr_or_decr(call: &mut Call<'_>, is_increment: bool) -> CommandResult {
     let key = checked_key(call, 1)?;
-    let delta = parse_u64(call.args.get(2)).ok_or(INVALID_DELTA)?;
+    let delta = parse_u64(call.args.get(2)).ok_or(INVALID_DELTA_ERROR)?;
     match apply_delta(call, &key, delta, is_increment)? {
         Some(number) => reply_line(call, itoa::Buffer::new().format(number).as_bytes()),
         None => {
@@ -54,8 +55,8 @@ pub(super) fn apply_delta(
     is_increment: bool,
 ) -> Result<Option<u64>, CommandError> {
     let Some(entry) = call.keys.read_for_write(key) else { return Ok(None) };
-    let (old, is_canonical) = number(&entry)?;
-    let item = entry.item();
+    let (old, is_canonical) = parse_counter(&entry)?;
+    let item = entry.memcached_item();
     hit_counters(call, is_increment).count(true);
     let new = if is_increment { old.wrapping_add(delta) } else { old.saturating_sub(delta) };
     let Ok(signed) = i64::try_from(new) else {
@@ -65,7 +66,7 @@ pub(super) fn apply_delta(
     };
     let mut database = call.keys.database_mut();
     if !database.set_int_in_place(key, signed) {
-        database.set_modified(key, NewValue::Int(signed), NewExpiry::Keep);
+        database.set_modified_value(key, NewValue::Int(signed), NewExpiry::Keep);
     }
     call.record_change(EventClass::STRING, "incrby", key);
     if call.is_replicated {
@@ -92,19 +93,21 @@ fn restore_item_state(call: &mut Call<'_>, key: &HashedKey<'_>, item: Item) {
 }
 
 /// Parses a value as a counter. Also returns whether Redis would accept it as an integer.
-fn number(entry: &EntryRef<'_>) -> Result<(u64, bool), CommandError> {
+fn parse_counter(entry: &EntryRef<'_>) -> Result<(u64, bool), CommandError> {
     match string_value(entry)? {
-        Value::Int(value) => u64::try_from(value).map(|value| (value, true)).map_err(|_| NON_NUMERIC_VALUE),
-        Value::Bytes { bytes, .. } => {
-            leading_number(bytes).map(|value| (value, parse_i64(bytes).is_some())).ok_or(NON_NUMERIC_VALUE)
+        Value::Int(value) => {
+            u64::try_from(value).map(|value| (value, true)).map_err(|_| NON_NUMERIC_VALUE_ERROR)
         }
-        Value::Large(_) => Err(NON_NUMERIC_VALUE),
+        Value::Bytes { bytes, .. } => parse_leading_number(bytes)
+            .map(|value| (value, parse_i64(bytes).is_some()))
+            .ok_or(NON_NUMERIC_VALUE_ERROR),
+        Value::Large(_) => Err(NON_NUMERIC_VALUE_ERROR),
     }
 }
 
 /// Parses the number at the start of `text` as memcached does: leading whitespace is skipped, and anything
 /// after trailing whitespace is ignored. memcached itself pads numbers with spaces when they get shorter.
-fn leading_number(text: &[u8]) -> Option<u64> {
+fn parse_leading_number(text: &[u8]) -> Option<u64> {
     let text = text.trim_ascii_start();
     let text = text.strip_prefix(b"+").unwrap_or(text);
     parse_u64(text.split(u8::is_ascii_whitespace).next()?)

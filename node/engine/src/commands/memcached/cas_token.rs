@@ -15,7 +15,7 @@ use crate::memory_limit::is_exceeded;
 /// # Errors
 /// The value has no token and this node may not assign one: it is a replica, or its lease has expired.
 pub(super) fn ensure_cas_token(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<u64, CommandError> {
-    let item = item_of(call, key).unwrap_or_default();
+    let item = item_metadata(call, key).unwrap_or_default();
     if item.cas != 0 {
         return Ok(item.cas);
     }
@@ -38,14 +38,14 @@ pub(super) fn ensure_cas_token(call: &mut Call<'_>, key: &HashedKey<'_>) -> Resu
 
 /// Sets a key's CAS token to a value chosen by the client.
 pub(super) fn set_cas_token(call: &mut Call<'_>, key: &HashedKey<'_>, cas: u64) {
-    if let Some(item) = item_of(call, key) {
+    if let Some(item) = item_metadata(call, key) {
         set_item(call, key, item.with_client_cas(cas));
     }
 }
 
 /// Returns a key's item metadata without any invalidated CAS token, or `None` if the key does not exist.
-pub(super) fn item_of(call: &Call<'_>, key: &HashedKey<'_>) -> Option<Item> {
-    call.keys.find_unexpired(key).map(|entry| call.keys.keyspace.item(&entry))
+pub(super) fn item_metadata(call: &Call<'_>, key: &HashedKey<'_>) -> Option<Item> {
+    call.keys.find_unexpired(key).map(|entry| call.keys.keyspace.memcached_item(&entry))
 }
 
 /// Sets and replicates a key's item metadata.
@@ -63,7 +63,7 @@ pub(super) fn replicate_item(call: &mut Call<'_>, key: &HashedKey<'_>, item: Ite
 
 /// Applies a metadata record from a replicated ECHO.
 #[cold]
-pub fn apply_record(call: &mut Call<'_>, message: &[u8]) {
+pub fn apply_metadata_record(call: &mut Call<'_>, message: &[u8]) {
     let Some((item, key)) = Item::decode_record(message) else {
         if let Some(space) = message.iter().position(|byte| *byte == b' ') {
             call.keys.keyspace.apply_memcached_state_field(&message[..space], &message[space + 1..]);
@@ -71,6 +71,6 @@ pub fn apply_record(call: &mut Call<'_>, message: &[u8]) {
         return;
     };
     call.keys.keyspace.cas_generator.observe(item);
-    let key = call.keys.key(key);
+    let key = call.keys.hash_key(key);
     call.keys.database_mut().set_item(&key, item);
 }

@@ -1,6 +1,6 @@
 //! memcached's connection commands: `version`, `verbosity` and `quit`.
 
-use super::{BAD_FORMAT, reply_line};
+use super::{BAD_FORMAT_ERROR, reply_line};
 use crate::clients::SessionFlags;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::{Args, parse_u64};
@@ -13,7 +13,7 @@ pub(super) fn version(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResu
 
 /// verbosity level [noreply]
 pub(super) fn verbosity(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    parse_u64(extra_args.get(0)).ok_or(BAD_FORMAT)?;
+    parse_u64(extra_args.get(0)).ok_or(BAD_FORMAT_ERROR)?;
     reply_line(call, b"OK")
 }
 

@@ -5,9 +5,9 @@ use std::io::Write;
 
 use base64ct::{Base64, Encoding};
 
-use super::BAD_FORMAT;
+use super::BAD_FORMAT_ERROR;
 use super::fetch::is_string;
-use crate::clients::Listing;
+use crate::clients::KeyListingState;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::string_value::length_of;
@@ -15,22 +15,22 @@ use crate::keyspace::EntryRef;
 use crate::resp::{Args, parse_u64};
 
 /// Slab class ids are below this limit. All values are reported in class 1.
-const CLASSES: u64 = 64;
-const CLASS: u64 = 1;
+const SLAB_CLASS_COUNT: u64 = 64;
+const REPORTED_SLAB_CLASS: u64 = 1;
 /// Maximum size of a `stats cachedump` reply.
 const CACHEDUMP_BYTES_MAX: usize = 2 << 20;
 
 /// The number of keys that one slice of a listing visits. Other clients are served between slices.
-const SLICE_KEYS: usize = 256;
+const KEYS_PER_SLICE: usize = 256;
 
 /// lru_crawler metadump classes: lists the metadata of each key, with the same line endings as memcached.
 pub(super) fn metadump(call: &mut Call<'_>) -> CommandResult {
-    list_slice(call, b"END\r\n", write_metadata)
+    write_listing_slice(call, b"END\r\n", write_metadata)
 }
 
 /// lru_crawler mgdump classes: lists an `mg` request for each key.
 pub(super) fn mgdump(call: &mut Call<'_>) -> CommandResult {
-    list_slice(call, b"EN\r\n", |out, entry, _| {
+    write_listing_slice(call, b"EN\r\n", |out, entry, _| {
         out.extend_from_slice(b"mg ");
         if is_text_safe(entry.key()) {
             out.extend_from_slice(entry.key());
@@ -44,20 +44,20 @@ pub(super) fn mgdump(call: &mut Call<'_>) -> CommandResult {
 
 /// Writes the next slice of the client's listing, and `end` after the last slice. The guarantees are the same
 /// as for SCAN.
-fn list_slice(
+fn write_listing_slice(
     call: &mut Call<'_>,
     end: &[u8],
     write: impl Fn(&mut Vec<u8>, &EntryRef<'_>, &Call<'_>),
 ) -> CommandResult {
     let (mut out, now_ms) = (Vec::new(), call.now.unix_ms());
     let start = call.session.listing.map_or(0, |listing| listing.cursor);
-    let cursor = call.keys.database().scan(start, SLICE_KEYS, |entry| {
+    let cursor = call.keys.database().scan(start, KEYS_PER_SLICE, |entry| {
         if is_string(&entry) && !entry.is_expired(now_ms) {
             write(&mut out, &entry, call);
         }
     });
     call.reply.raw(&out);
-    call.session.listing = (cursor != 0).then_some(Listing { cursor, has_advanced: true });
+    call.session.listing = (cursor != 0).then_some(KeyListingState { cursor, has_advanced: true });
     if cursor == 0 {
         call.reply.raw(end);
     }
@@ -70,13 +70,13 @@ pub(super) fn cachedump(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandRes
     if extra_args.len() < 3 {
         return Err(CommandError::from_static("CLIENT_ERROR bad command line"));
     }
-    let class = parse_u64(extra_args.get(1)).ok_or(BAD_FORMAT)?;
-    let limit = parse_u64(extra_args.get(2)).ok_or(BAD_FORMAT)?;
-    if class >= CLASSES {
+    let class = parse_u64(extra_args.get(1)).ok_or(BAD_FORMAT_ERROR)?;
+    let limit = parse_u64(extra_args.get(2)).ok_or(BAD_FORMAT_ERROR)?;
+    if class >= SLAB_CLASS_COUNT {
         return Err(CommandError::from_static("CLIENT_ERROR Illegal slab id"));
     }
     let (mut out, mut listed) = (Vec::new(), 0);
-    if class == CLASS {
+    if class == REPORTED_SLAB_CLASS {
         for_each_string(call, |entry| {
             if (limit > 0 && listed == limit) || out.len() + entry.key().len() >= CACHEDUMP_BYTES_MAX {
                 return false;
@@ -136,9 +136,9 @@ fn write_metadata(out: &mut Vec<u8>, entry: &EntryRef<'_>, call: &Call<'_>) {
     let idle_s = if clock.tracks_frequency() { 0 } else { clock.idle_ms(entry.access_bits()) as i64 / 1_000 };
     let _ = writeln!(
         out,
-        " exp={expiry_s} la={} cas={} fetch={} cls={CLASS} size={}",
+        " exp={expiry_s} la={} cas={} fetch={} cls={REPORTED_SLAB_CLASS} size={}",
         call.now.unix_ms() / 1_000 - idle_s,
-        entry.item().cas,
+        entry.memcached_item().cas,
         if entry.is_fetched() { "yes" } else { "no" },
         entry.memory_bytes(),
     );

@@ -1,7 +1,7 @@
 //! Retrieval and touch commands: `get`, `gets`, `gat`, `gats` and `touch`.
 
 use super::cas_token::ensure_cas_token;
-use super::exptime::{expiry, parse_exptime};
+use super::exptime::{exptime_to_expiry, parse_exptime};
 use super::{checked_key, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
@@ -13,7 +13,7 @@ use crate::resp::{Args, Reply};
 
 /// The number of keys prefetched together, so that their CPU cache misses overlap.
 const PREFETCH_KEYS: usize = 16;
-const BAD_EXPTIME: CommandError = CommandError::from_static("CLIENT_ERROR invalid exptime argument");
+const BAD_EXPTIME_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR invalid exptime argument");
 
 /// get key [key ...]
 pub(super) fn get(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
@@ -46,7 +46,7 @@ fn get_all<const WITH_CAS: bool>(call: &mut Call<'_>) -> CommandResult {
 /// would fail all keys of the request, and clients would treat it as a server failure.
 #[inline]
 fn get_one<const WITH_CAS: bool>(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<bool, CommandError> {
-    let Some(entry) = call.keys.fetch(key).filter(is_string) else { return Ok(false) };
+    let Some(entry) = call.keys.read_and_mark_fetched(key).filter(is_string) else { return Ok(false) };
     if !WITH_CAS {
         write_value(call.reply, &entry, None);
         return Ok(true);
@@ -69,12 +69,13 @@ pub(super) fn is_string(entry: &EntryRef<'_>) -> bool {
 #[inline]
 fn write_value(reply: &mut Reply, entry: &EntryRef<'_>, number: Option<u64>) {
     let value = entry.value();
-    let out = reply.text();
+    let out = reply.raw_buffer();
     out.extend_from_slice(b"VALUE ");
     out.extend_from_slice(entry.key());
     let mut digits = itoa::Buffer::new();
-    for number in
-        [Some(entry.item().flags.into()), Some(length_of(value) as u64), number].into_iter().flatten()
+    for number in [Some(entry.memcached_item().flags.into()), Some(length_of(value) as u64), number]
+        .into_iter()
+        .flatten()
     {
         out.push(b' ');
         out.extend_from_slice(digits.format(number).as_bytes());
@@ -111,7 +112,7 @@ pub(super) fn gats(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
 }
 
 fn get_and_touch<const WITH_CAS: bool>(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    let seconds = parse_exptime(extra_args.get(0)).ok_or(BAD_EXPTIME)?;
+    let seconds = parse_exptime(extra_args.get(0)).ok_or(BAD_EXPTIME_ERROR)?;
     let key = checked_key(call, 1)?;
     call.suppress_verbatim_replication();
     let is_found = get_one::<WITH_CAS>(call, &key)?;
@@ -125,7 +126,7 @@ fn get_and_touch<const WITH_CAS: bool>(call: &mut Call<'_>, extra_args: Args<'_>
 /// touch key exptime [noreply]
 pub(super) fn touch(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let key = checked_key(call, 1)?;
-    let seconds = parse_exptime(extra_args.get(0)).ok_or(BAD_EXPTIME)?;
+    let seconds = parse_exptime(extra_args.get(0)).ok_or(BAD_EXPTIME_ERROR)?;
     if find_for_touch(call, &key)?.is_none() {
         return reply_line(call, b"NOT_FOUND");
     }
@@ -141,7 +142,7 @@ pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result
     call.suppress_verbatim_replication();
     let found = call.keys.read_for_write(key);
     found.as_ref().map(string_value).transpose()?;
-    let item = found.map(|entry| entry.item());
+    let item = found.map(|entry| entry.memcached_item());
     call.server.stats.memcached.touches.count(item.is_some());
     Ok(item)
 }
@@ -149,7 +150,7 @@ pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result
 /// Applies a memcached expiration time to a key, if it exists.
 pub(super) fn set_exptime(call: &mut Call<'_>, key: &HashedKey<'_>, seconds: i64) {
     let Some(old_ms) = call.keys.find_unexpired(key).map(|entry| entry.expiry_ms()) else { return };
-    match expiry(call, seconds) {
+    match exptime_to_expiry(call, seconds) {
         NewExpiry::At(deadline_ms) if call.keys.is_already_expired(deadline_ms) => {
             remove_as_expired(call, key)
         }

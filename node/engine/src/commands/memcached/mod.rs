@@ -17,7 +17,7 @@ mod remove;
 mod stats;
 mod store;
 
-pub use cas_token::apply_record;
+pub use cas_token::apply_metadata_record;
 
 use std::sync::LazyLock;
 
@@ -27,7 +27,7 @@ use super::registry;
 use crate::command_table::{CommandError, Entry, Flags};
 use crate::resp::{Args, KEY_BYTES_MAX};
 
-const BAD_FORMAT: CommandError = CommandError::from_static("CLIENT_ERROR bad command line format");
+const BAD_FORMAT_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR bad command line format");
 
 /// A request handler. `call.args` holds the arguments of the equivalent Redis command; the line's other
 /// arguments are passed separately.
@@ -48,7 +48,7 @@ pub struct Verb {
     /// The minimum and maximum number of arguments, including the data block.
     args_min: usize,
     args_max: usize,
-    /// The lowest index at which a final `noreply` is an option; `ANY` if the command has no such option.
+    /// The lowest index at which a final `noreply` is an option; `UNLIMITED_ARGS` if the command has no such option.
     pub noreply_from: usize,
     pub flags: Flags,
     pub kind: Kind,
@@ -82,13 +82,13 @@ impl Verb {
         let (flags, kind) = (Flags::empty(), Kind::SingleKey);
         Self {
             name,
-            equivalent: row(equivalent),
+            equivalent: find_redis_command(equivalent),
             equivalent_by_flag: &[],
             extra_permissions_by_flag: &[],
             args_len: 2,
             args_min,
             args_max,
-            noreply_from: ANY,
+            noreply_from: UNLIMITED_ARGS,
             flags,
             kind,
             run,
@@ -106,7 +106,7 @@ impl Verb {
         Self { extra_permissions_by_flag, ..self }
     }
 
-    fn args(self, args_len: usize) -> Self {
+    fn with_args_len(self, args_len: usize) -> Self {
         Self { args_len, ..self }
     }
 
@@ -125,20 +125,20 @@ impl Verb {
 
     /// Returns whether the number of arguments is valid for this command.
     #[inline]
-    pub fn accepts(&self, arg_count: usize) -> bool {
+    pub fn accepts_arg_count(&self, arg_count: usize) -> bool {
         (self.args_min..=self.args_max).contains(&arg_count)
     }
 
     /// Returns the Redis command that is equivalent to this request.
     #[inline]
-    pub fn entry(&self, args: Args<'_>) -> Entry {
+    pub fn equivalent_command(&self, args: Args<'_>) -> Entry {
         match self.kind {
             // MGET's key specification makes the checks cover every key.
-            Kind::MultiKey if args.len() > 2 => row("mget"),
+            Kind::MultiKey if args.len() > 2 => find_redis_command("mget"),
             Kind::Keyless if self.name == "stats" => match args.get(1) {
-                b"conns" => row("client|list"),
-                b"cachedump" => row("keys"),
-                b"reset" => row("config|resetstat"),
+                b"conns" => find_redis_command("client|list"),
+                b"cachedump" => find_redis_command("keys"),
+                b"reset" => find_redis_command("config|resetstat"),
                 _ => self.equivalent,
             },
             _ => {
@@ -146,19 +146,19 @@ impl Verb {
                     .equivalent_by_flag
                     .iter()
                     .find(|(letters, _)| has_flag(args.skip(self.args_len), letters));
-                found.map_or(self.equivalent, |(_, equivalent)| row(equivalent))
+                found.map_or(self.equivalent, |(_, equivalent)| find_redis_command(equivalent))
             }
         }
     }
 
-    /// Returns the commands that a meta request needs permission for in addition to [`Self::entry`]. `extra_args`
+    /// Returns the commands that a meta request needs permission for in addition to [`Self::equivalent_command`]. `extra_args`
     /// starts with the key.
     pub fn extra_permissions(&self, extra_args: Args<'_>) -> impl Iterator<Item = Entry> {
         let needed = self
             .extra_permissions_by_flag
             .iter()
             .filter(move |(letters, _)| has_flag(extra_args.skip(1), letters));
-        needed.map(|(_, name)| row(name))
+        needed.map(|(_, name)| find_redis_command(name))
     }
 
     /// Runs a request.
@@ -178,7 +178,7 @@ fn has_flag(flags: Args<'_>, letters: &[u8]) -> bool {
 }
 
 /// Looks up a Redis command by name.
-fn row(name: &str) -> Entry {
+fn find_redis_command(name: &str) -> Entry {
     let row = if name.contains('|') {
         find_by_full_name(name.as_bytes())
     } else {
@@ -188,56 +188,77 @@ fn row(name: &str) -> Entry {
 }
 
 /// No limit on the number of arguments.
-const ANY: usize = usize::MAX;
+const UNLIMITED_ARGS: usize = usize::MAX;
 
 /// All text commands. The lookup is linear, so the most frequent come first.
 static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
     vec![
-        Verb::new("get", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::MultiKey),
-        Verb::new("set", "set", (6, 7), store::set).args(3).noreply_from(2),
-        Verb::new("gets", "get", (2, ANY), fetch::gets).args(ANY).kind(Kind::MultiKey).assigns_cas(),
-        Verb::new("mg", "get", (2, ANY), meta::get)
+        Verb::new("get", "get", (2, UNLIMITED_ARGS), fetch::get)
+            .with_args_len(UNLIMITED_ARGS)
+            .kind(Kind::MultiKey),
+        Verb::new("set", "set", (6, 7), store::set).with_args_len(3).noreply_from(2),
+        Verb::new("gets", "get", (2, UNLIMITED_ARGS), fetch::gets)
+            .with_args_len(UNLIMITED_ARGS)
+            .kind(Kind::MultiKey)
+            .assigns_cas(),
+        Verb::new("mg", "get", (2, UNLIMITED_ARGS), meta::get)
             .kind(Kind::Meta)
             .assigns_cas()
             .equivalent_by_flag(&[(b"N", "set"), (b"T", "getex")])
             .extra_permissions_by_flag(&[(b"N", "get"), (b"T", "getex")]),
-        Verb::new("ms", "set", (4, ANY), meta::set).args(3).kind(Kind::Meta),
-        Verb::new("add", "set", (6, 7), store::add).args(3).noreply_from(2),
-        Verb::new("cas", "set", (7, 8), store::cas).args(3).noreply_from(2),
+        Verb::new("ms", "set", (4, UNLIMITED_ARGS), meta::set).with_args_len(3).kind(Kind::Meta),
+        Verb::new("add", "set", (6, 7), store::add).with_args_len(3).noreply_from(2),
+        Verb::new("cas", "set", (7, 8), store::cas).with_args_len(3).noreply_from(2),
         Verb::new("delete", "del", (2, 4), remove::delete).noreply_from(2),
-        Verb::new("incr", "incrby", (3, 4), arithmetic::incr).args(3).noreply_from(2),
-        Verb::new("decr", "decrby", (3, 4), arithmetic::decr).args(3).noreply_from(2),
+        Verb::new("incr", "incrby", (3, 4), arithmetic::incr).with_args_len(3).noreply_from(2),
+        Verb::new("decr", "decrby", (3, 4), arithmetic::decr).with_args_len(3).noreply_from(2),
         Verb::new("touch", "expire", (3, 4), fetch::touch).noreply_from(2),
-        Verb::new("gat", "getex", (3, ANY), fetch::gat).kind(Kind::TouchedKeys),
-        Verb::new("gats", "getex", (3, ANY), fetch::gats).kind(Kind::TouchedKeys),
-        Verb::new("append", "append", (6, 7), store::append).args(3).noreply_from(2),
-        Verb::new("prepend", "set", (6, 7), store::prepend).args(3).noreply_from(2),
-        Verb::new("replace", "set", (6, 7), store::replace).args(3).noreply_from(2),
-        Verb::new("md", "del", (2, ANY), meta::delete).kind(Kind::Meta).equivalent_by_flag(&[(b"Ix", "set")]),
-        Verb::new("ma", "incrby", (2, ANY), meta::arithmetic).kind(Kind::Meta),
-        Verb::new("me", "get", (2, ANY), meta::inspect).kind(Kind::Meta),
-        Verb::new("mn", "hello", (1, ANY), meta::no_operation).args(1).kind(Kind::Keyless),
-        Verb::new("bget", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::MultiKey),
+        Verb::new("gat", "getex", (3, UNLIMITED_ARGS), fetch::gat).kind(Kind::TouchedKeys),
+        Verb::new("gats", "getex", (3, UNLIMITED_ARGS), fetch::gats).kind(Kind::TouchedKeys),
+        Verb::new("append", "append", (6, 7), store::append).with_args_len(3).noreply_from(2),
+        Verb::new("prepend", "set", (6, 7), store::prepend).with_args_len(3).noreply_from(2),
+        Verb::new("replace", "set", (6, 7), store::replace).with_args_len(3).noreply_from(2),
+        Verb::new("md", "del", (2, UNLIMITED_ARGS), meta::delete)
+            .kind(Kind::Meta)
+            .equivalent_by_flag(&[(b"Ix", "set")]),
+        Verb::new("ma", "incrby", (2, UNLIMITED_ARGS), meta::arithmetic).kind(Kind::Meta),
+        Verb::new("me", "get", (2, UNLIMITED_ARGS), meta::inspect).kind(Kind::Meta),
+        Verb::new("mn", "hello", (1, UNLIMITED_ARGS), meta::no_operation)
+            .with_args_len(1)
+            .kind(Kind::Keyless),
+        Verb::new("bget", "get", (2, UNLIMITED_ARGS), fetch::get)
+            .with_args_len(UNLIMITED_ARGS)
+            .kind(Kind::MultiKey),
         Verb::new("flush_all", "flushdb", (1, 3), remove::flush_all)
-            .args(1)
+            .with_args_len(1)
             .kind(Kind::Keyless)
             .noreply_from(1),
-        Verb::new("version", "hello", (1, ANY), connection::version).args(1).kind(Kind::Keyless),
+        Verb::new("version", "hello", (1, UNLIMITED_ARGS), connection::version)
+            .with_args_len(1)
+            .kind(Kind::Keyless),
         Verb::new("verbosity", "hello", (2, 3), connection::verbosity)
-            .args(1)
+            .with_args_len(1)
             .kind(Kind::Keyless)
             .noreply_from(1),
-        Verb::new("stats", "info", (1, ANY), stats::stats).args(1).kind(Kind::Keyless),
+        Verb::new("stats", "info", (1, UNLIMITED_ARGS), stats::stats).with_args_len(1).kind(Kind::Keyless),
         Verb::new("cache_memlimit", "config|set", (2, 3), admin::cache_memlimit)
-            .args(1)
+            .with_args_len(1)
             .kind(Kind::Keyless)
             .noreply_from(1),
-        Verb::new("lru_crawler", "keys", (1, ANY), admin::lru_crawler).args(1).kind(Kind::Keyless),
-        Verb::new("slabs", "config|set", (1, ANY), admin::slabs).args(1).kind(Kind::Keyless).noreply_from(3),
-        Verb::new("lru", "config|set", (2, ANY), admin::lru).args(1).kind(Kind::Keyless).noreply_from(1),
-        Verb::new("watch", "monitor", (1, ANY), admin::watch).args(1).kind(Kind::Keyless),
-        Verb::new("shutdown", "shutdown", (1, 2), admin::shutdown).args(1).kind(Kind::Keyless),
-        Verb::new("quit", "quit", (1, ANY), connection::quit).args(1).kind(Kind::Keyless),
+        Verb::new("lru_crawler", "keys", (1, UNLIMITED_ARGS), admin::lru_crawler)
+            .with_args_len(1)
+            .kind(Kind::Keyless),
+        Verb::new("slabs", "config|set", (1, UNLIMITED_ARGS), admin::slabs)
+            .with_args_len(1)
+            .kind(Kind::Keyless)
+            .noreply_from(3),
+        Verb::new("lru", "config|set", (2, UNLIMITED_ARGS), admin::lru)
+            .with_args_len(1)
+            .kind(Kind::Keyless)
+            .noreply_from(1),
+        Verb::new("watch", "monitor", (1, UNLIMITED_ARGS), admin::watch).with_args_len(1).kind(Kind::Keyless),
+        Verb::new("shutdown", "shutdown", (1, 2), admin::shutdown).with_args_len(1).kind(Kind::Keyless),
+        Verb::new("quit", "quit", (1, UNLIMITED_ARGS), connection::quit).with_args_len(1).kind(Kind::Keyless),
     ]
 });
 
@@ -253,13 +274,13 @@ pub fn find(name: &[u8]) -> Option<&'static Verb> {
 /// The key is too long.
 #[inline]
 fn checked_key<'a>(call: &Call<'a>, index: usize) -> Result<crate::keyspace::HashedKey<'a>, CommandError> {
-    if call.args.get(index).len() > KEY_BYTES_MAX { Err(BAD_FORMAT) } else { Ok(call.key(index)) }
+    if call.args.get(index).len() > KEY_BYTES_MAX { Err(BAD_FORMAT_ERROR) } else { Ok(call.key(index)) }
 }
 
 /// Writes a reply line followed by CRLF.
 #[inline]
 fn reply_line(call: &mut Call<'_>, line: &[u8]) -> CommandResult {
-    let out = call.reply.text();
+    let out = call.reply.raw_buffer();
     out.extend_from_slice(line);
     out.extend_from_slice(b"\r\n");
     Ok(())

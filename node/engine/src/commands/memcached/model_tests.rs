@@ -63,7 +63,7 @@ struct Simulation {
 }
 
 /// Starts a node. With `has_data`, it loads the dump in `directory`.
-fn start(directory: &TempDir, number: u64, has_data: bool) -> Node {
+fn start_node(directory: &TempDir, number: u64, has_data: bool) -> Node {
     let mut node = Node::standalone();
     node.core.server.config.dir = directory.path().display().to_string();
     node.core.keyspace.cas_generator = CasGenerator::new(number << 10);
@@ -76,7 +76,7 @@ fn start(directory: &TempDir, number: u64, has_data: bool) -> Node {
 impl Simulation {
     fn new(seed: u64) -> Self {
         let directory = TempDir::new();
-        let [mut primary, mut replica] = [1, 2].map(|number| start(&directory, number, false));
+        let [mut primary, mut replica] = [1, 2].map(|number| start_node(&directory, number, false));
         primary.enable_replication();
         replica.core.keyspace.expiry_mode = ExpiryMode::Ignore;
         Self {
@@ -98,12 +98,12 @@ impl Simulation {
         }
     }
 
-    fn below(&mut self, end: u64) -> u64 {
-        self.rng.below(end)
+    fn random_below(&mut self, end: u64) -> u64 {
+        self.rng.next_below(end)
     }
 
     fn random_location(&mut self) -> (u64, &'static str) {
-        (self.below(DATABASES), KEYS[self.below(KEYS.len() as u64) as usize])
+        (self.random_below(DATABASES), KEYS[self.random_below(KEYS.len() as u64) as usize])
     }
 
     fn time_ms(&self) -> i64 {
@@ -127,7 +127,7 @@ impl Simulation {
     }
 
     /// Sends a Redis command to the primary.
-    fn run(&mut self, db: u64, command: &str) -> String {
+    fn run_redis_command(&mut self, db: u64, command: &str) -> String {
         self.primary.session.db = db as usize;
         let answer = self.primary.run(command);
         self.log.push(format!("{db}: {command} {answer:?}"));
@@ -150,9 +150,9 @@ impl Simulation {
         self.sync_clock();
         let location @ (db, key) = self.random_location();
         let found = self.model.values.get(&location).cloned();
-        match self.below(24) {
+        match self.random_below(24) {
             0..4 => {
-                let (text, flags) = (format!("{}", 1 + self.versions), self.below(2) as u32);
+                let (text, flags) = (format!("{}", 1 + self.versions), self.random_below(2) as u32);
                 self.run_memcached_request(db, &format!("set {key} {flags} 0 {}\r\n{text}", text.len()));
                 self.store(location, text, Some(flags));
             }
@@ -169,7 +169,8 @@ impl Simulation {
                 }
             }
             6 => {
-                let request = ["delete K", "md K", "touch K -1", "set K 0 -1 0\r\n"][self.below(4) as usize];
+                let request =
+                    ["delete K", "md K", "touch K -1", "set K 0 -1 0\r\n"][self.random_below(4) as usize];
                 self.run_memcached_request(db, &request.replace('K', key));
                 self.model.values.remove(&location);
             }
@@ -191,12 +192,12 @@ impl Simulation {
                 self.model.flushes.remove(&db);
             }
             17 => {
-                let seconds = 2 + self.below(6) as i64;
+                let seconds = 2 + self.random_below(6) as i64;
                 self.run_memcached_request(db, &format!("flush_all {seconds}"));
                 self.model.flushes.insert(db, self.time_ms() + 1_000 * (seconds - 1));
             }
             18 | 19 => self.modify_via_redis(location, found),
-            20 => self.now_ms += self.rng.below(3_000) as i64,
+            20 => self.now_ms += self.rng.next_below(3_000) as i64,
             21 => self.replicate(),
             22 => {
                 save_now(&mut self.primary.core.keyspace, &mut self.primary.core.server)
@@ -223,7 +224,7 @@ impl Simulation {
     }
 
     fn fetch_cas_token(&mut self, location: (u64, &'static str), found: Option<Value>) {
-        let is_meta = self.below(2) == 0;
+        let is_meta = self.random_below(2) == 0;
         let request = format!("{} {}", if is_meta { "mg" } else { "gets" }, location.1);
         let answer =
             self.run_memcached_request(location.0, &format!("{request}{}", if is_meta { " c" } else { "" }));
@@ -248,10 +249,10 @@ impl Simulation {
         if self.issued_tokens.is_empty() {
             return;
         }
-        let index = self.below(self.issued_tokens.len() as u64) as usize;
+        let index = self.random_below(self.issued_tokens.len() as u64) as usize;
         let IssuedToken { location, cas: number, version, losses } = self.issued_tokens[index];
         let text = format!("{}", 1 + self.versions);
-        let (request, success_reply) = if self.below(2) == 0 {
+        let (request, success_reply) = if self.random_below(2) == 0 {
             (format!("cas {} 5 0 {} {number}\r\n{text}", location.1, text.len()), "STORED\r\n")
         } else {
             (format!("ms {} {} C{number} F5\r\n{text}", location.1, text.len()), "HD\r\n")
@@ -276,34 +277,34 @@ impl Simulation {
     fn modify_via_redis(&mut self, location @ (db, key): (u64, &'static str), found: Option<Value>) {
         let other = KEYS[(KEYS.iter().position(|other| *other == key).unwrap_or(0) + 1) % KEYS.len()];
         let next = (db + 1) % DATABASES;
-        match self.below(8) {
+        match self.random_below(8) {
             0 => {
-                self.run(db, &format!("SET {key} 7"));
+                self.run_redis_command(db, &format!("SET {key} 7"));
                 self.store(location, "7".to_owned(), Some(0));
             }
             1 => {
-                self.run(db, &format!("APPEND {key} 8"));
+                self.run_redis_command(db, &format!("APPEND {key} 8"));
                 self.store(location, found.map(|value| value.text).unwrap_or_default() + "8", None);
             }
             2 => {
-                self.run(db, &format!("SETRANGE {key} 0 9"));
+                self.run_redis_command(db, &format!("SETRANGE {key} 0 9"));
                 let text = found.map(|value| value.text).unwrap_or_default();
                 self.store(location, format!("9{}", text.get(1..).unwrap_or_default()), None);
             }
             3 => {
-                self.run(db, &format!("RENAME {key} {other}"));
+                self.run_redis_command(db, &format!("RENAME {key} {other}"));
                 if let Some(value) = self.model.values.remove(&location) {
                     self.store((db, other), value.text, Some(value.flags));
                 }
             }
             4 => {
-                self.run(db, &format!("COPY {key} {other} REPLACE"));
+                self.run_redis_command(db, &format!("COPY {key} {other} REPLACE"));
                 if let Some(value) = found {
                     self.store((db, other), value.text, Some(value.flags));
                 }
             }
             5 => {
-                if self.run(db, &format!("MOVE {key} {next}")) == ":1\r\n" {
+                if self.run_redis_command(db, &format!("MOVE {key} {next}")) == ":1\r\n" {
                     let value =
                         self.model.values.remove(&location).expect("a moved key should be in the model");
                     self.store((next, key), value.text, Some(value.flags));
@@ -326,7 +327,7 @@ impl Simulation {
                 }
             }
             _ => {
-                self.run(db, &format!("SWAPDB {db} {next}"));
+                self.run_redis_command(db, &format!("SWAPDB {db} {next}"));
                 self.losses += 1;
                 for ((at, key), value) in std::mem::take(&mut self.model.values) {
                     let at = if at == db {
@@ -348,7 +349,7 @@ impl Simulation {
         core.server.dispatch_changes(&mut core.keyspace);
         let log = &mut core.server.stream.log;
         let bytes = log.chunks_from(log.start()).collect::<Vec<_>>().concat();
-        *log = crate::replication::Log::at(log.end());
+        *log = crate::replication::Log::starting_at(log.end());
         let (mut parser, mut reply, mut at) = (Parser::default(), Reply::default(), 0);
         while let Ok(Progress::Complete { consumed }) =
             parser.advance(&bytes[at..], &RequestLimits::default())
@@ -370,17 +371,17 @@ impl Simulation {
     fn kill_primary(&mut self) {
         self.losses += 1;
         self.nodes += 1;
-        let saved = self.saved.clone().filter(|_| self.below(3) == 0);
+        let saved = self.saved.clone().filter(|_| self.random_below(3) == 0);
         let (primary, model) = if let Some(saved) = saved {
             self.log.push("restarted".to_owned());
-            (start(&self.directory, self.nodes, true), saved)
+            (start_node(&self.directory, self.nodes, true), saved)
         } else {
             self.log.push("failed over".to_owned());
             let replica = std::mem::replace(&mut self.replica, Node::standalone());
             (replica, self.replica_model.clone())
         };
         (self.primary, self.model) = (primary, model);
-        self.skew_ms = self.below(CLOCK_SKEW_MS) as i64 - CLOCK_SKEW_MS as i64 / 2;
+        self.skew_ms = self.random_below(CLOCK_SKEW_MS) as i64 - CLOCK_SKEW_MS as i64 / 2;
         self.primary.core.keyspace.expiry_mode = ExpiryMode::Remove;
         self.primary.enable_replication();
         self.sync_clock();
@@ -388,12 +389,12 @@ impl Simulation {
         save_now(&mut self.primary.core.keyspace, &mut self.primary.core.server)
             .expect("the save should succeed");
         self.nodes += 1;
-        self.replica = start(&self.directory, self.nodes, true);
+        self.replica = start_node(&self.directory, self.nodes, true);
         self.replica.core.keyspace.expiry_mode = ExpiryMode::Ignore;
         self.replica_model = self.model.clone();
         self.saved = Some(self.model.clone());
         let log = &mut self.primary.core.server.stream.log;
-        *log = crate::replication::Log::at(log.end());
+        *log = crate::replication::Log::starting_at(log.end());
         self.primary.core.server.stream.force_select();
     }
 
@@ -419,7 +420,7 @@ impl Simulation {
 }
 
 #[test]
-fn cas_tokens_stay_unique_and_delayed_flushes_survive_failover_and_restart() {
+fn cas_tokens_and_delayed_flushes_survive_failover_and_restart() {
     for seed in 0..RUNS {
         let mut simulation = Simulation::new(seed);
         simulation.log.push(format!("seed {seed}"));

@@ -1,15 +1,15 @@
 //! `delete` and `flush_all`.
 
-use super::exptime::{expiry, parse_exptime};
+use super::exptime::{exptime_to_expiry, parse_exptime};
 use super::{checked_key, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::server::database::flushdb;
 use crate::config::EventClass;
-use crate::keyspace::{HashedKey, NewExpiry, flush_record};
+use crate::keyspace::{HashedKey, NewExpiry, encode_flush_record};
 use crate::resp::Args;
 
-const USAGE: CommandError =
+const USAGE_ERROR: CommandError =
     CommandError::from_static("CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]");
 
 /// delete key [0] [noreply]
@@ -20,7 +20,7 @@ pub(super) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult
         0 => {}
         1 if first == b"0" || first == b"noreply" => {}
         2 if first == b"0" && second == b"noreply" => {}
-        _ => return Err(USAGE),
+        _ => return Err(USAGE_ERROR),
     }
     let key = checked_key(call, 1)?;
     let is_removed = remove(call, &key);
@@ -54,7 +54,7 @@ pub(super) fn flush_all(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandRes
 /// Flushes the database now, or at the expiration time `delay`.
 pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
     call.server.stats.memcached.flushes += 1;
-    if let NewExpiry::At(end_ms) = expiry(call, delay) {
+    if let NewExpiry::At(end_ms) = exptime_to_expiry(call, delay) {
         // memcached's clock counts seconds, and it flushes items stored before the last second of the delay.
         // A delay of one second therefore flushes immediately.
         let at_ms = end_ms - 1_000;
@@ -78,6 +78,6 @@ fn schedule_flush(call: &mut Call<'_>, at_ms: Option<i64>) {
     let db = call.session.db;
     if call.keys.keyspace.scheduled_flushes.schedule(db, at_ms) || at_ms.is_some() {
         call.dirty += 1;
-        call.replicate(&[b"ECHO", &flush_record(db, at_ms)]);
+        call.replicate(&[b"ECHO", &encode_flush_record(db, at_ms)]);
     }
 }

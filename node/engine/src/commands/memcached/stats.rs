@@ -21,7 +21,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 /// stats [group]
 pub(super) fn stats(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     match extra_args.get(0) {
-        b"conns" => connections(call),
+        b"conns" => write_connection_stats(call),
         b"extstore" | b"proxy" => {}
         b"reset" => {
             reset(call);
@@ -47,10 +47,10 @@ pub(super) fn stats(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult 
 /// Writes a group of statistics that the text and binary protocols share. Returns false for an unknown group.
 pub(super) fn write_group(call: &mut Call<'_>, group: &[u8]) -> bool {
     match group {
-        b"" => general(call),
-        b"settings" => settings(call),
-        b"items" => items(call),
-        b"slabs" => slabs(call),
+        b"" => write_general_stats(call),
+        b"settings" => write_settings_stats(call),
+        b"items" => write_item_stats(call),
+        b"slabs" => write_slab_stats(call),
         b"sizes" | b"sizes_enable" | b"sizes_disable" => write_stat(call.reply, "sizes_status", "disabled"),
         _ => return false,
     }
@@ -69,7 +69,7 @@ fn write_stat(reply: &mut Reply, name: &str, value: impl Display) {
             .write(reply);
     }
     // Writing to a Vec can't fail.
-    let _ = write!(reply.text(), "STAT {name} {value}\r\n");
+    let _ = write!(reply.raw_buffer(), "STAT {name} {value}\r\n");
 }
 
 /// Counters that are derived from the Redis statistics and appear in several groups.
@@ -80,9 +80,9 @@ struct Totals {
 }
 
 impl Totals {
-    fn of(call: &Call<'_>) -> Self {
+    fn collect(call: &Call<'_>) -> Self {
         let (server, stats) = (&*call.server, &call.server.stats);
-        let sets = calls(server, "set") + calls(server, "append");
+        let sets = command_call_count(server, "set") + command_call_count(server, "append");
         Self {
             get_hits: call.keys.keyspace.stats.hits.saturating_sub(stats.memcached.get_and_touches.hits),
             sets: sets.saturating_sub(stats.memcached.sets_without_value),
@@ -92,12 +92,12 @@ impl Totals {
 }
 
 /// Returns the number of calls of a Redis command.
-fn calls(server: &Server, name: &str) -> u64 {
+fn command_call_count(server: &Server, name: &str) -> u64 {
     server.commands.find(name.as_bytes()).map_or(0, |entry| server.stats.commands[entry.id].calls)
 }
 
-fn general(call: &mut Call<'_>) {
-    let Totals { get_hits, sets, out_of_memory } = Totals::of(call);
+fn write_general_stats(call: &mut Call<'_>) {
+    let Totals { get_hits, sets, out_of_memory } = Totals::collect(call);
     let Call { server, keys, reply, .. } = call;
     let (stats, memcached_stats, now) = (&server.stats, &server.stats.memcached, server.now);
     let keyspace = &keys.keyspace.stats;
@@ -138,7 +138,7 @@ fn general(call: &mut Call<'_>) {
         ("touch_misses", memcached_stats.touches.misses),
         ("store_too_large", memcached_stats.too_large),
         ("store_no_memory", out_of_memory),
-        ("auth_cmds", calls(server, "auth")),
+        ("auth_cmds", command_call_count(server, "auth")),
         ("auth_errors", server.access.denied.logins),
         ("bytes_read", stats.bytes_in),
         ("bytes_written", stats.bytes_out),
@@ -164,7 +164,7 @@ fn general(call: &mut Call<'_>) {
 }
 
 /// Writes `stats conns`, which lists the node's clients of all protocols.
-fn connections(call: &mut Call<'_>) {
+fn write_connection_stats(call: &mut Call<'_>) {
     let Call { server, session, reply, now, .. } = call;
     let mut write = |session: &Session, state: &str| {
         let kind = if session.flags.contains(SessionFlags::UNIX_SOCKET) { "unix" } else { "tcp" };
@@ -184,7 +184,7 @@ fn connections(call: &mut Call<'_>) {
         .for_each(|session| write(session, "conn_read"));
 }
 
-fn settings(call: &mut Call<'_>) {
+fn write_settings_stats(call: &mut Call<'_>) {
     let Call { server, reply, .. } = call;
     let config = &server.config;
     let port = server.memcached_ports.first().map_or(0, |(port, _)| *port);
@@ -207,8 +207,8 @@ fn settings(call: &mut Call<'_>) {
 
 /// Writes `stats items`. All items are reported in the cold segment of slab class 1. Ages and the counters of
 /// memcached's LRU threads are reported as 0.
-fn items(call: &mut Call<'_>) {
-    let Totals { get_hits, out_of_memory, .. } = Totals::of(call);
+fn write_item_stats(call: &mut Call<'_>) {
+    let Totals { get_hits, out_of_memory, .. } = Totals::collect(call);
     let Call { server, keys, reply, .. } = call;
     let (item_count, stats) = (keys.database().len(), &keys.keyspace.stats);
     if item_count == 0 {
@@ -249,8 +249,8 @@ fn items(call: &mut Call<'_>) {
 
 /// Writes `stats slabs`: a single slab class whose chunk size is the used memory divided by the number of
 /// items.
-fn slabs(call: &mut Call<'_>) {
-    let Totals { get_hits, sets, .. } = Totals::of(call);
+fn write_slab_stats(call: &mut Call<'_>) {
+    let Totals { get_hits, sets, .. } = Totals::collect(call);
     let Call { server, keys, reply, .. } = call;
     let (item_count, used_bytes) = (keys.database().len(), charged_bytes(keys.keyspace, server));
     if item_count > 0 {

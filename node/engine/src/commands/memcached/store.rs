@@ -1,9 +1,9 @@
 //! Storage commands: `set`, `add`, `replace`, `append`, `prepend` and `cas`.
 
 use super::cas_token::replicate_item;
-use super::exptime::{expiry, parse_exptime};
+use super::exptime::{exptime_to_expiry, parse_exptime};
 use super::remove::remove;
-use super::{BAD_FORMAT, checked_key, reply_line};
+use super::{BAD_FORMAT_ERROR, checked_key, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::expiry::remove_as_expired;
@@ -12,7 +12,7 @@ use crate::config::EventClass;
 use crate::keyspace::{HashedKey, Item, NewExpiry, NewValue};
 use crate::resp::{self, Args, parse_i64, parse_u64};
 
-pub(super) const TOO_LARGE: CommandError = CommandError::from_static(resp::TOO_LARGE);
+pub(super) const VALUE_TOO_LARGE_ERROR: CommandError = CommandError::from_static(resp::TOO_LARGE_ERROR);
 
 /// The condition under which a value is stored, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,42 +44,43 @@ pub(super) enum StoreResult {
 
 /// set key flags exptime bytes [noreply]
 pub(super) fn set(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    store_line(call, extra_args, Mode::Set)
+    run_storage_command(call, extra_args, Mode::Set)
 }
 
 /// add key flags exptime bytes [noreply]
 pub(super) fn add(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    store_line(call, extra_args, Mode::Add)
+    run_storage_command(call, extra_args, Mode::Add)
 }
 
 /// replace key flags exptime bytes [noreply]
 pub(super) fn replace(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    store_line(call, extra_args, Mode::Replace)
+    run_storage_command(call, extra_args, Mode::Replace)
 }
 
 /// append key flags exptime bytes [noreply]
 pub(super) fn append(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    store_line(call, extra_args, Mode::Append)
+    run_storage_command(call, extra_args, Mode::Append)
 }
 
 /// prepend key flags exptime bytes [noreply]
 pub(super) fn prepend(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    store_line(call, extra_args, Mode::Prepend)
+    run_storage_command(call, extra_args, Mode::Prepend)
 }
 
 /// cas key flags exptime bytes cas-token [noreply]
 pub(super) fn cas(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    let cas_token = parse_u64(extra_args.get(3)).ok_or(BAD_FORMAT)?;
-    store_line(call, extra_args, Mode::Cas(cas_token))
+    let cas_token = parse_u64(extra_args.get(3)).ok_or(BAD_FORMAT_ERROR)?;
+    run_storage_command(call, extra_args, Mode::Cas(cas_token))
 }
 
-fn store_line(call: &mut Call<'_>, extra_args: Args<'_>, mode: Mode) -> CommandResult {
+fn run_storage_command(call: &mut Call<'_>, extra_args: Args<'_>, mode: Mode) -> CommandResult {
     let key = checked_key(call, 1)?;
-    let flags = parse_u64(extra_args.get(0)).and_then(|flags| u32::try_from(flags).ok()).ok_or(BAD_FORMAT)?;
-    let seconds = parse_exptime(extra_args.get(1)).ok_or(BAD_FORMAT)?;
-    let expiry = expiry(call, seconds);
+    let flags =
+        parse_u64(extra_args.get(0)).and_then(|flags| u32::try_from(flags).ok()).ok_or(BAD_FORMAT_ERROR)?;
+    let seconds = parse_exptime(extra_args.get(1)).ok_or(BAD_FORMAT_ERROR)?;
+    let expiry = exptime_to_expiry(call, seconds);
     let stored = store(call, &key, mode, expiry, Item::with_flags(flags))?;
-    count_cas(call, mode, stored);
+    record_cas_stats(call, mode, stored);
     reply_line(
         call,
         match stored {
@@ -92,7 +93,7 @@ fn store_line(call: &mut Call<'_>, extra_args: Args<'_>, mode: Mode) -> CommandR
 }
 
 /// Updates the CAS statistics if the request was a compare-and-swap.
-pub(super) fn count_cas(call: &mut Call<'_>, mode: Mode, stored: StoreResult) {
+pub(super) fn record_cas_stats(call: &mut Call<'_>, mode: Mode, stored: StoreResult) {
     if let Mode::Cas(_) = mode {
         let stats = &mut call.server.stats.memcached;
         match stored {
@@ -127,7 +128,7 @@ pub(super) fn store(
             remove(call, key);
         }
         call.server.stats.memcached.too_large += 1;
-        return Err(TOO_LARGE);
+        return Err(VALUE_TOO_LARGE_ERROR);
     }
     let clock = call.keys.keyspace.cas_generator;
     let found = if mode == Mode::Set { None } else { call.keys.read_for_write(key) };
@@ -140,12 +141,13 @@ pub(super) fn store(
         }
         (Mode::Cas(_), None) => return Ok(StoreResult::NotFound),
         (Mode::Cas(cas_token), Some(entry))
-            if cas_token == 0 || clock.clear_invalid_cas(entry.item()).cas != cas_token =>
+            if cas_token == 0 || clock.clear_invalid_cas(entry.memcached_item()).cas != cas_token =>
         {
             return Ok(StoreResult::CasMismatch);
         }
         (Mode::Append | Mode::Prepend, Some(entry)) => {
-            let (old, flags, addition) = (string_value(&entry)?, entry.item().flags, call.args.get(2));
+            let (old, flags, addition) =
+                (string_value(&entry)?, entry.memcached_item().flags, call.args.get(2));
             if (length_of(old) + addition.len()) as u64 > length_max {
                 call.server.stats.memcached.too_large += 1;
                 return Ok(StoreResult::NotStored);

@@ -38,14 +38,14 @@ fn storage_commands_honour_conditions_and_keep_flags() {
 }
 
 #[test]
-fn meta_delete_that_keeps_the_key_assigns_the_chosen_token() {
+fn meta_delete_of_the_value_only_sets_the_explicit_cas_token() {
     let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     expect(&mut host, &mut wire, &[("ms k 1\nv\nmd k x E9\nmg k s c", "HD\nHD\nHD s0 c9\n")]);
 }
 
 #[test]
-fn stale_state_survives_rename_copy_restore_and_move() {
+fn stale_flag_survives_rename_copy_restore_and_move() {
     let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     expect(&mut host, &mut wire, &[("ms a 3 F4\nold", "HD\n"), ("md a I", "HD\n")]);
@@ -65,7 +65,7 @@ fn gets_returns_cas_zero_when_memory_is_full() {
 }
 
 #[test]
-fn requests_beyond_memcached_limits_get_ordinary_responses() {
+fn out_of_range_requests_get_well_formed_responses() {
     let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "CONFIG SET item-size-max 1024\nSETRANGE long 1023 x");
@@ -248,9 +248,9 @@ fn oversized_set_deletes_only_the_string_it_would_replace() {
         while !left.is_empty() {
             let sent = wire.send_some(&left);
             left.drain(..sent);
-            host.turn();
+            host.run_until_idle();
         }
-        assert_eq!(host.wait_for(&mut wire), "SERVER_ERROR object too large for cache\r\n", "{line}");
+        assert_eq!(host.wait_for_output(&mut wire), "SERVER_ERROR object too large for cache\r\n", "{line}");
     }
     assert_eq!(host.run(&mut redis, "EXISTS a\nEXISTS b\nGET c\nLLEN l"), ":0\r\n:0\r\n$1\r\n1\r\n:2\r\n");
 }
@@ -259,7 +259,7 @@ fn oversized_set_deletes_only_the_string_it_would_replace() {
 fn writes_replicate_as_redis_commands_with_metadata_in_echo() {
     let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
-    host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
+    host.core.server.set_stream_enabled(&mut host.core.keyspace, true);
     for (sent, replicated) in [
         ("set k 0 0 1\na", "SELECT 0; set k a"),
         ("set k 5 0 1\na", "MULTI; SET k a; ECHO pycluster-item 0 5 0 k; EXEC"),
@@ -284,7 +284,7 @@ fn writes_replicate_as_redis_commands_with_metadata_in_echo() {
 }
 
 #[test]
-fn key_dumps_list_string_keys_and_encode_or_skip_unsafe_names() {
+fn key_dumps_list_string_keys_with_safely_encoded_names() {
     let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "LPUSH l a\nSET \"a b\" 1");
@@ -326,7 +326,7 @@ fn text_protocol_login_is_a_set_request_with_credentials() {
 }
 
 #[test]
-fn unauthenticated_client_is_disconnected_before_it_sends_a_long_request() {
+fn long_request_before_auth_closes_the_connection_early() {
     let mut host = TestServer::standalone();
     let mut redis = host.connect();
     host.run(&mut redis, "CONFIG SET requirepass secret");
@@ -337,7 +337,7 @@ fn unauthenticated_client_is_disconnected_before_it_sends_a_long_request() {
     ] {
         let mut wire = host.connect_memcached(0);
         wire.send_bytes(request.as_bytes());
-        host.turn();
+        host.run_until_idle();
         assert_eq!(wire.received(), format!("CLIENT_ERROR {error}\r\n<closed>"));
     }
     let mut wire = host.connect_memcached(0);
@@ -361,7 +361,7 @@ fn write_only_user_cannot_read_a_value() {
 }
 
 #[test]
-fn login_is_not_stored_by_a_server_that_needs_none() {
+fn login_request_is_not_stored_as_a_key_when_auth_is_disabled() {
     let mut host = TestServer::standalone();
     let mut redis = host.connect();
     host.run(&mut redis, "ACL SETUSER app on >secret ~* +@all");
@@ -457,7 +457,7 @@ fn only_one_client_wins_the_recache_of_a_missing_or_stale_value() {
 fn replica_gets_the_same_flags_cas_tokens_and_leases() {
     let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
-    host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
+    host.core.server.set_stream_enabled(&mut host.core.keyspace, true);
     for sent in [
         "set a 5 1000 1\n1\nincr a 9\ngets a",
         "set b 6 0 1\nb\nappend b 0 0 1\nb\ngats 900 b",
@@ -489,7 +489,7 @@ fn replica_gets_the_same_flags_cas_tokens_and_leases() {
     for name in ["a", "b", "d", "e", "f", "g", "h", "i", "j", "k", "l"] {
         let [ours, theirs] = [&host.core.keyspace, &replica.core.keyspace].map(|keyspace| {
             let entry = keyspace.database(0).find(&keyspace.hash_key(name.as_bytes())).expect(name);
-            (entry.item(), entry.expiry_ms())
+            (entry.memcached_item(), entry.expiry_ms())
         });
         assert_eq!(theirs, ours, "{name}");
     }
@@ -499,11 +499,11 @@ fn replica_gets_the_same_flags_cas_tokens_and_leases() {
 fn unacknowledged_write_returns_server_error_noack() {
     let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
-    host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
+    host.core.server.set_stream_enabled(&mut host.core.keyspace, true);
     let settings = &mut host.core.server.config.replication;
     (settings.consistency, settings.ack_replicas, settings.ack_timeout_ms) =
         (Consistency::Acknowledged, 1, 5);
     assert_eq!(host.run(&mut wire, "set k 0 0 1 noreply\nv\nset k 0 0 1\nw"), "");
-    let error = host.wait_for(&mut wire);
+    let error = host.wait_for_output(&mut wire);
     assert!(error.starts_with("SERVER_ERROR NOACK ") && error.lines().count() == 1, "{error}");
 }

@@ -1,7 +1,7 @@
 //! PUBLISH and SPUBLISH.
 
 use super::{FLAGS, row};
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::command_table::{Flags, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -10,7 +10,7 @@ use crate::commands::call::{Call, CommandResult};
 fn publish(call: &mut Call<'_>) -> CommandResult {
     let (channel, message) = (call.args.get(1), call.args.get(2));
     let count = call.server.publish(channel, message);
-    call.server.peers.publish(Topic::Channel, channel, message);
+    call.server.peers.publish(SubscriptionKind::Channel, channel, message);
     call.replicate_message();
     call.reply.integer(count as i64);
     Ok(())
@@ -20,21 +20,21 @@ fn publish(call: &mut Call<'_>) -> CommandResult {
 fn spublish(call: &mut Call<'_>) -> CommandResult {
     let (channel, message) = (call.args.get(1), call.args.get(2));
     let count = call.server.publish_in_shard(channel, message);
-    call.server.peers.publish(Topic::Shard, channel, message);
+    call.server.peers.publish(SubscriptionKind::Shard, channel, message);
     call.replicate_message();
     call.reply.integer(count as i64);
     Ok(())
 }
 
 /// Messages are also replicated.
-const PUBLISH: Flags = FLAGS.union(Flags::FAST).union(Flags::MAY_REPLICATE);
+const PUBLISH_FLAGS: Flags = FLAGS.union(Flags::FAST).union(Flags::MAY_REPLICATE);
 
 pub(super) const TABLE: &[Command] = &[
-    row("publish", 3, publish, PUBLISH)
+    row("publish", 3, publish, PUBLISH_FLAGS)
         .usage("channel message")
-        .about("2.0.0", "Send a message to a channel."),
-    row("spublish", 3, spublish, PUBLISH)
+        .with_docs("2.0.0", "Send a message to a channel."),
+    row("spublish", 3, spublish, PUBLISH_FLAGS)
         .usage("shardchannel message")
         .keys(&[KeySpec::one(1, KeyFlags::NOT_KEY)])
-        .about("7.0.0", "Send a message to a shard channel."),
+        .with_docs("7.0.0", "Send a message to a shard channel."),
 ];

@@ -17,7 +17,7 @@ pub(super) fn psync(call: &mut Call<'_>) -> CommandResult {
     }
     check_can_sync(call)?;
     let id = call.args.get(1);
-    let next = call.integer(2)?;
+    let next = call.parse_integer(2)?;
     if let Some(position) = partial_resync_offset(call, id, next) {
         let history = &call.server.replication.history;
         let supports_psync2 = call.session.replica.as_ref().is_some_and(|link| link.supports_psync2);
@@ -59,7 +59,7 @@ fn promote_for_failover(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::from_static("ERR PSYNC FAILOVER replid must match my replid."));
     }
     call.server.promote(call.keys.keyspace);
-    call.server.replication.report(ReplicationEvent::Promoted);
+    call.server.replication.queue_event(ReplicationEvent::Promoted);
     Ok(())
 }
 
@@ -82,12 +82,12 @@ fn partial_resync_offset(call: &Call<'_>, id: &[u8], next: i64) -> Option<u64> {
     let in_backlog = server.replication.has_backlog && server.stream.log.can_resume_from(next - 1);
     let is_readable = call.session.replica.as_ref().is_some_and(|link| link.supports_records)
         || server.stream.log.extended_commands.is_complete_from(next - 1);
-    (in_backlog && is_readable && server.replication.history.includes(id, next)).then_some(next - 1)
+    (in_backlog && is_readable && server.replication.history.can_partial_resync(id, next)).then_some(next - 1)
 }
 
 fn begin_full_resync(call: &mut Call<'_>) {
     call.server.replication.full_syncs += 1;
-    call.server.begin_backlog(call.keys.keyspace);
+    call.server.create_backlog(call.keys.keyspace);
     let now_us = call.server.now.monotonic_us;
     call.server.replication.add_replica(call.session, ReplicaState::Waiting, 0, now_us);
     apply_sync_backoff(call);

@@ -18,7 +18,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             b"ack" => return handle_ack(call),
             b"getack" => return handle_getack(call),
             b"listening-port" => {
-                let port = call.integer(index + 1)?;
+                let port = call.parse_integer(index + 1)?;
                 replica_link(call).port = port as u16;
             }
             b"ip-address" => {
@@ -32,7 +32,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             b"pycluster-run" => {
                 let link = replica_link(call);
                 (link.run_id, link.supports_records) = (value.to_vec(), true);
-                let version = call.server.replication.version.at(call.server.stream.log.end());
+                let version = call.server.replication.version.version_at(call.server.stream.log.end());
                 answer = Some(format!("OK {} {version}", call.server.identity.run_id));
             }
             b"pycluster-since" => {
@@ -42,7 +42,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             // Other capabilities and the node id are ignored.
             b"capa" | b"set-cluster-node-id" => {}
             b"rdb-only" => {
-                let only = call.integer(index + 1)? != 0;
+                let only = call.parse_integer(index + 1)? != 0;
                 replica_link(call).snapshot_only = only;
             }
             b"rdb-filter-only" => {
@@ -50,7 +50,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
                 // for keys, so they are always omitted.
                 let filters = || value.split(|byte| *byte == b' ').filter(|filter| !filter.is_empty());
                 if let Some(filter) = filters().find(|filter| !filter.eq_ignore_ascii_case(b"functions")) {
-                    return Err(CommandError::quoting(
+                    return Err(CommandError::with_quoted_input(
                         "ERR Unsupported rdb-filter-only option: ",
                         filter,
                         "",
@@ -61,7 +61,11 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             }
             _ => {
                 let option = call.args.get(index);
-                return Err(CommandError::quoting("ERR Unrecognized REPLCONF option: ", option, ""));
+                return Err(CommandError::with_quoted_input(
+                    "ERR Unrecognized REPLCONF option: ",
+                    option,
+                    "",
+                ));
             }
         }
     }
@@ -76,8 +80,8 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
 
 /// Validates a replica's announced address, which appears in INFO, ROLE and the log.
 fn parse_host(value: &[u8]) -> Result<String, CommandError> {
-    const BYTES_MAX: usize = 255;
-    if value.len() > BYTES_MAX {
+    const HOST_BYTES_MAX: usize = 255;
+    if value.len() > HOST_BYTES_MAX {
         let text = format!(
             "ERR REPLCONF ip-address provided by replica instance is too long: {} bytes",
             value.len()
@@ -119,7 +123,7 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     call.server.replication.acks_changed = true;
     call.server.replication.mark_up_to_date(call.session);
     if is_new_member {
-        call.server.replication.port_settings.resend();
+        call.server.replication.port_settings.schedule_resend();
         call.server.schedule_port_settings();
     }
     Ok(())
@@ -141,7 +145,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn client_text_cannot_inject_info_fields() {
+    fn replconf_arguments_cannot_inject_info_fields() {
         let mut node = Node::standalone();
         for address in [&b"a\r\nrole:x"[..], b"a,port=1", b"\x1b[2J", &[b'a'; 256]] {
             let reply = node.run_binary(&[b"REPLCONF", b"ip-address", address]);

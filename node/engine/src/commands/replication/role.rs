@@ -27,11 +27,11 @@ pub(super) fn role(call: &mut Call<'_>) -> CommandResult {
     call.reply.integer(offset);
     let online =
         server.replication.replicas(&server.clients).filter(|(_, link)| link.state == ReplicaState::Online);
-    let header = call.reply.begin();
+    let header = call.reply.begin_aggregate();
     let mut count = 0;
     for (client, link) in online {
         call.reply.array(3);
-        call.reply.bulk(link.host_or(&client.session.address).as_bytes());
+        call.reply.bulk(link.announced_or_peer_host(&client.session.address).as_bytes());
         call.reply.bulk(link.port.to_string().as_bytes());
         call.reply.bulk(link.acknowledged.to_string().as_bytes());
         count += 1;

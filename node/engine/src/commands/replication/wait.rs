@@ -2,23 +2,23 @@
 
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::replication::{NO_AOF, ReplicaWait};
+use crate::replication::{AOF_DISABLED_ERROR, ReplicaWait};
 use crate::resp::parse_i64;
 
-const WAIT_ON_REPLICA: &str = "ERR WAIT cannot be used with replica instances. Please also note that if a replica is \
+const WAIT_ON_REPLICA_ERROR: &str = "ERR WAIT cannot be used with replica instances. Please also note that if a replica is \
                             configured to be writable (which is not the default) writes to replicas are just local \
                             and are not propagated.";
 
-const WAITAOF_ON_REPLICA: &str = "ERR WAITAOF cannot be used with replica instances. Please also note that writes to \
+const WAITAOF_ON_REPLICA_ERROR: &str = "ERR WAITAOF cannot be used with replica instances. Please also note that writes to \
                                 replicas are just local and are not propagated.";
 
 /// WAIT numreplicas timeout
 pub(super) fn wait(call: &mut Call<'_>) -> CommandResult {
     if call.server.replication.is_replica() {
-        return Err(CommandError::from_static(WAIT_ON_REPLICA));
+        return Err(CommandError::from_static(WAIT_ON_REPLICA_ERROR));
     }
-    let num_replicas = call.integer(1)?;
-    let deadline_us = deadline(call, 2)?;
+    let num_replicas = call.parse_integer(1)?;
+    let deadline_us = parse_deadline(call, 2)?;
     let wait = ReplicaWait::new(call.session, num_replicas, None, deadline_us);
     let server = &mut *call.server;
     let synced = server.aof.loadable_offset();
@@ -28,19 +28,19 @@ pub(super) fn wait(call: &mut Call<'_>) -> CommandResult {
 
 /// WAITAOF numlocal numreplicas timeout
 pub(super) fn waitaof(call: &mut Call<'_>) -> CommandResult {
-    let local = call.integer(1)?;
+    let local = call.parse_integer(1)?;
     if !(0..=1).contains(&local) {
         return Err(CommandError::from_static("ERR value is out of range, value must between 0 and 1"));
     }
     let num_replicas = parse_i64(call.args.get(2))
         .filter(|num_replicas| *num_replicas >= 0)
         .ok_or(CommandError::from_static("ERR value is out of range, must be positive"))?;
-    let deadline_us = deadline(call, 3)?;
+    let deadline_us = parse_deadline(call, 3)?;
     if call.server.replication.is_replica() {
-        return Err(CommandError::from_static(WAITAOF_ON_REPLICA));
+        return Err(CommandError::from_static(WAITAOF_ON_REPLICA_ERROR));
     }
     if local > 0 && !call.server.aof.is_enabled() {
-        return Err(CommandError::from_static(NO_AOF));
+        return Err(CommandError::from_static(AOF_DISABLED_ERROR));
     }
     let wait = ReplicaWait::new(call.session, num_replicas, Some(local > 0), deadline_us);
     let server = &mut *call.server;
@@ -50,7 +50,7 @@ pub(super) fn waitaof(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Parses argument `index` as a timeout in milliseconds and returns the deadline. 0 means no timeout.
-fn deadline(call: &Call<'_>, index: usize) -> Result<Option<u64>, CommandError> {
+fn parse_deadline(call: &Call<'_>, index: usize) -> Result<Option<u64>, CommandError> {
     let timeout_ms = parse_i64(call.args.get(index))
         .ok_or(CommandError::from_static("ERR timeout is not an integer or out of range"))?;
     if timeout_ms < 0 {

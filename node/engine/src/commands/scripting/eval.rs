@@ -1,7 +1,7 @@
 //! EVAL, EVALSHA and their read-only variants.
 
 use super::fcall::{FLAGS, READ_KEYS, WRITE_KEYS};
-use super::run::{NO_SCRIPT, Source, keys_count, resume, run};
+use super::run::{NO_SCRIPT_ERROR, Source, parse_numkeys, resume, run};
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, Handler};
@@ -16,7 +16,7 @@ fn evaluate(call: &mut Call<'_>, read_only: bool) -> CommandResult {
     if let Some(result) = resume(call) {
         return result;
     }
-    let keys = keys_count(call, CommandError::NOT_AN_INTEGER)?;
+    let keys = parse_numkeys(call, CommandError::NOT_AN_INTEGER)?;
     let sha = call.server.scripts.add(call.args.get(1), false)?;
     run(call, Source::Script(&sha), keys, read_only)
 }
@@ -35,8 +35,8 @@ fn evaluate_cached(call: &mut Call<'_>, read_only: bool) -> CommandResult {
     if let Some(result) = resume(call) {
         return result;
     }
-    let sha = sha(call.args.get(1)).ok_or(NO_SCRIPT)?;
-    let keys = keys_count(call, CommandError::NOT_AN_INTEGER)?;
+    let sha = parse_sha(call.args.get(1)).ok_or(NO_SCRIPT_ERROR)?;
+    let keys = parse_numkeys(call, CommandError::NOT_AN_INTEGER)?;
     run(call, Source::Script(&sha), keys, read_only)
 }
 
@@ -46,7 +46,7 @@ fn evalsha_ro(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Converts a client's SHA-1 argument to lower case. Returns `None` if its length is wrong.
-pub fn sha(name: &[u8]) -> Option<Sha> {
+pub fn parse_sha(name: &[u8]) -> Option<Sha> {
     let mut sha = Sha::try_from(name).ok()?;
     sha.make_ascii_lowercase();
     Some(sha)
@@ -60,16 +60,16 @@ const fn row(name: &'static str, handler: Handler) -> Command {
 }
 
 pub(super) const TABLE: &[Command] = &[
-    row("eval", eval).usage(EVAL_USAGE).about("2.6.0", "Run a script."),
-    row("evalsha", evalsha).usage(EVALSHA_USAGE).about("2.6.0", "Run a cached script by its SHA-1."),
+    row("eval", eval).usage(EVAL_USAGE).with_docs("2.6.0", "Run a script."),
+    row("evalsha", evalsha).usage(EVALSHA_USAGE).with_docs("2.6.0", "Run a cached script by its SHA-1."),
     row("eval_ro", eval_ro)
         .flags(FLAGS.union(Flags::READONLY))
         .keys(READ_KEYS)
         .usage(EVAL_USAGE)
-        .about("7.0.0", "Run a read-only script."),
+        .with_docs("7.0.0", "Run a read-only script."),
     row("evalsha_ro", evalsha_ro)
         .flags(FLAGS.union(Flags::READONLY))
         .keys(READ_KEYS)
         .usage(EVALSHA_USAGE)
-        .about("7.0.0", "Run a cached read-only script by its SHA-1."),
+        .with_docs("7.0.0", "Run a cached read-only script by its SHA-1."),
 ];

@@ -1,6 +1,6 @@
 //! FCALL and FCALL_RO, which call library functions.
 
-use super::run::{Source, keys_count, resume, run};
+use super::run::{Source, parse_numkeys, resume, run};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -24,7 +24,7 @@ fn call_function(call: &mut Call<'_>, read_only: bool) -> CommandResult {
     if server.functions.find(call.args.get(1)).is_none() {
         return Err(CommandError::from_static("ERR Function not found"));
     }
-    let keys = keys_count(call, CommandError::from_static("ERR Bad number of keys provided"))?;
+    let keys = parse_numkeys(call, CommandError::from_static("ERR Bad number of keys provided"))?;
     run(call, Source::Function(call.args.get(1)), keys, read_only)
 }
 
@@ -32,9 +32,9 @@ pub(super) const FLAGS: Flags =
     Flags::NOSCRIPT.union(Flags::STALE).union(Flags::SKIP_MONITOR).union(Flags::NO_MANDATORY_KEYS);
 const WRITE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 
-pub(super) const WRITE_KEYS: &[KeySpec] = &[KeySpec::counted(2, 1, WRITE_KEY_FLAGS)
+pub(super) const WRITE_KEYS: &[KeySpec] = &[KeySpec::with_numkeys(2, 1, WRITE_KEY_FLAGS)
     .notes("How a function uses its keys is unknown, so the widest access is assumed: RW and UPDATE")];
-pub(super) const READ_KEYS: &[KeySpec] = &[KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS))
+pub(super) const READ_KEYS: &[KeySpec] = &[KeySpec::with_numkeys(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS))
     .notes("How a function uses its keys is unknown, so the widest read access is assumed: RO and ACCESS")];
 
 pub(super) const TABLE: &[Command] = &[
@@ -42,10 +42,10 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FLAGS)
         .keys(WRITE_KEYS)
         .usage("function numkeys [key [key ...]] [arg [arg ...]]")
-        .about("7.0.0", "Run a function."),
+        .with_docs("7.0.0", "Run a function."),
     Command::new("fcall_ro", -3, Group::Scripting, fcall_ro)
         .flags(FLAGS.union(Flags::READONLY))
         .keys(READ_KEYS)
         .usage("function numkeys [key [key ...]] [arg [arg ...]]")
-        .about("7.0.0", "Run a read-only function."),
+        .with_docs("7.0.0", "Run a read-only function."),
 ];

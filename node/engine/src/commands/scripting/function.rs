@@ -1,6 +1,6 @@
 //! FUNCTION: manages function libraries.
 
-use super::{ALL_SHARDS, ONE_SUCCEEDED, WHILE_BUSY, is_flush_mode, row};
+use super::{ALL_SHARDS_TIPS, ONE_SUCCEEDED_TIPS, WHILE_BUSY_FLAGS, is_flush_mode, row};
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, help};
@@ -57,7 +57,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     let libraries = libraries.map_err(|LibraryError(text)| CommandError::new(text.into_owned()))?;
     let mut updated = call.server.libraries.clone();
     if !replaces && let Some(library) = libraries.iter().find(|library| updated.contains(&library.name)) {
-        return Err(CommandError::quoting("ERR Library ", &library.name, " already exists"));
+        return Err(CommandError::with_quoted_input("ERR Library ", &library.name, " already exists"));
     }
     if flushes {
         updated.clear();
@@ -92,7 +92,11 @@ fn load(call: &mut Call<'_>) -> CommandResult {
     let mut replaces = false;
     for index in 2..last {
         if !call.is_keyword(index, "REPLACE") {
-            return Err(CommandError::quoting("ERR Unknown option given: ", call.args.get(index), ""));
+            return Err(CommandError::with_quoted_input(
+                "ERR Unknown option given: ",
+                call.args.get(index),
+                "",
+            ));
         }
         replaces = true;
     }
@@ -102,7 +106,7 @@ fn load(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::new(format!("ERR Engine '{}' not found", library.engine)));
     }
     if !replaces && call.server.libraries.contains(&library.name) {
-        return Err(CommandError::quoting("ERR Library '", &library.name, "' already exists"));
+        return Err(CommandError::with_quoted_input("ERR Library '", &library.name, "' already exists"));
     }
     if call.keys.expires_by_own_clock() {
         let server = &mut *call.server;
@@ -142,7 +146,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
             }
             pattern = Some(call.args.get(index));
         } else {
-            return Err(CommandError::quoting("ERR Unknown argument ", call.args.get(index), ""));
+            return Err(CommandError::with_quoted_input("ERR Unknown argument ", call.args.get(index), ""));
         }
         index += 1;
     }
@@ -158,7 +162,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
         call.reply.bulk(b"engine");
         call.reply.bulk(library.engine.to_ascii_uppercase().as_bytes());
         call.reply.bulk(b"functions");
-        let functions = call.server.functions.of_library(&library.name);
+        let functions = call.server.functions.library_functions(&library.name);
         call.reply.array(functions.len());
         functions.iter().for_each(|function| write_function(call.reply, function));
         if with_code {
@@ -225,50 +229,50 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     Group::Scripting,
     &[
         row("function|delete", 3, WRITE_FLAGS, delete)
-            .tips(ALL_SHARDS)
+            .tips(ALL_SHARDS_TIPS)
             .usage("library-name")
-            .about("7.0.0", "Remove a library and its functions."),
+            .with_docs("7.0.0", "Remove a library and its functions."),
         row("function|dump", 2, Flags::NOSCRIPT.union(Flags::READS_DATA), dump)
-            .about("7.0.0", "Serialize all libraries into a payload for FUNCTION RESTORE."),
+            .with_docs("7.0.0", "Serialize all libraries into a payload for FUNCTION RESTORE."),
         row("function|flush", -2, WRITE_FLAGS, flush)
-            .tips(ALL_SHARDS)
+            .tips(ALL_SHARDS_TIPS)
             .usage("[ASYNC | SYNC]")
-            .about("7.0.0", "Remove all libraries."),
+            .with_docs("7.0.0", "Remove all libraries."),
         help::row("function|help", Group::Scripting, "7.0.0"),
-        row("function|kill", 2, WHILE_BUSY, kill)
-            .tips(ONE_SUCCEEDED)
-            .about("7.0.0", "Abort the running function, unless it has already written."),
+        row("function|kill", 2, WHILE_BUSY_FLAGS, kill)
+            .tips(ONE_SUCCEEDED_TIPS)
+            .with_docs("7.0.0", "Abort the running function, unless it has already written."),
         row("function|list", -2, Flags::NOSCRIPT.union(Flags::READS_DATA), list)
             .tips(&["nondeterministic_output_order"])
             .usage("[LIBRARYNAME library-name-pattern] [WITHCODE]")
-            .about("7.0.0", "List the libraries and their functions."),
+            .with_docs("7.0.0", "List the libraries and their functions."),
         row("function|load", -3, WRITE_FLAGS.union(Flags::DENYOOM), load)
-            .tips(ALL_SHARDS)
+            .tips(ALL_SHARDS_TIPS)
             .usage("[REPLACE] function-code")
-            .about("7.0.0", "Load a library and register its functions."),
+            .with_docs("7.0.0", "Load a library and register its functions."),
         row("function|restore", -3, WRITE_FLAGS.union(Flags::DENYOOM), restore)
-            .tips(ALL_SHARDS)
+            .tips(ALL_SHARDS_TIPS)
             .usage("serialized-value [FLUSH | APPEND | REPLACE]")
-            .about("7.0.0", "Load the libraries in a FUNCTION DUMP payload."),
-        row("function|stats", 2, WHILE_BUSY, stats)
+            .with_docs("7.0.0", "Load the libraries in a FUNCTION DUMP payload."),
+        row("function|stats", 2, WHILE_BUSY_FLAGS, stats)
             .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
-            .about("7.0.0", "Return the running function and the number of libraries and functions."),
+            .with_docs("7.0.0", "Return the running function and the number of libraries and functions."),
     ],
 )
-.about("7.0.0", "Manage function libraries.")];
+.with_docs("7.0.0", "Manage function libraries.")];
 
 #[cfg(test)]
 mod tests {
     use crate::rdb::dump_libraries;
     use crate::testing::Node;
 
-    const CODE: &[u8] =
+    const LIBRARY_CODE: &[u8] =
         b"#!lua name=lib\nserver.register_function('f', function(keys, args) return args end)";
 
     #[test]
     fn libraries_can_be_loaded_dumped_restored_called_and_deleted() {
         let mut node = Node::standalone();
-        let payload = dump_libraries([CODE].into_iter(), true);
+        let payload = dump_libraries([LIBRARY_CODE].into_iter(), true);
         node.expect(&[("FCALL f 0", "-ERR Function not found\r\n")]);
         assert_eq!(node.run_binary(&[b"FUNCTION", b"RESTORE", &payload]), b"+OK\r\n");
         let again = node.run_binary(&[b"FUNCTION", b"RESTORE", &payload]);
@@ -283,14 +287,14 @@ mod tests {
             ("FUNCTION DELETE lib", "-ERR Library not found\r\n"),
             ("FCALL f 0", "-ERR Function not found\r\n"),
         ]);
-        assert_eq!(node.run_binary(&[b"FUNCTION", b"LOAD", CODE]), b"$3\r\nlib\r\n");
+        assert_eq!(node.run_binary(&[b"FUNCTION", b"LOAD", LIBRARY_CODE]), b"$3\r\nlib\r\n");
         node.expect(&[("FCALL f 0 b", "*1\r\n$1\r\nb\r\n")]);
     }
 
     #[test]
     fn broken_library_from_a_file_does_not_affect_other_libraries() {
         let mut node = Node::standalone();
-        let codes = vec![CODE.to_vec(), b"#!lua name=broken\nthis is no Lua".to_vec()];
+        let codes = vec![LIBRARY_CODE.to_vec(), b"#!lua name=broken\nthis is no Lua".to_vec()];
         node.core.server.libraries = crate::scripts::Libraries::from_sources(codes).0;
         node.expect(&[("FCALL f 0 b", "*1\r\n$1\r\nb\r\n")]);
         assert!(node.run("FUNCTION LIST").contains("broken"));

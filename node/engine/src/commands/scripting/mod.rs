@@ -17,9 +17,9 @@ fn is_flush_mode(arg: &[u8]) -> bool {
     arg.eq_ignore_ascii_case(b"sync") || arg.eq_ignore_ascii_case(b"async")
 }
 
-const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
-const ONE_SUCCEEDED: &[&str] = &["request_policy:all_shards", "response_policy:one_succeeded"];
-const WHILE_BUSY: Flags = Flags::NOSCRIPT.union(Flags::ALLOW_BUSY);
+const ALL_SHARDS_TIPS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
+const ONE_SUCCEEDED_TIPS: &[&str] = &["request_policy:all_shards", "response_policy:one_succeeded"];
+const WHILE_BUSY_FLAGS: Flags = Flags::NOSCRIPT.union(Flags::ALLOW_BUSY);
 
 const fn row(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> Command {
     Command::new(name, arity, Group::Scripting, handler).flags(flags)

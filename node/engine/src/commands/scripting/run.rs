@@ -1,36 +1,36 @@
 //! Runs a script or function: executes the commands that it calls and writes its reply.
 
 use super::script_calls;
-use crate::clients::{Session, SessionFlags, Waiting};
+use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::nested::NestedExecutor;
 use crate::log_lines;
-use crate::lua::{Interpreter, Step};
+use crate::lua::{Interpreter, YieldReason};
 use crate::memory_limit::is_exceeded;
 use crate::resp::parse_i64;
 use crate::scripts::{ControlRequestState, RunningScript, ScriptFlags, ScriptRules, Sha};
 
 /// The time slice of a busy script. Other clients are served between slices.
-const SLICE_US: f64 = 2_000.0;
+const TIME_SLICE_US: f64 = 2_000.0;
 
 /// Resumes the client's script if it is suspended.
 pub fn resume(call: &mut Call<'_>) -> Option<CommandResult> {
     let mut running = call.server.scripts.running.take()?;
     if std::mem::take(&mut running.holds_stream) {
-        call.server.stream.end();
+        call.server.stream.end_command();
     }
     running.control_request = ControlRequestState::None;
     let length_us = match running.was_suspended {
-        true => SLICE_US,
-        false => busy_after_us(call) - (call.now.monotonic_us - running.started_us) as f64,
+        true => TIME_SLICE_US,
+        false => busy_threshold_us(call) - (call.now.monotonic_us - running.started_us) as f64,
     };
-    running.machine.begin_slice(length_us.max(SLICE_US));
-    Some(advance(call, *running))
+    running.machine.begin_time_slice(length_us.max(TIME_SLICE_US));
+    Some(run_time_slice(call, *running))
 }
 
 /// Returns how long a script may block other clients (`busy-reply-threshold`).
-fn busy_after_us(call: &Call<'_>) -> f64 {
+fn busy_threshold_us(call: &Call<'_>) -> f64 {
     call.server.config.busy_reply_threshold as f64 * 1_000.0
 }
 
@@ -47,17 +47,17 @@ pub enum Source<'a> {
 /// # Errors
 /// The script cannot be run, or has failed.
 pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only: bool) -> CommandResult {
-    let keys = call.args.skip(3).first(keys_count);
+    let keys = call.args.skip(3).first_n(keys_count);
     let arguments = call.args.skip(3 + keys_count);
     let (keys, arguments) = (keys.iter_from(0), arguments.iter_from(0));
     let version = call.server.config.redis_version;
     let (mut machine, flags, function) = match source {
         Source::Script(sha) => {
             let scripts = &mut call.server.scripts;
-            let Some(mut machine) = scripts.machine.take() else { return Err(NO_SCRIPT) };
+            let Some(mut machine) = scripts.machine.take() else { return Err(NO_SCRIPT_ERROR) };
             let Some(script) = scripts.get_and_touch(sha) else {
                 scripts.machine = Some(machine);
-                return Err(NO_SCRIPT);
+                return Err(NO_SCRIPT_ERROR);
             };
             machine.set_redis_version(version);
             machine.prepare(&script.compiled, keys, arguments);
@@ -67,26 +67,26 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only
             let functions = &mut call.server.functions;
             let machine = functions.machine.take();
             let (Some(mut machine), Some(function)) = (machine, functions.find(name)) else {
-                return Err(NO_SCRIPT);
+                return Err(NO_SCRIPT_ERROR);
             };
             machine.set_redis_version(version);
             machine.prepare_function(&function.compiled, keys, arguments);
             (machine, function.flags, Some(function.name.clone()))
         }
     };
-    let rules = match rules(call, flags, read_only) {
+    let rules = match script_restrictions(call, flags, read_only) {
         Ok(rules) => rules,
         Err(error) => {
-            return_machine(call, machine, function.is_some());
+            recycle_interpreter(call, machine, function.is_some());
             return Err(error);
         }
     };
     let memory_bytes_max = call.server.config.script_memory_max;
     machine.set_memory_limit(if memory_bytes_max == 0 { usize::MAX } else { memory_bytes_max as usize });
-    machine.begin_slice(busy_after_us(call));
+    machine.begin_time_slice(busy_threshold_us(call));
     let running = RunningScript {
         machine,
-        session: session(call),
+        session: script_session(call),
         rules,
         client: call.session.key,
         function,
@@ -97,11 +97,11 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only
         holds_stream: false,
         exec: None,
     };
-    advance(call, running)
+    run_time_slice(call, running)
 }
 
 /// Stores the interpreter for reuse by the next script or function.
-fn return_machine(call: &mut Call<'_>, machine: Box<Interpreter>, is_function: bool) {
+fn recycle_interpreter(call: &mut Call<'_>, machine: Box<Interpreter>, is_function: bool) {
     let server = &mut *call.server;
     *(if is_function { &mut server.functions.machine } else { &mut server.scripts.machine }) = Some(machine);
 }
@@ -110,7 +110,7 @@ fn return_machine(call: &mut Call<'_>, machine: Box<Interpreter>, is_function: b
 ///
 /// # Errors
 /// `invalid_number_error` if it is not an integer; Redis's errors if it is negative or too large.
-pub fn keys_count(call: &Call<'_>, invalid_number_error: CommandError) -> Result<usize, CommandError> {
+pub fn parse_numkeys(call: &Call<'_>, invalid_number_error: CommandError) -> Result<usize, CommandError> {
     let count = parse_i64(call.args.get(2)).ok_or(invalid_number_error)?;
     if count > call.args.len() as i64 - 3 {
         return Err(CommandError::from_static("ERR Number of keys can't be greater than number of args"));
@@ -119,9 +119,9 @@ pub fn keys_count(call: &Call<'_>, invalid_number_error: CommandError) -> Result
 }
 
 /// Returns the session in which a script's commands run.
-fn session(call: &mut Call<'_>) -> Box<Session> {
+fn script_session(call: &mut Call<'_>) -> Box<Session> {
     /// The session flags that a script's commands inherit from the client.
-    const INHERITED: SessionFlags =
+    const INHERITED_FLAGS: SessionFlags =
         SessionFlags::NO_TOUCH.union(SessionFlags::IMPORT_SOURCE).union(SessionFlags::PRIMARY);
     let client = &*call.session;
     let mut session = call.server.scripts.session.take().unwrap_or_else(|| {
@@ -131,26 +131,26 @@ fn session(call: &mut Call<'_>) -> Box<Session> {
     session.address.clone_from(&client.address);
     session.name.clone_from(&client.name);
     (session.id, session.key, session.db) = (client.id, client.key, client.db);
-    session.flags = (client.flags & INHERITED) | SessionFlags::IN_EXEC;
+    session.flags = (client.flags & INHERITED_FLAGS) | SessionFlags::IN_EXEC;
     session.set_user(&client.user);
     session
 }
 
 /// Runs the script until it finishes, waits for Python, or has used up its time slice.
-fn advance(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
+fn run_time_slice(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     call.suppress_verbatim_replication();
     let mut nested = NestedExecutor::begin(call);
     let is_done = loop {
         match running.machine.resume() {
-            Step::Done => break true,
-            Step::Call => script_calls::run(call, &mut nested, &mut running),
-            Step::AclCheck => script_calls::check_acl(call, &mut running),
-            Step::SliceExpired => {}
+            YieldReason::Done => break true,
+            YieldReason::Call => script_calls::run_called_command(call, &mut nested, &mut running),
+            YieldReason::AclCheck => script_calls::check_acl(call, &mut running),
+            YieldReason::SliceExpired => {}
         }
         if running.control_request != ControlRequestState::None {
             break false;
         }
-        if running.machine.is_slice_over() && !call.server.scripts.forbids_suspend {
+        if running.machine.is_time_slice_over() && !call.server.scripts.forbids_suspend {
             break false;
         }
     };
@@ -176,10 +176,10 @@ fn suspend(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     }
     // The script's writes are replicated as one transaction when it finishes.
     if call.is_replicated {
-        call.server.stream.begin();
+        call.server.stream.begin_command();
         running.holds_stream = true;
     }
-    call.session.waiting = Waiting::Script;
+    call.session.waiting = WaitReason::Script;
     call.server.scripts.running = Some(Box::new(running));
     Ok(())
 }
@@ -189,7 +189,7 @@ fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     let result = running.machine.finish(call.reply);
     call.session.revealed_offset =
         call.session.revealed_offset.max(std::mem::take(&mut running.session.revealed_offset));
-    return_machine(call, running.machine, running.function.is_some());
+    recycle_interpreter(call, running.machine, running.function.is_some());
     call.server.scripts.session = Some(running.session);
     match result {
         Ok(()) => Ok(()),
@@ -203,13 +203,17 @@ fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
 }
 
 /// The error of EVALSHA for a script that is not cached.
-pub const NO_SCRIPT: CommandError = CommandError::from_static("NOSCRIPT No matching script.");
+pub const NO_SCRIPT_ERROR: CommandError = CommandError::from_static("NOSCRIPT No matching script.");
 
 /// Derives the restrictions of a script from its declared flags.
 ///
 /// # Errors
 /// The flags do not allow the script to run with this command or on this node.
-fn rules(call: &Call<'_>, flags: ScriptFlags, read_only: bool) -> Result<ScriptRules, CommandError> {
+fn script_restrictions(
+    call: &Call<'_>,
+    flags: ScriptFlags,
+    read_only: bool,
+) -> Result<ScriptRules, CommandError> {
     let has_no_shebang = flags.contains(ScriptFlags::NO_SHEBANG);
     if !has_no_shebang && !flags.contains(ScriptFlags::NO_WRITES) && read_only {
         return Err(CommandError::from_static(

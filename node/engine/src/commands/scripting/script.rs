@@ -1,8 +1,8 @@
 //! SCRIPT: manages the script cache, which is keyed by SHA-1.
 
-use super::eval::sha;
-use super::run::NO_SCRIPT;
-use super::{ONE_SUCCEEDED, WHILE_BUSY, is_flush_mode, row};
+use super::eval::parse_sha;
+use super::run::NO_SCRIPT_ERROR;
+use super::{ONE_SUCCEEDED_TIPS, WHILE_BUSY_FLAGS, is_flush_mode, row};
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -12,7 +12,7 @@ use crate::commands::help;
 fn exists(call: &mut Call<'_>) -> CommandResult {
     call.reply.array(call.args.len() - 2);
     for name in call.args.iter_from(2) {
-        let is_known = sha(name).is_some_and(|sha| call.server.scripts.get(&sha).is_some());
+        let is_known = parse_sha(name).is_some_and(|sha| call.server.scripts.get(&sha).is_some());
         call.reply.integer(i64::from(is_known));
     }
     Ok(())
@@ -46,39 +46,40 @@ fn flush(call: &mut Call<'_>) -> CommandResult {
 
 /// SCRIPT SHOW sha1
 fn show(call: &mut Call<'_>) -> CommandResult {
-    let script = sha(call.args.get(2)).and_then(|sha| call.server.scripts.get(&sha)).ok_or(NO_SCRIPT)?;
+    let script =
+        parse_sha(call.args.get(2)).and_then(|sha| call.server.scripts.get(&sha)).ok_or(NO_SCRIPT_ERROR)?;
     call.reply.bulk(&script.code);
     Ok(())
 }
 
-const NOSCRIPT_STALE: Flags = Flags::NOSCRIPT.union(Flags::STALE);
+const NOSCRIPT_STALE_FLAGS: Flags = Flags::NOSCRIPT.union(Flags::STALE);
 
 pub(super) const TABLE: &[Command] = &[Command::container(
     "script",
     Group::Scripting,
     &[
-        row("script|exists", -3, NOSCRIPT_STALE, exists)
+        row("script|exists", -3, NOSCRIPT_STALE_FLAGS, exists)
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
             .usage("sha1 [sha1 ...]")
-            .about("2.6.0", "Check which of the given scripts are cached."),
-        row("script|flush", -2, NOSCRIPT_STALE, flush)
+            .with_docs("2.6.0", "Check which of the given scripts are cached."),
+        row("script|flush", -2, NOSCRIPT_STALE_FLAGS, flush)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .usage("[ASYNC | SYNC]")
-            .about("2.6.0", "Clear the script cache."),
+            .with_docs("2.6.0", "Clear the script cache."),
         help::row("script|help", Group::Scripting, "5.0.0"),
-        row("script|load", 3, NOSCRIPT_STALE, load)
+        row("script|load", 3, NOSCRIPT_STALE_FLAGS, load)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .usage("script")
-            .about("2.6.0", "Cache a script without running it."),
-        row("script|kill", 2, WHILE_BUSY, kill)
-            .tips(ONE_SUCCEEDED)
-            .about("2.6.0", "Abort the running script, unless it has already written."),
-        row("script|show", 3, NOSCRIPT_STALE, show)
+            .with_docs("2.6.0", "Cache a script without running it."),
+        row("script|kill", 2, WHILE_BUSY_FLAGS, kill)
+            .tips(ONE_SUCCEEDED_TIPS)
+            .with_docs("2.6.0", "Abort the running script, unless it has already written."),
+        row("script|show", 3, NOSCRIPT_STALE_FLAGS, show)
             .usage("sha1")
-            .about("8.0.0", "Return the source of a cached script."),
+            .with_docs("8.0.0", "Return the source of a cached script."),
     ],
 )
-.about("2.6.0", "Manage the script cache.")];
+.with_docs("2.6.0", "Manage the script cache.")];
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 
 use crate::access::DenialContext;
 use crate::acl::Request;
-use crate::clients::{Session, SessionFlags, Waiting};
+use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::command_table::{CommandError, Entry, Flags, for_each_key};
 use crate::commands::call::Call;
 use crate::commands::nested::NestedExecutor;
@@ -14,12 +14,12 @@ use crate::server::clients::AclRequest;
 use crate::slot::SlotIndex;
 
 /// Runs the command that the script has called, and passes the reply back to the script.
-pub fn run(call: &mut Call<'_>, nested: &mut NestedExecutor, running: &mut RunningScript) {
+pub fn run_called_command(call: &mut Call<'_>, nested: &mut NestedExecutor, running: &mut RunningScript) {
     let RunningScript { machine, session, rules, control_request: question, .. } = running;
     let is_replicated = machine.is_replicated();
-    let (request_args, mut reply) = machine.request();
+    let (request_args, mut reply) = machine.request_and_reply_buffers();
     let args = request_args.args();
-    let found = find(call, session, args).and_then(|entry| {
+    let found = find_command(call, session, args).and_then(|entry| {
         let slot = check_allowed(call, session, rules, reply.protocol, entry, args);
         if slot.is_err() {
             call.server.stats.command(entry.id).rejected += 1;
@@ -43,7 +43,7 @@ pub fn run(call: &mut Call<'_>, nested: &mut NestedExecutor, running: &mut Runni
     }
     let mark = reply.mark();
     nested.run_in_session(call, (session, &mut reply), args, entry, slot);
-    if session.waiting != Waiting::No {
+    if session.waiting != WaitReason::No {
         reply.truncate(mark);
         *question = await_control_request(call, session);
         if *question == ControlRequestState::None {
@@ -71,13 +71,14 @@ fn flush_keys_before_write(call: &mut Call<'_>, db: usize, entry: Entry, args: A
 /// Handles `server.acl_check_cmd()`: reports whether the client's user may run a command.
 pub fn check_acl(call: &Call<'_>, running: &mut RunningScript) {
     let RunningScript { machine, session, .. } = running;
-    let (request_args, mut reply) = machine.request();
+    let (request_args, mut reply) = machine.request_and_reply_buffers();
     let args = request_args.args();
-    let found =
-        call.server.command(session, args.get(0)).and_then(|entry| match entry.spec.subcommands_count {
+    let found = call.server.lookup_command(session, args.get(0)).and_then(|entry| {
+        match entry.spec.subcommands_count {
             0 => Some(entry),
             _ => registry().find_subcommand(entry, args.get(1)),
-        });
+        }
+    });
     match found {
         Some(entry) => {
             let request = Request::new(entry, args, session.db, call.keys.keyspace.database_count());
@@ -91,7 +92,9 @@ pub fn check_acl(call: &Call<'_>, running: &mut RunningScript) {
 /// not for anything slower.
 #[cold]
 fn await_control_request(call: &mut Call<'_>, session: &mut Session) -> ControlRequestState {
-    let Waiting::Control(id) = std::mem::take(&mut session.waiting) else { return ControlRequestState::None };
+    let WaitReason::Control(id) = std::mem::take(&mut session.waiting) else {
+        return ControlRequestState::None;
+    };
     if call.server.scripts.forbids_suspend {
         call.server.control.cancel(id);
         return ControlRequestState::None;
@@ -104,8 +107,8 @@ fn await_control_request(call: &mut Call<'_>, session: &mut Session) -> ControlR
 const ACL_FAILURE_PREFIX: &[u8] = b"ERR ACL failure in script: ";
 
 /// Looks up the command that the script has called.
-fn find(call: &Call<'_>, session: &Session, args: Args<'_>) -> Result<Entry, CommandError> {
-    let found = call.server.command(session, args.get(0));
+fn find_command(call: &Call<'_>, session: &Session, args: Args<'_>) -> Result<Entry, CommandError> {
+    let found = call.server.lookup_command(session, args.get(0));
     let first = found.ok_or(CommandError::from_static("ERR Unknown command called from script"))?;
     resolve_subcommand(first, args)
         .ok_or_else(|| CommandError::unknown_subcommand(first.spec.name, args.get(1)))
@@ -134,7 +137,7 @@ fn check_allowed(
         let bytes = args.iter_from(1).map(|arg| arg.len() as u64).sum();
         call.check_memory(bytes, bytes)?;
     }
-    if session.flags.contains(SessionFlags::RESTRICTED) {
+    if session.flags.contains(SessionFlags::ACL_RESTRICTED) {
         let asked = AclRequest { session: call.session, reply: call.reply, entry, args };
         call.server.check_user(asked, session.db, Some(DenialContext::Script)).map_err(|denial| {
             let text = denial.message(&session.user, entry.spec);
@@ -167,7 +170,7 @@ fn slot_of(
     entry: Entry,
     args: Args<'_>,
 ) -> Result<Option<SlotIndex>, CommandError> {
-    const CROSS_SLOT: CommandError =
+    const CROSS_SLOT_ERROR: CommandError =
         CommandError::from_static("ERR Script attempted to access keys that do not hash to the same slot");
     match cluster_slot(
         &call.server.topology,
@@ -179,7 +182,7 @@ fn slot_of(
         None,
     ) {
         Ok(slot) if slot.is_none() || rules.only_slot.is_none() || slot == rules.only_slot => Ok(slot),
-        Ok(_) => Err(CROSS_SLOT),
+        Ok(_) => Err(CROSS_SLOT_ERROR),
         Err(_) => Err(CommandError::from_static("ERR Attempted to access a non local key in a cluster node")),
     }
 }

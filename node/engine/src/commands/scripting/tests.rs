@@ -3,9 +3,9 @@
 use crate::clients::{SessionFlags, WritePause};
 use crate::testing::{Node, TestClient, TestServer, take_replicated};
 
-const BUSY: &str =
+const BUSY_REPLY: &str =
     "-BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
-const ENDLESS: &str = "EVAL \"while true do end\" 0";
+const INFINITE_LOOP_EVAL: &str = "EVAL \"while true do end\" 0";
 
 /// Returns a node with a `busy-reply-threshold` of 0, and two clients of it.
 fn host_with_zero_busy_threshold() -> (TestServer, TestClient, TestClient) {
@@ -23,12 +23,12 @@ fn step(host: &mut TestServer, wire: &mut TestClient, lines: &str) -> String {
 }
 
 #[test]
-fn busy_script_causes_busy_replies_and_can_be_killed() {
+fn long_running_script_causes_busy_errors_until_killed() {
     let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
-    assert_eq!(step(&mut host, &mut first, ENDLESS), "");
+    assert_eq!(step(&mut host, &mut first, INFINITE_LOOP_EVAL), "");
     assert_eq!(
         step(&mut host, &mut second, "GET k\nSELECT 0\nFUNCTION KILL"),
-        format!("{BUSY}+OK\r\n{BUSY}")
+        format!("{BUSY_REPLY}+OK\r\n{BUSY_REPLY}")
     );
     assert_eq!(host.run(&mut second, "SCRIPT KILL"), "+OK\r\n");
     let killed = "-ERR Script killed by user with SCRIPT KILL. script: on @user_script:1.\r\n";
@@ -50,9 +50,9 @@ fn script_that_has_written_is_unkillable_but_aborted_on_shutdown() {
 }
 
 #[test]
-fn transaction_with_a_busy_script_is_answered_and_replicated_atomically() {
+fn transaction_with_a_long_running_script_stays_atomic() {
     let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
-    host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
+    host.core.server.set_stream_enabled(&mut host.core.keyspace, true);
     let script =
         "EVAL \"redis.call('INCR', 'k') for i = 1, 3000000 do end return redis.call('INCR', 'k')\" 0";
     let queued = host.run(&mut first, &format!("MULTI\nINCR k\n{script}\nINCR k"));
@@ -60,9 +60,9 @@ fn transaction_with_a_busy_script_is_answered_and_replicated_atomically() {
     assert_eq!(step(&mut host, &mut first, "EXEC"), "");
     assert_eq!(
         (step(&mut host, &mut second, "GET k").as_str(), take_replicated(&mut host.core).as_str()),
-        (BUSY, "")
+        (BUSY_REPLY, "")
     );
-    host.turn();
+    host.run_until_idle();
     assert_eq!(first.received(), "*3\r\n:1\r\n:3\r\n:4\r\n");
     assert_eq!(take_replicated(&mut host.core), "MULTI; SELECT 0; INCR k; INCR k; INCR k; INCR k; EXEC");
 }
@@ -73,7 +73,7 @@ fn client_killed_during_its_script_is_closed_after_the_script_finishes() {
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
     let key = host.core.server.scripts.busy_client().unwrap();
     host.core.server.clients.kill(key);
-    host.turn();
+    host.run_until_idle();
     assert!(first.received().ends_with("<closed>"));
     assert_eq!(host.run(&mut second, "GET k"), "$1\r\n1\r\n");
 }
@@ -83,7 +83,7 @@ fn script_continues_after_its_client_disconnects() {
     let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
     drop(first);
-    host.turn();
+    host.run_until_idle();
     assert_eq!(host.run(&mut second, "GET k"), "$1\r\n1\r\n");
     assert_eq!(host.core.server.clients.len(), 1);
 }
@@ -94,7 +94,7 @@ fn script_effects_are_replicated_as_one_transaction() {
     node.enable_replication();
     let run = |node: &mut Node, code: &str| {
         node.run_binary(&[b"EVAL", code.as_bytes(), b"0"]);
-        node.replicated()
+        node.take_replicated_commands()
     };
     assert_eq!(run(&mut node, "redis.call('TIME') redis.call('SET', 'a', 1)"), "SELECT 0; SET a 1");
     assert_eq!(
@@ -123,15 +123,15 @@ fn script_memory_is_limited_by_script_memory_max() {
 #[test]
 fn write_pause_blocks_scripts_unless_they_are_read_only() {
     let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
-    host.core.server.pauses.pause_writes(WritePause::HANDOVER, &mut host.core.keyspace);
+    host.core.server.pauses.pause_writes(WritePause::SWITCHOVER, &mut host.core.keyspace);
     assert_eq!(host.run(&mut first, "EVAL \"return 1\" 0"), "");
     assert_eq!(host.run(&mut second, "EVAL_RO \"return 2\" 0"), ":2\r\n");
     host.core.server.pauses.resume_writes(
-        WritePause::HANDOVER,
+        WritePause::SWITCHOVER,
         &mut host.core.server.clients,
         &mut host.core.keyspace,
     );
-    host.turn();
+    host.run_until_idle();
     assert_eq!(first.received(), ":1\r\n");
 }
 

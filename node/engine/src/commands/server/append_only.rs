@@ -27,4 +27,4 @@ fn bgrewriteaof(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[Command::new("bgrewriteaof", 1, Group::Server, bgrewriteaof)
     .flags(Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_ASYNC_LOADING))
     .with_categories(Category::ADMIN.union(Category::DANGEROUS))
-    .about("1.0.0", "Compact the append-only file in the background.")];
+    .with_docs("1.0.0", "Compact the append-only file in the background.")];

@@ -14,7 +14,7 @@ const COUNT_DEFAULT: usize = 10;
 fn slowlog_get(call: &mut Call<'_>) -> CommandResult {
     let count = match call.args.len() {
         2 => COUNT_DEFAULT,
-        3 => count(call, 2)?,
+        3 => parse_count(call, 2)?,
         _ => return Err(CommandError::unknown_subcommand_or_arity("SLOWLOG", call.args.get(1))),
     };
     reply_entries(call, LogKind::Slow, count);
@@ -36,28 +36,28 @@ fn slowlog_reset(call: &mut Call<'_>) -> CommandResult {
 /// COMMANDLOG GET count <SLOW | LARGE-REQUEST | LARGE-REPLY>
 fn get(call: &mut Call<'_>) -> CommandResult {
     // Redis validates the count first.
-    let count = count(call, 2)?;
-    let kind = kind(call, 3)?;
+    let count = parse_count(call, 2)?;
+    let kind = parse_log_kind(call, 3)?;
     reply_entries(call, kind, count);
     Ok(())
 }
 
 /// COMMANDLOG LEN <SLOW | LARGE-REQUEST | LARGE-REPLY>
 fn len(call: &mut Call<'_>) -> CommandResult {
-    let kind = kind(call, 2)?;
+    let kind = parse_log_kind(call, 2)?;
     reply_length(call, kind);
     Ok(())
 }
 
 /// COMMANDLOG RESET <SLOW | LARGE-REQUEST | LARGE-REPLY>
 fn reset(call: &mut Call<'_>) -> CommandResult {
-    let kind = kind(call, 2)?;
+    let kind = parse_log_kind(call, 2)?;
     clear(call, kind);
     Ok(())
 }
 
 /// Parses argument `index` as a number of entries. -1 means all.
-fn count(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
+fn parse_count(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     match parse_i64(call.args.get(index)) {
         Some(-1) => Ok(usize::MAX),
         Some(count) if count >= 0 => Ok(count as usize),
@@ -65,7 +65,7 @@ fn count(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     }
 }
 
-fn kind(call: &Call<'_>, index: usize) -> Result<LogKind, CommandError> {
+fn parse_log_kind(call: &Call<'_>, index: usize) -> Result<LogKind, CommandError> {
     LogKind::from_name(call.args.get(index)).ok_or(CommandError::from_static(
         "ERR type should be one of the following: slow, large-request, large-reply",
     ))
@@ -95,11 +95,11 @@ fn clear(call: &mut Call<'_>, kind: LogKind) {
     call.reply.ok();
 }
 
-const ADMIN: Flags = Flags::ADMIN.union(Flags::LOADING).union(Flags::STALE);
-const KIND: &str = "<SLOW | LARGE-REQUEST | LARGE-REPLY>";
+const ADMIN_FLAGS: Flags = Flags::ADMIN.union(Flags::LOADING).union(Flags::STALE);
+const LOG_KIND_USAGE: &str = "<SLOW | LARGE-REQUEST | LARGE-REPLY>";
 
 const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
-    Command::new(name, arity, Group::Server, handler).flags(ADMIN)
+    Command::new(name, arity, Group::Server, handler).flags(ADMIN_FLAGS)
 }
 
 const GET_TIPS: &[&str] = &["request_policy:all_nodes", "nondeterministic_output"];
@@ -114,15 +114,17 @@ pub(super) const TABLE: &[Command] = &[
             row("slowlog|get", -2, slowlog_get)
                 .tips(GET_TIPS)
                 .usage("[count]")
-                .about("2.2.12", "Return slow log entries, newest first. A count of -1 returns all."),
+                .with_docs("2.2.12", "Return slow log entries, newest first. A count of -1 returns all."),
             help::row("slowlog|help", Group::Server, "6.2.0"),
             row("slowlog|len", 2, slowlog_len)
                 .tips(LEN_TIPS)
-                .about("2.2.12", "Return the number of entries in the slow log."),
-            row("slowlog|reset", 2, slowlog_reset).tips(RESET_TIPS).about("2.2.12", "Clear the slow log."),
+                .with_docs("2.2.12", "Return the number of entries in the slow log."),
+            row("slowlog|reset", 2, slowlog_reset)
+                .tips(RESET_TIPS)
+                .with_docs("2.2.12", "Clear the slow log."),
         ],
     )
-    .about("2.2.12", "Inspect and clear the slow log."),
+    .with_docs("2.2.12", "Inspect and clear the slow log."),
     Command::container(
         "commandlog",
         Group::Server,
@@ -130,22 +132,22 @@ pub(super) const TABLE: &[Command] = &[
             row("commandlog|get", 4, get)
                 .tips(GET_TIPS)
                 .usage("count <SLOW | LARGE-REQUEST | LARGE-REPLY>")
-                .about(
+                .with_docs(
                     "8.1.0",
                     "Return the entries of a command log, newest first. A count of -1 returns all.",
                 ),
             help::row("commandlog|help", Group::Server, "8.1.0"),
             row("commandlog|len", 3, len)
                 .tips(LEN_TIPS)
-                .usage(KIND)
-                .about("8.1.0", "Return the number of entries in a command log."),
+                .usage(LOG_KIND_USAGE)
+                .with_docs("8.1.0", "Return the number of entries in a command log."),
             row("commandlog|reset", 3, reset)
                 .tips(RESET_TIPS)
-                .usage(KIND)
-                .about("8.1.0", "Clear a command log."),
+                .usage(LOG_KIND_USAGE)
+                .with_docs("8.1.0", "Clear a command log."),
         ],
     )
-    .about("8.1.0", "Inspect and clear the logs of slow commands, large requests and large replies."),
+    .with_docs("8.1.0", "Inspect and clear the logs of slow commands, large requests and large replies."),
 ];
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     // An exact name is returned in the letter case that the client used.
     let mut found: BTreeMap<&'static str, (&[u8], Vec<u8>)> = BTreeMap::new();
     for pattern in call.args.iter_from(2) {
-        for (name, value) in call.server.config.matching(pattern) {
+        for (name, value) in call.server.config.get_matching(pattern) {
             let reply_name =
                 if name.as_bytes().eq_ignore_ascii_case(pattern) { pattern } else { name.as_bytes() };
             found.entry(name).or_insert((reply_name, value));
@@ -46,13 +46,13 @@ pub(in crate::commands) fn change_for_client(
     pairs: Vec<(&[u8], &[u8])>,
 ) -> CommandResult {
     let previous = port_settings::current_values(&call.server.config, &pairs);
-    change(call, pairs)?;
-    port_settings::record(call, previous);
+    apply_settings(call, pairs)?;
+    port_settings::record_config_set(call, previous);
     Ok(())
 }
 
 /// Changes settings and applies them, all or nothing.
-pub(super) fn change(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
+pub(super) fn apply_settings(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
     let to_command_error =
         |error: ConfigError| CommandError::new([b"ERR ".as_slice(), &error.message()].concat());
     let before = call.server.config.clone();
@@ -90,34 +90,34 @@ fn resetstat(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
-const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
+const ADMIN_FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
+const ALL_NODES_TIPS: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 
 pub(super) const TABLE: &[Command] = &[Command::container(
     "config",
     Group::Server,
     &[
         Command::new("config|get", -3, Group::Server, get)
-            .flags(ADMIN)
+            .flags(ADMIN_FLAGS)
             .usage("parameter [parameter ...]")
-            .about("2.0.0", "Return the settings whose names match the given patterns."),
+            .with_docs("2.0.0", "Return the settings whose names match the given patterns."),
         help::row("config|help", Group::Server, "5.0.0"),
         Command::new("config|resetstat", 2, Group::Server, resetstat)
-            .flags(ADMIN)
-            .tips(ALL_NODES)
-            .about("2.0.0", "Reset the statistics that INFO shows."),
+            .flags(ADMIN_FLAGS)
+            .tips(ALL_NODES_TIPS)
+            .with_docs("2.0.0", "Reset the statistics that INFO shows."),
         Command::new("config|rewrite", 2, Group::Server, forward_to_python)
-            .flags(ADMIN)
-            .tips(ALL_NODES)
-            .about("2.8.0", "Write the settings to the configuration file, if there is one."),
+            .flags(ADMIN_FLAGS)
+            .tips(ALL_NODES_TIPS)
+            .with_docs("2.8.0", "Write the settings to the configuration file, if there is one."),
         Command::new("config|set", -4, Group::Server, set)
-            .flags(ADMIN)
-            .tips(ALL_NODES)
+            .flags(ADMIN_FLAGS)
+            .tips(ALL_NODES_TIPS)
             .usage("parameter value [parameter value ...]")
-            .about("2.0.0", "Change one or more settings atomically."),
+            .with_docs("2.0.0", "Change one or more settings atomically."),
     ],
 )
-.about("2.0.0", "Read and change settings.")];
+.with_docs("2.0.0", "Read and change settings.")];
 
 #[cfg(test)]
 mod tests {

@@ -7,7 +7,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::keyspace::Keyspace;
 use crate::resp::parse_i64;
 use crate::server::Server;
-use crate::server::snapshots::cancel;
+use crate::server::snapshots::cancel_snapshot;
 use crate::snapshot::Purpose;
 
 /// Parses argument `index` as a database index.
@@ -15,7 +15,7 @@ use crate::snapshot::Purpose;
 /// # Errors
 /// The argument is not an integer, or there is no such database.
 pub(in crate::commands) fn database_index(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
-    let number = call.integer(index)?;
+    let number = call.parse_integer(index)?;
     let number = i32::try_from(number).map_err(|_| {
         CommandError::from_static("ERR value is out of range, value must between -2147483648 and 2147483647")
     })?;
@@ -72,9 +72,9 @@ fn flushall(call: &mut Call<'_>) -> CommandResult {
 /// for the save, as in Redis.
 fn schedule_save_after_flush(keyspace: &mut Keyspace, server: &mut Server) -> bool {
     // A snapshot in progress is now obsolete. Its replicas will reconnect and sync again.
-    cancel(keyspace, server, Purpose::Sync);
+    cancel_snapshot(keyspace, server, Purpose::Sync);
     if !server.saves.has_waiters() {
-        cancel(keyspace, server, Purpose::Save);
+        cancel_snapshot(keyspace, server, Purpose::Save);
     }
     if server.config.save.is_empty() {
         return false;
@@ -108,25 +108,25 @@ fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
     Ok(())
 }
 
-const DANGEROUS: Category = Category::KEYSPACE.union(Category::DANGEROUS);
-const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
+const DANGEROUS_CATEGORIES: Category = Category::KEYSPACE.union(Category::DANGEROUS);
+const ALL_SHARDS_TIPS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("swapdb", 3, Group::Server, swapdb)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .with_categories(DANGEROUS)
+        .with_categories(DANGEROUS_CATEGORIES)
         .usage("index1 index2")
-        .about("4.0.0", "Swap the contents of two databases."),
+        .with_docs("4.0.0", "Swap the contents of two databases."),
     Command::new("flushdb", -1, Group::Server, flushdb)
         .flags(Flags::WRITE)
-        .with_categories(DANGEROUS)
-        .tips(ALL_SHARDS)
+        .with_categories(DANGEROUS_CATEGORIES)
+        .tips(ALL_SHARDS_TIPS)
         .usage("[ASYNC | SYNC]")
-        .about("1.0.0", "Delete all keys in the selected database."),
+        .with_docs("1.0.0", "Delete all keys in the selected database."),
     Command::new("flushall", -1, Group::Server, flushall)
         .flags(Flags::WRITE)
-        .with_categories(DANGEROUS)
-        .tips(ALL_SHARDS)
+        .with_categories(DANGEROUS_CATEGORIES)
+        .tips(ALL_SHARDS_TIPS)
         .usage("[ASYNC | SYNC]")
-        .about("1.0.0", "Delete all keys in all databases."),
+        .with_docs("1.0.0", "Delete all keys in all databases."),
 ];

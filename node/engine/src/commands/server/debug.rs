@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{debug_digest, debug_protocol};
-use crate::clients::{SessionFlags, Waiting, host_of};
+use crate::clients::{SessionFlags, WaitReason, host_of};
 use crate::clock::Now;
 use crate::collections::list::List;
 use crate::command_table::{CommandError, Flags, Group};
@@ -15,7 +15,7 @@ use crate::log_lines;
 use crate::rdb::dump_payload;
 use crate::replication::new_replication_id;
 use crate::resp::parse_i64;
-use crate::server::snapshots::{cancel, load_now, save_now};
+use crate::server::snapshots::{cancel_snapshot, load_now, save_now};
 use crate::snapshot::Purpose;
 
 /// Upper limit of DEBUG SLEEP, in seconds.
@@ -25,7 +25,7 @@ const LRU_CLOCK_MASK: i64 = 0xff_ffff;
 /// The bytes that a DUMP payload adds to the value: type, version and checksum.
 const PAYLOAD_FRAME_BYTES: usize = 11;
 /// Maximum number of keys for DEBUG POPULATE. More would block the node for minutes.
-const POPULATE_MAX: i64 = 100_000_000;
+const POPULATE_KEYS_MAX: i64 = 100_000_000;
 
 /// DEBUG subcommand [arg ...]
 fn debug(call: &mut Call<'_>) -> CommandResult {
@@ -58,7 +58,7 @@ fn debug(call: &mut Call<'_>) -> CommandResult {
         // The message is discarded: Python owns the log and has no use for it.
         (b"log", 3) => call.reply.ok(),
         (b"populate", 3..=5) => return populate(call),
-        (b"protocol", 3) => return debug_protocol::reply(call),
+        (b"protocol", 3) => return debug_protocol::debug_protocol(call),
         (b"change-repl-id", 2) => {
             call.server.replication.history.id = new_replication_id(&mut call.server.rng);
             call.reply.ok();
@@ -124,7 +124,7 @@ fn reload(call: &mut Call<'_>) -> CommandResult {
         }
     }
     let (keyspace, server) = (&mut *call.keys.keyspace, &mut *call.server);
-    cancel(keyspace, server, Purpose::Save);
+    cancel_snapshot(keyspace, server, Purpose::Save);
     if save && let Err(error) = save_now(keyspace, server) {
         log_lines::add(&format!("DEBUG RELOAD cannot save the dump: {error}"));
         return Err(CommandError::from_static("ERR"));
@@ -149,7 +149,7 @@ fn load_aof(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::from_static("ERR there is no append only file that could be loaded now"));
     }
     call.server.aof_reload = Some(call.session.key);
-    call.session.waiting = Waiting::Reload;
+    call.session.waiting = WaitReason::Reload;
     Ok(())
 }
 
@@ -172,7 +172,7 @@ fn sleep(call: &mut Call<'_>) {
     } else {
         let until_us = call.now.monotonic_us + (seconds * 1e6) as u64;
         call.server.sleepers.add(call.session.key, until_us);
-        call.session.waiting = Waiting::Until(until_us);
+        call.session.waiting = WaitReason::Until(until_us);
     }
 }
 
@@ -217,7 +217,7 @@ fn quicklist_fields(list: &List, config: &Config) -> String {
 /// DEBUG POPULATE count [prefix] [size]
 fn populate(call: &mut Call<'_>) -> CommandResult {
     let number = |index| {
-        let number = call.integer(index)?;
+        let number = call.parse_integer(index)?;
         if number < 0 {
             Err(CommandError::from_static("ERR value is out of range, must be positive"))
         } else {
@@ -225,7 +225,7 @@ fn populate(call: &mut Call<'_>) -> CommandResult {
         }
     };
     let count = number(2)?;
-    if count > POPULATE_MAX {
+    if count > POPULATE_KEYS_MAX {
         return Err(CommandError::from_static("ERR value is out of range"));
     }
     let size = if call.args.len() > 4 { number(4)? as usize } else { 0 };
@@ -252,15 +252,15 @@ fn populate(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
+const ADMIN_FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
 
 pub(super) const TABLE: &[Command] = &[Command::new("debug", -2, Group::Server, debug)
-    .flags(ADMIN)
-    .about("1.0.0", "Helpers for testing servers and clients.")];
+    .flags(ADMIN_FLAGS)
+    .with_docs("1.0.0", "Helpers for testing servers and clients.")];
 
 #[cfg(test)]
 mod tests {
-    use crate::clients::Waiting;
+    use crate::clients::WaitReason;
     use crate::config::DebugAccess;
     use crate::testing::{Node, TestServer};
 
@@ -289,13 +289,13 @@ mod tests {
         let (mut sleeper, mut other) = (host.connect(), host.connect());
         sleeper.send("DEBUG SLEEP 0.05");
         sleeper.send("GET k");
-        host.turn();
+        host.run_until_idle();
         other.send("SET k 1");
-        host.turn();
+        host.run_until_idle();
         assert_eq!((sleeper.received(), other.received()), (String::new(), "+OK\r\n".to_owned()));
         let mut received = String::new();
         while received.is_empty() {
-            host.turn();
+            host.run_until_idle();
             received = sleeper.received();
         }
         assert_eq!(received, "+OK\r\n$1\r\n1\r\n");
@@ -306,8 +306,8 @@ mod tests {
         let mut node = node_with_debug();
         node.run("CONFIG SET latency-monitor-threshold 100");
         assert_eq!(node.run("DEBUG SLEEP 0.2"), "");
-        assert!(matches!(node.session.waiting, Waiting::Until(200_001)));
-        node.session.waiting = Waiting::No;
+        assert!(matches!(node.session.waiting, WaitReason::Until(200_001)));
+        node.session.waiting = WaitReason::No;
         node.expect(&[
             ("SLOWLOG LEN", ":1\r\n"),
             ("LATENCY HISTORY command", "*1\r\n*2\r\n:1700000000\r\n:200\r\n"),
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn other_debug_subcommands_reply_like_valkey() {
+    fn miscellaneous_debug_subcommands_match_valkey() {
         let mut node = node_with_debug();
         let before = node.core.server.replication.history.id.clone();
         node.expect(&[

@@ -5,7 +5,7 @@ use crate::observe::Digest;
 
 /// DEBUG DIGEST
 pub(super) fn digest_all(call: &mut Call<'_>) -> CommandResult {
-    call.reply.simple(&Digest::of_keyspace(call.keys.keyspace).hex());
+    call.reply.simple(&Digest::of_keyspace(call.keys.keyspace).to_hex());
     Ok(())
 }
 
@@ -15,7 +15,7 @@ pub(super) fn digest_values(call: &mut Call<'_>) -> CommandResult {
     for index in 2..call.args.len() {
         let key = call.key(index);
         let digest = call.keys.peek(&key).map(Digest::of_value).unwrap_or_default();
-        call.reply.simple(&digest.hex());
+        call.reply.simple(&digest.to_hex());
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::resp::Protocol;
 
 /// Replies with a value of the type named by argument 2. The values are the same as in Valkey.
-pub(super) fn reply(call: &mut Call<'_>) -> CommandResult {
+pub(super) fn debug_protocol(call: &mut Call<'_>) -> CommandResult {
     let is_resp3 = call.reply.protocol == Protocol::Resp3;
     let name = call.args.get(2).to_ascii_lowercase();
     let reply = &mut *call.reply;

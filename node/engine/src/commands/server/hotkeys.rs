@@ -8,37 +8,37 @@ use crate::hot_keys::{HotKeysOptions, HotKeysSession, Metrics};
 use crate::resp::{Reply, parse_i64};
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
-const ALREADY_ACTIVE: CommandError =
+const ALREADY_ACTIVE_ERROR: CommandError =
     CommandError::from_static("ERR hotkey tracking session already in progress");
-const NO_METRICS: CommandError = CommandError::from_static("ERR METRICS parameter is required");
-const INVALID_METRICS_COUNT: CommandError =
+const NO_METRICS_ERROR: CommandError = CommandError::from_static("ERR METRICS parameter is required");
+const INVALID_METRICS_COUNT_ERROR: CommandError =
     CommandError::from_static("ERR METRICS count must be > 0 and <= 2");
-const INVALID_COUNT: CommandError = CommandError::from_static("ERR COUNT must be between 1 and 64");
-const INVALID_DURATION: CommandError =
+const INVALID_COUNT_ERROR: CommandError = CommandError::from_static("ERR COUNT must be between 1 and 64");
+const INVALID_DURATION_ERROR: CommandError =
     CommandError::from_static("ERR DURATION must be between 1 and 1000000");
-const INVALID_SAMPLE: CommandError = CommandError::from_static("ERR SAMPLE ratio must be positive");
-const INVALID_SLOTS_COUNT: CommandError =
+const INVALID_SAMPLE_ERROR: CommandError = CommandError::from_static("ERR SAMPLE ratio must be positive");
+const INVALID_SLOTS_COUNT_ERROR: CommandError =
     CommandError::from_static("ERR SLOTS count must be between 1 and 16384");
 
 /// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]
 fn start(call: &mut Call<'_>) -> CommandResult {
     if call.server.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
-        return Err(ALREADY_ACTIVE);
+        return Err(ALREADY_ACTIVE_ERROR);
     }
-    let options = options(call)?;
+    let options = parse_options(call)?;
     call.server.hot_keys.session = Some(Box::new(HotKeysSession::new(options, call.now)));
     call.server.update_command_recording();
     call.reply.ok();
     Ok(())
 }
 
-fn options(call: &Call<'_>) -> Result<HotKeysOptions, CommandError> {
+fn parse_options(call: &Call<'_>) -> Result<HotKeysOptions, CommandError> {
     if call.args.len() < 4 || !call.is_keyword(2, "METRICS") {
-        return Err(NO_METRICS);
+        return Err(NO_METRICS_ERROR);
     }
-    let metrics_count = number(call, 3, 1..=2).ok_or(INVALID_METRICS_COUNT)? as usize;
+    let metrics_count = parse_in_range(call, 3, 1..=2).ok_or(INVALID_METRICS_COUNT_ERROR)? as usize;
     let mut options = HotKeysOptions {
-        metrics: metrics(call, metrics_count)?,
+        metrics: parse_metrics(call, metrics_count)?,
         count: 10,
         duration_ms: 0,
         sample_ratio: 1,
@@ -50,13 +50,15 @@ fn options(call: &Call<'_>) -> Result<HotKeysOptions, CommandError> {
             return Err(CommandError::SYNTAX);
         }
         if call.is_keyword(index, "COUNT") {
-            options.count = number(call, index + 1, 1..=64).ok_or(INVALID_COUNT)? as usize;
+            options.count = parse_in_range(call, index + 1, 1..=64).ok_or(INVALID_COUNT_ERROR)? as usize;
         } else if call.is_keyword(index, "DURATION") {
-            options.duration_ms = number(call, index + 1, 1..=1_000_000).ok_or(INVALID_DURATION)? * 1_000;
+            options.duration_ms =
+                parse_in_range(call, index + 1, 1..=1_000_000).ok_or(INVALID_DURATION_ERROR)? * 1_000;
         } else if call.is_keyword(index, "SAMPLE") {
-            options.sample_ratio = number(call, index + 1, 1..=i64::from(i32::MAX)).ok_or(INVALID_SAMPLE)?;
+            options.sample_ratio =
+                parse_in_range(call, index + 1, 1..=i64::from(i32::MAX)).ok_or(INVALID_SAMPLE_ERROR)?;
         } else if call.is_keyword(index, "SLOTS") {
-            let (slots, count) = slots(call, index + 1, options.slots.is_some())?;
+            let (slots, count) = parse_slots(call, index + 1, options.slots.is_some())?;
             options.slots = Some(slots);
             index += count;
         } else {
@@ -67,13 +69,13 @@ fn options(call: &Call<'_>) -> Result<HotKeysOptions, CommandError> {
     Ok(options)
 }
 
-fn number(call: &Call<'_>, index: usize, range: std::ops::RangeInclusive<i64>) -> Option<u64> {
+fn parse_in_range(call: &Call<'_>, index: usize, range: std::ops::RangeInclusive<i64>) -> Option<u64> {
     parse_i64(call.args.get(index)).filter(|number| range.contains(number)).map(i64::unsigned_abs)
 }
 
 /// Parses the metrics, which start at argument 4. Unknown metrics are ignored for forward compatibility,
 /// provided that one is known.
-fn metrics(call: &Call<'_>, count: usize) -> Result<Metrics, CommandError> {
+fn parse_metrics(call: &Call<'_>, count: usize) -> Result<Metrics, CommandError> {
     let mut metrics = Metrics::default();
     for index in (4..call.args.len()).take(count) {
         for (metric, wanted) in [("CPU", &mut metrics.cpu), ("NET", &mut metrics.net)] {
@@ -94,14 +96,15 @@ fn metrics(call: &Call<'_>, count: usize) -> Result<Metrics, CommandError> {
 }
 
 /// Parses the slot count at argument `index` and the slots after it. Returns the slots and their count.
-fn slots(call: &Call<'_>, index: usize, already_given: bool) -> Result<(SlotSet, usize), CommandError> {
+fn parse_slots(call: &Call<'_>, index: usize, already_given: bool) -> Result<(SlotSet, usize), CommandError> {
     if !call.server.identity.cluster {
         return Err(CommandError::from_static("ERR SLOTS parameter cannot be used in non-cluster mode"));
     }
     if already_given {
         return Err(CommandError::from_static("ERR SLOTS parameter already specified"));
     }
-    let count = number(call, index, 1..=i64::from(SLOT_COUNT)).ok_or(INVALID_SLOTS_COUNT)? as usize;
+    let count =
+        parse_in_range(call, index, 1..=i64::from(SLOT_COUNT)).ok_or(INVALID_SLOTS_COUNT_ERROR)? as usize;
     if index + count >= call.args.len() {
         return Err(CommandError::from_static("ERR not enough slot numbers provided"));
     }
@@ -157,7 +160,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     let is_sampled = has_slots && tally.options.sample_ratio > 1;
     // The map is wrapped in an array, so that clients can merge the replies of several nodes.
     call.reply.array(1);
-    let header = call.reply.begin();
+    let header = call.reply.begin_aggregate();
     let mut fields = 0;
     let mut name = |reply: &mut Reply, name: &str| {
         reply.bulk(name.as_bytes());
@@ -178,7 +181,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
         None => !call.server.identity.cluster || topology.owns(slot),
     };
     write_ranges(call.reply, is_selected);
-    let cpu_times = tally.cpu();
+    let cpu_times = tally.cpu_times();
     let stats = [
         (is_sampled, "sampled-commands-selected-slots-us", tally.time_us.sampled as i64),
         (has_slots, "all-commands-selected-slots-us", tally.time_us.selected as i64),
@@ -196,10 +199,12 @@ fn get(call: &mut Call<'_>) -> CommandResult {
         name(call.reply, field);
         call.reply.integer(value);
     }
-    for (_, field, keys) in
-        [(cpu, "by-cpu-time-us", tally.by_time()), (net, "by-net-bytes", tally.by_bytes())]
-            .into_iter()
-            .filter(|(is_wanted, ..)| *is_wanted)
+    for (_, field, keys) in [
+        (cpu, "by-cpu-time-us", tally.top_keys_by_cpu_time()),
+        (net, "by-net-bytes", tally.top_keys_by_net_bytes()),
+    ]
+    .into_iter()
+    .filter(|(is_wanted, ..)| *is_wanted)
     {
         name(call.reply, field);
         call.reply.array(2 * keys.len());
@@ -241,19 +246,19 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     &[
         row("hotkeys|get", 2, get)
             .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
-            .about("8.6.0", "Return the tracking session's statistics and top keys."),
+            .with_docs("8.6.0", "Return the tracking session's statistics and top keys."),
         help::row("hotkeys|help", Group::Server, "8.6.1"),
-        row("hotkeys|reset", 2, reset).about("8.6.0", "Discard the results of the last tracking session."),
+        row("hotkeys|reset", 2, reset).with_docs("8.6.0", "Discard the results of the last tracking session."),
         row("hotkeys|start", -2, start)
             .usage(
                 "METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]",
             )
-            .about("8.6.0", "Start tracking CPU time and network bytes per key."),
-        row("hotkeys|stop", 2, stop).about("8.6.0", "Stop tracking and keep the results."),
+            .with_docs("8.6.0", "Start tracking CPU time and network bytes per key."),
+        row("hotkeys|stop", 2, stop).with_docs("8.6.0", "Stop tracking and keep the results."),
         hotkeys_top::ROW,
     ],
 )
-.about("8.6.0", "Find the most heavily used keys.")];
+.with_docs("8.6.0", "Find the most heavily used keys.")];
 
 #[cfg(test)]
 mod tests {

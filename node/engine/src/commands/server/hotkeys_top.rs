@@ -11,7 +11,7 @@ use crate::slot::key_slot;
 
 const COUNT_DEFAULT: usize = 10;
 const COUNT_MAX: i64 = 100;
-const INVALID_COUNT: CommandError = CommandError::from_static("ERR COUNT must be between 1 and 100");
+const INVALID_COUNT_ERROR: CommandError = CommandError::from_static("ERR COUNT must be between 1 and 100");
 
 /// HOTKEYS TOP <READS | WRITES | MEMORY> [COUNT count]
 fn top(call: &mut Call<'_>) -> CommandResult {
@@ -19,7 +19,7 @@ fn top(call: &mut Call<'_>) -> CommandResult {
         3 => COUNT_DEFAULT,
         5 if call.is_keyword(3, "COUNT") => {
             let count = parse_i64(call.args.get(4)).filter(|count| (1..=COUNT_MAX).contains(count));
-            count.ok_or(INVALID_COUNT)? as usize
+            count.ok_or(INVALID_COUNT_ERROR)? as usize
         }
         _ => return Err(CommandError::SYNTAX),
     };
@@ -69,14 +69,14 @@ pub(super) const ROW: Command = Command::new("hotkeys|top", -3, Group::Server, t
     .with_categories(Category::KEYSPACE.union(Category::READ))
     .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"])
     .usage("<READS | WRITES | MEMORY> [COUNT count]")
-    .about("8.6.0", "Return this node's most read, most written or largest keys.");
+    .with_docs("8.6.0", "Return this node's most read, most written or largest keys.");
 
 #[cfg(test)]
 mod tests {
     use crate::testing::{Node, TestServer};
 
     #[test]
-    fn top_reads_and_writes_list_keys_with_their_stats() {
+    fn hotkeys_top_lists_most_read_and_written_keys_with_stats() {
         let mut host = TestServer::standalone();
         let mut wire = host.connect();
         host.run(&mut wire, "SET hot v");
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn top_memory_includes_a_large_key_as_soon_as_it_is_written() {
+    fn hotkeys_top_memory_lists_a_large_key_immediately() {
         let mut host = TestServer::standalone();
         let mut wire = host.connect();
         host.run(&mut wire, &format!("SET big {}", "x".repeat(40_000)));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn top_lists_only_keys_that_the_user_may_read() {
+    fn hotkeys_top_lists_only_keys_that_the_user_may_read() {
         let mut host = TestServer::standalone();
         let mut wire = host.connect();
         host.run(&mut wire, &"GET a1\nGET b1\n".repeat(20));
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn top_rejects_invalid_arguments() {
+    fn hotkeys_top_rejects_invalid_arguments() {
         Node::standalone().expect(&[
             ("HOTKEYS TOP", "-ERR wrong number of arguments for 'hotkeys|top' command\r\n"),
             ("HOTKEYS TOP KEYS", "-ERR syntax error\r\n"),

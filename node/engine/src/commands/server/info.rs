@@ -1,6 +1,6 @@
 //! INFO.
 
-use super::LOADING_STALE;
+use super::LOADING_STALE_FLAGS;
 use crate::command_table::{Category, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -14,17 +14,17 @@ fn info(call: &mut Call<'_>) -> CommandResult {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let subject =
         InfoContext { keyspace: call.keys.keyspace, server: call.server, session: Some(call.session) };
-    let text = sections::text(&subject, &names);
+    let text = sections::format_info(&subject, &names);
     call.reply.verbatim(&text);
     Ok(())
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("info", -1, Group::Server, info)
-    .flags(LOADING_STALE)
+    .flags(LOADING_STALE_FLAGS)
     .with_categories(Category::DANGEROUS)
     .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
     .usage("[section [section ...]]")
-    .about("1.0.0", "Return server status and statistics, by section.")];
+    .with_docs("1.0.0", "Return server status and statistics, by section.")];
 
 #[cfg(test)]
 mod tests {
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn errorstats_sanitizes_script_error_codes_and_caps_their_number() {
+    fn errorstats_sanitizes_and_limits_script_error_codes() {
         let mut node = Node::standalone();
         let mut fail = |text: &[u8]| {
             node.run_binary(&[b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", text]);

@@ -6,7 +6,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::introspect::find_by_full_name;
 use crate::commands::{Handler, help, registry};
 use crate::observe::latency_report;
-use crate::resp::until_nul;
+use crate::resp::truncate_at_nul;
 
 /// LATENCY LATEST
 fn latest(call: &mut Call<'_>) -> CommandResult {
@@ -52,17 +52,18 @@ fn reset(call: &mut Call<'_>) -> CommandResult {
 fn graph(call: &mut Call<'_>) -> CommandResult {
     let name = call.args.get(2);
     let Some(series) = call.server.latency.series(name) else {
-        let text = [b"ERR No samples available for event '", until_nul(name), b"'"].concat();
+        let text = [b"ERR No samples available for event '", truncate_at_nul(name), b"'"].concat();
         return Err(CommandError::new(text));
     };
-    let text = latency_report::graph(&String::from_utf8_lossy(name), series, call.now.unix_ms() / 1_000);
+    let text =
+        latency_report::render_graph(&String::from_utf8_lossy(name), series, call.now.unix_ms() / 1_000);
     call.reply.verbatim(text.as_bytes());
     Ok(())
 }
 
 /// LATENCY DOCTOR
 fn doctor(call: &mut Call<'_>) -> CommandResult {
-    let text = latency_report::advice(&call.server.latency, &call.server.config);
+    let text = latency_report::doctor_report(&call.server.latency, &call.server.config);
     call.reply.verbatim(text.as_bytes());
     Ok(())
 }
@@ -79,7 +80,7 @@ fn histogram(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() == 2 {
         wanted.extend(registry().all());
     }
-    let header = call.reply.begin();
+    let header = call.reply.begin_aggregate();
     let mut count = 0;
     for (spec, stats) in call.server.command_stats() {
         let Some(latency) = &stats.latency else { continue };
@@ -103,37 +104,37 @@ fn histogram(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
+const ADMIN_FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
 const TIPS: &[&str] = &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"];
 
 const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
-    Command::new(name, arity, Group::Server, handler).flags(ADMIN).tips(TIPS)
+    Command::new(name, arity, Group::Server, handler).flags(ADMIN_FLAGS).tips(TIPS)
 }
 
 pub(super) const TABLE: &[Command] = &[Command::container(
     "latency",
     Group::Server,
     &[
-        row("latency|doctor", 2, doctor).about("2.8.13", "Analyze latency spikes and suggest fixes."),
+        row("latency|doctor", 2, doctor).with_docs("2.8.13", "Analyze latency spikes and suggest fixes."),
         row("latency|graph", 3, graph)
             .usage("event")
-            .about("2.8.13", "Draw an ASCII graph of an event's latency samples."),
+            .with_docs("2.8.13", "Draw an ASCII graph of an event's latency samples."),
         help::row("latency|help", Group::Server, "2.8.13"),
         row("latency|histogram", -2, histogram)
             .usage("[command [command ...]]")
-            .about("7.0.0", "Return latency histograms for the given commands (all by default)."),
+            .with_docs("7.0.0", "Return latency histograms for the given commands (all by default)."),
         row("latency|history", 3, history)
             .usage("event")
-            .about("2.8.13", "Return the latency samples of an event."),
+            .with_docs("2.8.13", "Return the latency samples of an event."),
         row("latency|latest", 2, latest)
-            .about("2.8.13", "Return the latest and maximum latency of each event."),
+            .with_docs("2.8.13", "Return the latest and maximum latency of each event."),
         row("latency|reset", -2, reset)
             .tips(&["request_policy:all_nodes", "response_policy:agg_sum"])
             .usage("[event [event ...]]")
-            .about("2.8.13", "Clear the samples of the given events (all by default)."),
+            .with_docs("2.8.13", "Clear the samples of the given events (all by default)."),
     ],
 )
-.about("2.8.13", "Inspect latency spikes and command latencies.")];
+.with_docs("2.8.13", "Inspect latency spikes and command latencies.")];
 
 #[cfg(test)]
 mod tests {

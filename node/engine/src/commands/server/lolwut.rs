@@ -8,7 +8,7 @@ use crate::version::SERVER_NAME;
 /// LOLWUT [VERSION version]
 fn lolwut(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() > 2 && call.is_keyword(1, "VERSION") {
-        call.integer(2)?;
+        call.parse_integer(2)?;
     }
     // Sierpinski's triangle: the first rows of Pascal's triangle, with the odd numbers marked.
     let mut art = String::new();
@@ -27,4 +27,4 @@ fn lolwut(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[Command::new("lolwut", -1, Group::Server, lolwut)
     .flags(Flags::READONLY.union(Flags::FAST))
     .usage("[VERSION version]")
-    .about("5.0.0", "Print ASCII art and the server version.")];
+    .with_docs("5.0.0", "Print ASCII art and the server version.")];

@@ -4,7 +4,7 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, help};
 use crate::memory::DrainSelection;
-use crate::server::observe::{MemoryUse, memory_report};
+use crate::server::observe::{MemoryUsage, memory_report};
 
 /// MEMORY USAGE key [SAMPLES count]
 fn usage(call: &mut Call<'_>) -> CommandResult {
@@ -14,7 +14,7 @@ fn usage(call: &mut Call<'_>) -> CommandResult {
             return Err(CommandError::SYNTAX);
         }
         // Sizes are tracked exactly, so SAMPLES is validated but ignored.
-        if call.integer(index + 1)? < 0 {
+        if call.parse_integer(index + 1)? < 0 {
             return Err(CommandError::SYNTAX);
         }
         index += 2;
@@ -30,7 +30,7 @@ fn usage(call: &mut Call<'_>) -> CommandResult {
 /// MEMORY STATS
 fn stats(call: &mut Call<'_>) -> CommandResult {
     let keyspace = &*call.keys.keyspace;
-    let memory = MemoryUse::read(keyspace, call.server);
+    let memory = MemoryUsage::read(keyspace, call.server);
     let databases: Vec<usize> =
         keyspace.database_numbers().filter(|index| !keyspace.database(*index).is_empty()).collect();
     let keys = keyspace.total_len();
@@ -39,7 +39,7 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
     let ratio = |part: u64, total: u64| part as f64 / total.max(1) as f64;
     let difference = |part: u64, total: u64| part as i64 - total as i64;
 
-    let header = call.reply.begin();
+    let header = call.reply.begin_aggregate();
     let mut fields = 0;
     let mut field = |reply: &mut crate::resp::Reply, name: &str, value: StatValue| {
         reply.bulk(name.as_bytes());
@@ -58,7 +58,7 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
         ("replicas.repl.buffer", 0),
         ("clients.slaves", memory.replicas),
         ("clients.normal", memory.clients),
-        ("cluster.links", call.server.peers.queues_bytes()),
+        ("cluster.links", call.server.peers.total_queue_bytes()),
         ("cluster.slot_import", 0),
         ("cluster.slot_export", 0),
         ("aof.buffer", 0),
@@ -113,14 +113,14 @@ enum StatValue {
 
 /// MEMORY DOCTOR
 fn doctor(call: &mut Call<'_>) -> CommandResult {
-    let text = memory_report::advice(&MemoryUse::read(call.keys.keyspace, call.server), call.server);
+    let text = memory_report::doctor_report(&MemoryUsage::read(call.keys.keyspace, call.server), call.server);
     call.reply.verbatim(text.as_bytes());
     Ok(())
 }
 
 /// MEMORY MALLOC-STATS
 fn malloc_stats(call: &mut Call<'_>) -> CommandResult {
-    let text = memory_report::allocator(call.keys.keyspace);
+    let text = memory_report::malloc_stats_report(call.keys.keyspace);
     call.reply.verbatim(text.as_bytes());
     Ok(())
 }
@@ -130,12 +130,12 @@ fn purge(call: &mut Call<'_>) -> CommandResult {
     call.keys.keyspace.release_unused_memory();
     // Fragmented memory is released incrementally.
     call.keys.keyspace.begin_defragmentation(DrainSelection::Emptiest);
-    call.server.defragmentation.force();
+    call.server.defragmentation.force_full_round();
     call.reply.ok();
     Ok(())
 }
 
-const ALL_SHARDS: &[&str] =
+const ALL_SHARDS_TIPS: &[&str] =
     &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"];
 
 pub(super) const TABLE: &[Command] = &[Command::container(
@@ -143,28 +143,28 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     Group::Server,
     &[
         Command::new("memory|doctor", 2, Group::Server, doctor)
-            .tips(ALL_SHARDS)
-            .about("4.0.0", "Report memory problems and suggest fixes."),
+            .tips(ALL_SHARDS_TIPS)
+            .with_docs("4.0.0", "Report memory problems and suggest fixes."),
         help::row("memory|help", Group::Server, "4.0.0"),
         Command::new("memory|malloc-stats", 2, Group::Server, malloc_stats)
             .flags(Flags::LOADING)
-            .tips(ALL_SHARDS)
-            .about("4.0.0", "Return the allocator's statistics."),
+            .tips(ALL_SHARDS_TIPS)
+            .with_docs("4.0.0", "Return the allocator's statistics."),
         Command::new("memory|purge", 2, Group::Server, purge)
             .flags(Flags::LOADING)
             .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-            .about("4.0.0", "Release unused memory to the operating system."),
+            .with_docs("4.0.0", "Release unused memory to the operating system."),
         Command::new("memory|stats", 2, Group::Server, stats)
-            .tips(ALL_SHARDS)
-            .about("4.0.0", "Return a breakdown of memory usage."),
+            .tips(ALL_SHARDS_TIPS)
+            .with_docs("4.0.0", "Return a breakdown of memory usage."),
         Command::new("memory|usage", -3, Group::Server, usage)
             .flags(Flags::READONLY)
             .keys(&[KeySpec::one(2, KeyFlags::RO)])
             .usage("key [SAMPLES count]")
-            .about("4.0.0", "Return the number of bytes that a key and its value use."),
+            .with_docs("4.0.0", "Return the number of bytes that a key and its value use."),
     ],
 )
-.about("4.0.0", "Inspect and reclaim memory.")];
+.with_docs("4.0.0", "Inspect and reclaim memory.")];
 
 #[cfg(test)]
 mod tests {

@@ -21,7 +21,7 @@ mod time;
 use crate::command_table::Flags;
 use crate::commands::Command;
 
-const LOADING_STALE: Flags = Flags::LOADING.union(Flags::STALE);
+const LOADING_STALE_FLAGS: Flags = Flags::LOADING.union(Flags::STALE);
 
 pub(super) const TABLES: &[&[Command]] = &[
     append_only::TABLE,

@@ -20,4 +20,4 @@ const FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).u
 
 pub(super) const TABLE: &[Command] = &[Command::new("monitor", 1, Group::Server, monitor)
     .flags(FLAGS)
-    .about("1.0.0", "Stream every command that the server runs.")];
+    .with_docs("1.0.0", "Stream every command that the server runs.")];

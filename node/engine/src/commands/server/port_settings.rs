@@ -2,10 +2,10 @@
 //!
 //! [`PortSettings`](crate::replication::PortSettings) describes the protocol.
 
-use super::config::change;
+use super::config::apply_settings;
 use crate::clients::SessionFlags;
 use crate::commands::call::Call;
-use crate::config::{Config, Setting, replicated_setting};
+use crate::config::{Config, Setting, find_replicated_setting};
 use crate::log_lines;
 
 /// Replicated settings, each with a value.
@@ -13,11 +13,15 @@ type Values = Vec<(&'static Setting, String)>;
 
 /// Returns the current values of the replicated settings among the arguments of CONFIG SET.
 pub(super) fn current_values(config: &Config, pairs: &[(&[u8], &[u8])]) -> Values {
-    pairs.iter().filter_map(|(name, _)| replicated_setting(name)).map(|row| (row, row.get(config))).collect()
+    pairs
+        .iter()
+        .filter_map(|(name, _)| find_replicated_setting(name))
+        .map(|row| (row, row.get(config)))
+        .collect()
 }
 
 /// Records a successful CONFIG SET. `previous` holds the values that it replaced.
-pub(super) fn record(call: &mut Call<'_>, previous: Values) {
+pub(super) fn record_config_set(call: &mut Call<'_>, previous: Values) {
     let (flags, server) = (call.session.flags, &mut *call.server);
     for (row, previous) in previous {
         if flags.contains(SessionFlags::PLAIN_PORT) {
@@ -36,10 +40,10 @@ pub(in crate::commands) fn apply(call: &mut Call<'_>) {
     let overrides = &call.server.replication.port_settings;
     let Some(received) = overrides.parse(call.args.get(1)) else { return };
     let is_received = |name: &str| received.iter().any(|(other, _)| *other == name);
-    let dropped = overrides.originals().filter(|(name, _)| !is_received(name));
+    let dropped = overrides.original_values().filter(|(name, _)| !is_received(name));
     let mut pending: Values = Vec::new();
     for (name, value) in dropped.chain(received.iter().copied()) {
-        match replicated_setting(name.as_bytes()) {
+        match find_replicated_setting(name.as_bytes()) {
             Some(row) => pending.push((row, value.to_owned())),
             None => {
                 log_lines::add(&format!("ignored the primary's setting {name}: it is not replicated here"))
@@ -48,9 +52,9 @@ pub(in crate::commands) fn apply(call: &mut Call<'_>) {
     }
     let previous: Vec<_> = pending.iter().map(|(row, _)| row.get(&call.server.config)).collect();
     // Settings may be valid only in combination. If the combination fails, one bad value must not block the remaining ones.
-    if change(call, pairs(&pending)).is_err() {
+    if apply_settings(call, to_name_value_pairs(&pending)).is_err() {
         for single in pending.chunks(1) {
-            if let Err(error) = change(call, pairs(single)) {
+            if let Err(error) = apply_settings(call, to_name_value_pairs(single)) {
                 let reason = String::from_utf8_lossy(error.as_bytes());
                 log_lines::add(&format!("cannot apply a setting of the primary: {reason}"));
             }
@@ -66,7 +70,7 @@ pub(in crate::commands) fn apply(call: &mut Call<'_>) {
     }
 }
 
-fn pairs<'v>(values: &'v [(&'static Setting, String)]) -> Vec<(&'v [u8], &'v [u8])> {
+fn to_name_value_pairs<'v>(values: &'v [(&'static Setting, String)]) -> Vec<(&'v [u8], &'v [u8])> {
     values.iter().map(|(row, value)| (row.name.as_bytes(), value.as_bytes())).collect()
 }
 
@@ -75,7 +79,7 @@ mod tests {
     use crate::clients::SessionFlags;
     use crate::testing::Node;
 
-    fn node_of(shard: &str, flags: SessionFlags) -> Node {
+    fn node_in_shard(shard: &str, flags: SessionFlags) -> Node {
         let mut node = Node::standalone();
         shard.clone_into(&mut node.core.server.replication.port_settings.shard);
         node.session.flags.insert(flags);
@@ -88,9 +92,9 @@ mod tests {
     }
 
     #[test]
-    fn replica_restores_its_own_value_when_the_override_is_dropped() {
-        let mut primary = node_of("a", SessionFlags::PLAIN_PORT);
-        let mut replica = node_of("a", SessionFlags::PRIMARY);
+    fn replica_reverts_to_its_local_setting_when_the_override_is_removed() {
+        let mut primary = node_in_shard("a", SessionFlags::PLAIN_PORT);
+        let mut replica = node_in_shard("a", SessionFlags::PRIMARY);
         replica.core.server.config.hz = 7;
         for hz in [20, 30] {
             primary.run(&format!("CONFIG SET hz {hz}"));
@@ -104,20 +108,20 @@ mod tests {
     }
 
     #[test]
-    fn only_the_primary_of_the_same_shard_changes_settings() {
-        let mut primary = node_of("a", SessionFlags::PLAIN_PORT);
+    fn replica_accepts_settings_only_from_its_own_shard() {
+        let mut primary = node_in_shard("a", SessionFlags::PLAIN_PORT);
         primary.run("CONFIG SET hz 20");
         let (link, client) = (SessionFlags::PRIMARY, SessionFlags::empty());
         for (shard, flags) in [("b", link), ("", link), ("a", client)] {
-            let mut other = node_of(shard, flags);
+            let mut other = node_in_shard(shard, flags);
             replicate(&mut primary, &mut other);
             assert_eq!(other.core.server.config.hz, 10);
         }
     }
 
     #[test]
-    fn unknown_invalid_and_node_local_settings_do_not_block_the_remaining_ones() {
-        let mut replica = node_of("a", SessionFlags::PRIMARY);
+    fn replica_skips_inapplicable_settings_and_applies_the_rest() {
+        let mut replica = node_in_shard("a", SessionFlags::PRIMARY);
         let message = "pycluster-settings a future 1 timeout x requirepass secret hz 20".replace(' ', "\0");
         replica.run_binary(&[b"PING", message.as_bytes()]);
         let server = &replica.core.server;

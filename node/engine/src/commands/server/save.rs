@@ -1,14 +1,14 @@
 //! SAVE, BGSAVE and LASTSAVE.
 
-use crate::clients::{SessionFlags, Waiting};
+use crate::clients::{SessionFlags, WaitReason};
 use crate::command_table::{Category, CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::server::snapshots::{begin as begin_save, cancel};
+use crate::server::snapshots::{begin_bgsave as begin_save, cancel_snapshot};
 use crate::snapshot::{Purpose, SaveError};
 
-const IN_PROGRESS: &str = "ERR Background save already in progress";
-const STARTED: &str = "Background saving started";
+const SAVE_IN_PROGRESS_ERROR: &str = "ERR Background save already in progress";
+const SAVE_STARTED_REPLY: &str = "Background saving started";
 
 /// SAVE
 ///
@@ -17,13 +17,13 @@ const STARTED: &str = "Background saving started";
 fn save(call: &mut Call<'_>) -> CommandResult {
     match begin_save(call.keys.keyspace, call.server) {
         Ok(()) => {}
-        Err(SaveError::Busy(Purpose::Save)) => return Err(CommandError::from_static(IN_PROGRESS)),
+        Err(SaveError::Busy(Purpose::Save)) => return Err(CommandError::from_static(SAVE_IN_PROGRESS_ERROR)),
         // Another snapshot is in progress. The save starts when that one has finished.
         Err(SaveError::Busy(_)) => call.server.saves.scheduled = true,
         Err(SaveError::Io(_)) => return Err(CommandError::from_static("ERR")),
     }
-    call.server.saves.wait(call.session.key);
-    call.session.waiting = Waiting::Save;
+    call.server.saves.add_waiter(call.session.key);
+    call.session.waiting = WaitReason::Save;
     Ok(())
 }
 
@@ -36,7 +36,7 @@ fn bgsave(call: &mut Call<'_>) -> CommandResult {
         _ => return Err(CommandError::SYNTAX),
     };
     if call.server.saves.is_running() {
-        return Err(CommandError::from_static(IN_PROGRESS));
+        return Err(CommandError::from_static(SAVE_IN_PROGRESS_ERROR));
     }
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
         call.server.saves.scheduled = true;
@@ -44,7 +44,7 @@ fn bgsave(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     match begin_save(call.keys.keyspace, call.server) {
-        Ok(()) => call.reply.simple(STARTED),
+        Ok(()) => call.reply.simple(SAVE_STARTED_REPLY),
         Err(SaveError::Busy(_)) if schedule => {
             call.server.saves.scheduled = true;
             call.reply.simple("Background saving scheduled");
@@ -61,7 +61,7 @@ fn bgsave(call: &mut Call<'_>) -> CommandResult {
 }
 
 fn cancel_save(call: &mut Call<'_>) -> CommandResult {
-    if cancel(call.keys.keyspace, call.server, Purpose::Save) {
+    if cancel_snapshot(call.keys.keyspace, call.server, Purpose::Save) {
         call.reply.simple("Background saving cancelled");
     } else if std::mem::take(&mut call.server.saves.scheduled) {
         call.reply.simple("Scheduled background saving cancelled");
@@ -79,19 +79,19 @@ fn lastsave(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const SAVING: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_ASYNC_LOADING);
+const SAVE_FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_ASYNC_LOADING);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("save", 1, Group::Server, save)
-        .flags(SAVING.union(Flags::NO_MULTI))
-        .about("1.0.0", "Write a snapshot to disk and reply when it is complete."),
+        .flags(SAVE_FLAGS.union(Flags::NO_MULTI))
+        .with_docs("1.0.0", "Write a snapshot to disk and reply when it is complete."),
     Command::new("bgsave", -1, Group::Server, bgsave)
-        .flags(SAVING)
+        .flags(SAVE_FLAGS)
         .usage("[SCHEDULE | CANCEL]")
-        .about("1.0.0", "Write a snapshot to disk in the background."),
+        .with_docs("1.0.0", "Write a snapshot to disk in the background."),
     Command::new("lastsave", 1, Group::Server, lastsave)
         .flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST))
         .with_categories(Category::ADMIN.union(Category::DANGEROUS))
         .tips(&["nondeterministic_output"])
-        .about("1.0.0", "Return the Unix time of the last successful save."),
+        .with_docs("1.0.0", "Return the Unix time of the last successful save."),
 ];

@@ -1,6 +1,6 @@
 //! TIME.
 
-use super::LOADING_STALE;
+use super::LOADING_STALE_FLAGS;
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -14,9 +14,9 @@ fn time(call: &mut Call<'_>) -> CommandResult {
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("time", 1, Group::Server, time)
-    .flags(LOADING_STALE.union(Flags::FAST))
+    .flags(LOADING_STALE_FLAGS.union(Flags::FAST))
     .tips(&["nondeterministic_output"])
-    .about("2.6.0", "Return the current Unix time as seconds and microseconds.")];
+    .with_docs("2.6.0", "Return the current Unix time as seconds and microseconds.")];
 
 #[cfg(test)]
 mod tests {

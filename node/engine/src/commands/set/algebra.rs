@@ -1,6 +1,6 @@
 //! SINTER, SUNION, SDIFF and their variants.
 
-use super::combine::{build, difference, intersect, lookup_sources, sets_by_size, union};
+use super::combine::{build_set, difference, intersect, lookup_sources, sets_by_size, union};
 use super::reply_member;
 use crate::collections::{BuiltSet, SetEncoding, SetView};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -17,7 +17,7 @@ fn sinter(call: &mut Call<'_>) -> CommandResult {
         call.reply.set(0);
         return Ok(());
     };
-    let set_start = call.reply.begin();
+    let set_start = call.reply.begin_aggregate();
     let mut count = 0;
     intersect(&sets, |member| {
         reply_member(call.reply, member);
@@ -63,7 +63,7 @@ fn sintercard(call: &mut Call<'_>) -> CommandResult {
 /// SINTERSTORE destination key [key ...]
 fn sinterstore(call: &mut Call<'_>) -> CommandResult {
     let sources = lookup_sources(call, 2, call.args.len() - 2)?;
-    let built = build(call, |database, slabs, mut builder| {
+    let built = build_set(call, |database, slabs, mut builder| {
         let sets = sets_by_size(database, &sources)?;
         // If the smallest set is an intset, so is the intersection. Otherwise, try converting to an intset
         // once the members are known.
@@ -86,28 +86,28 @@ fn sinterstore(call: &mut Call<'_>) -> CommandResult {
 /// SUNION key [key ...]
 fn sunion(call: &mut Call<'_>) -> CommandResult {
     let sources = lookup_sources(call, 1, call.args.len() - 1)?;
-    let built = build(call, |database, slabs, builder| Some(union(database, &sources, slabs, builder)));
+    let built = build_set(call, |database, slabs, builder| Some(union(database, &sources, slabs, builder)));
     reply_set(call, built)
 }
 
 /// SUNIONSTORE destination key [key ...]
 fn sunionstore(call: &mut Call<'_>) -> CommandResult {
     let sources = lookup_sources(call, 2, call.args.len() - 2)?;
-    let built = build(call, |database, slabs, builder| Some(union(database, &sources, slabs, builder)));
+    let built = build_set(call, |database, slabs, builder| Some(union(database, &sources, slabs, builder)));
     store(call, built, "sunionstore")
 }
 
 /// SDIFF key [key ...]
 fn sdiff(call: &mut Call<'_>) -> CommandResult {
     let sources = lookup_sources(call, 1, call.args.len() - 1)?;
-    let built = build(call, |database, slabs, builder| difference(database, &sources, slabs, builder));
+    let built = build_set(call, |database, slabs, builder| difference(database, &sources, slabs, builder));
     reply_set(call, built)
 }
 
 /// SDIFFSTORE destination key [key ...]
 fn sdiffstore(call: &mut Call<'_>) -> CommandResult {
     let sources = lookup_sources(call, 2, call.args.len() - 2)?;
-    let built = build(call, |database, slabs, builder| difference(database, &sources, slabs, builder));
+    let built = build_set(call, |database, slabs, builder| difference(database, &sources, slabs, builder));
     store(call, built, "sdiffstore")
 }
 
@@ -141,52 +141,52 @@ fn store(call: &mut Call<'_>, built: Option<BuiltSet>, event: &'static str) -> C
     Ok(())
 }
 
-const STORE: Flags = Flags::WRITE.union(Flags::DENYOOM);
-const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const READ_KEYS: &[KeySpec] = &[KeySpec::range(1, -1, 1, READ)];
+const STORE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const READ_KEY_FLAGS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+const READ_KEYS: &[KeySpec] = &[KeySpec::range(1, -1, 1, READ_KEY_FLAGS)];
 const STORE_KEYS: &[KeySpec] =
-    &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)), KeySpec::range(2, -1, 1, READ)];
-const UNORDERED: &[&str] = &["nondeterministic_output_order"];
+    &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)), KeySpec::range(2, -1, 1, READ_KEY_FLAGS)];
+const UNORDERED_TIPS: &[&str] = &["nondeterministic_output_order"];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("sinter", -2, Group::Set, sinter)
         .flags(Flags::READONLY)
         .keys(READ_KEYS)
-        .tips(UNORDERED)
+        .tips(UNORDERED_TIPS)
         .usage("key [key ...]")
-        .about("1.0.0", "Return the intersection of the given sets."),
+        .with_docs("1.0.0", "Return the intersection of the given sets."),
     Command::new("sintercard", -3, Group::Set, sintercard)
         .flags(Flags::READONLY)
-        .keys(&[KeySpec::counted(1, 1, READ)])
+        .keys(&[KeySpec::with_numkeys(1, 1, READ_KEY_FLAGS)])
         .usage("numkeys key [key ...] [LIMIT limit]")
-        .about("7.0.0", "Count the members in the intersection of the given sets."),
+        .with_docs("7.0.0", "Count the members in the intersection of the given sets."),
     Command::new("sinterstore", -3, Group::Set, sinterstore)
-        .flags(STORE)
+        .flags(STORE_FLAGS)
         .keys(STORE_KEYS)
         .usage("destination key [key ...]")
-        .about("1.0.0", "Store the intersection of the given sets."),
+        .with_docs("1.0.0", "Store the intersection of the given sets."),
     Command::new("sunion", -2, Group::Set, sunion)
         .flags(Flags::READONLY)
         .keys(READ_KEYS)
-        .tips(UNORDERED)
+        .tips(UNORDERED_TIPS)
         .usage("key [key ...]")
-        .about("1.0.0", "Return the union of the given sets."),
+        .with_docs("1.0.0", "Return the union of the given sets."),
     Command::new("sunionstore", -3, Group::Set, sunionstore)
-        .flags(STORE)
+        .flags(STORE_FLAGS)
         .keys(STORE_KEYS)
         .usage("destination key [key ...]")
-        .about("1.0.0", "Store the union of the given sets."),
+        .with_docs("1.0.0", "Store the union of the given sets."),
     Command::new("sdiff", -2, Group::Set, sdiff)
         .flags(Flags::READONLY)
         .keys(READ_KEYS)
-        .tips(UNORDERED)
+        .tips(UNORDERED_TIPS)
         .usage("key [key ...]")
-        .about("1.0.0", "Return the members of the first set that are in none of the others."),
+        .with_docs("1.0.0", "Return the members of the first set that are in none of the others."),
     Command::new("sdiffstore", -3, Group::Set, sdiffstore)
-        .flags(STORE)
+        .flags(STORE_FLAGS)
         .keys(STORE_KEYS)
         .usage("destination key [key ...]")
-        .about("1.0.0", "Store the members of the first set that are in none of the others."),
+        .with_docs("1.0.0", "Store the members of the first set that are in none of the others."),
 ];
 
 #[cfg(test)]
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn all_integer_results_use_the_intset_encoding() {
+    fn integer_only_results_use_the_intset_encoding() {
         Node::standalone().expect(&[
             ("SADD a x 3 2 1", ":4\r\n"),
             ("SADD b 1 2 3 y", ":4\r\n"),

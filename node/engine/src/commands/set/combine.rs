@@ -117,7 +117,7 @@ pub(super) fn difference<'h>(
 }
 
 /// Runs `build` with the database and an empty `SetBuilder`, and returns the resulting set.
-pub(super) fn build(
+pub(super) fn build_set(
     call: &mut Call<'_>,
     build: impl for<'h> FnOnce(&Database, &mut SlabAllocator, SetBuilder<'h>) -> Option<SetBuilder<'h>>,
 ) -> Option<BuiltSet> {

@@ -57,7 +57,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
                 set.set_encoding(encoding);
             }
             Representation::Object(object) => {
-                let (set, _) = object.set();
+                let (set, _) = object.expect_set();
                 set.set_encoding(set.encoding().for_size_hint(count, &self.limits));
             }
         }
@@ -66,19 +66,19 @@ impl<'k, 'a> SetEdit<'k, 'a> {
     pub fn len(&mut self) -> usize {
         match self.edit.representation() {
             Representation::Packed(set) => set.view().len(),
-            Representation::Object(object) => object.set().0.len(),
+            Representation::Object(object) => object.expect_set().0.len(),
         }
     }
 
     pub fn contains(&mut self, member: &[u8]) -> bool {
         match self.edit.representation() {
             Representation::Packed(set) => set.view().contains(member),
-            Representation::Object(object) => object.set().0.contains(member),
+            Representation::Object(object) => object.expect_set().0.contains(member),
         }
     }
 
     /// Returns the set's underlying representation.
-    pub fn form(&mut self) -> &mut Representation<'k, PackedSet> {
+    pub fn representation(&mut self) -> &mut Representation<'k, PackedSet> {
         self.edit.representation()
     }
 
@@ -92,7 +92,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
                 new
             }
             Representation::Object(object) => {
-                let (set, slabs) = object.set();
+                let (set, slabs) = object.expect_set();
                 set.add(slabs, member, &self.limits)
             }
         }
@@ -104,7 +104,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         match self.edit.representation() {
             Representation::Packed(set) => set.remove(member),
             Representation::Object(object) => {
-                let (set, slabs) = object.set();
+                let (set, slabs) = object.expect_set();
                 set.remove(slabs, member)
             }
         }

@@ -1,7 +1,7 @@
 //! SADD, SREM, SISMEMBER, SMISMEMBER, SCARD and SMEMBERS.
 
 use super::edit::{SetEdit, read_set};
-use super::{METADATA_KEY, READ, READ_KEY, WRITE, reply_member};
+use super::{METADATA_KEY, READ_FLAGS, READ_KEY, WRITE_FLAGS, reply_member};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -87,36 +87,36 @@ fn smembers(call: &mut Call<'_>) -> CommandResult {
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("sadd", -3, Group::Set, sadd)
-        .flags(WRITE.union(Flags::DENYOOM))
+        .flags(WRITE_FLAGS.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key member [member ...]")
-        .about("1.0.0", "Add members to a set, creating the set if needed."),
+        .with_docs("1.0.0", "Add members to a set, creating the set if needed."),
     Command::new("srem", -3, Group::Set, srem)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key member [member ...]")
-        .about("1.0.0", "Remove members from a set; removing the last member deletes the key."),
+        .with_docs("1.0.0", "Remove members from a set; removing the last member deletes the key."),
     Command::new("sismember", 3, Group::Set, sismember)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(METADATA_KEY)
         .usage("key member")
-        .about("1.0.0", "Check whether a set contains a member."),
+        .with_docs("1.0.0", "Check whether a set contains a member."),
     Command::new("smismember", -3, Group::Set, smismember)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(READ_KEY)
         .usage("key member [member ...]")
-        .about("6.2.0", "Check whether a set contains each of several members."),
+        .with_docs("6.2.0", "Check whether a set contains each of several members."),
     Command::new("scard", 2, Group::Set, scard)
-        .flags(READ)
+        .flags(READ_FLAGS)
         .keys(METADATA_KEY)
         .usage("key")
-        .about("1.0.0", "Count the members in a set."),
+        .with_docs("1.0.0", "Count the members in a set."),
     Command::new("smembers", 2, Group::Set, smembers)
         .flags(Flags::READONLY)
         .keys(READ_KEY)
         .tips(&["nondeterministic_output_order"])
         .usage("key")
-        .about("1.0.0", "Return every member of a set."),
+        .with_docs("1.0.0", "Return every member of a set."),
 ];
 
 #[cfg(test)]

@@ -22,8 +22,8 @@ fn reply_member(reply: &mut Reply, member: Member<'_>) {
     }
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::FAST);
-const READ: Flags = Flags::READONLY.union(Flags::FAST);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::FAST);
+const READ_FLAGS: Flags = Flags::READONLY.union(Flags::FAST);
 const METADATA_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
 const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 

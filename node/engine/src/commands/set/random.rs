@@ -8,14 +8,14 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::edit_outcome::{EditOutcome, finish_edit};
-use crate::commands::sampling::{checked_repeats, sample, sampling_count};
+use crate::commands::sampling::{checked_sample_count, parse_sample_count, sample};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, NewExpiry, Representation};
 use crate::resp::{Reply, parse_i64};
 
 /// If SPOP removes at least this many times as many members as it leaves, the set is rebuilt from the
 /// remaining members, as in Valkey. That can change its encoding.
-const REBUILD_FACTOR: usize = 5;
+const SPOP_REBUILD_RATIO: usize = 5;
 /// Maximum number of members per replicated SREM.
 const MEMBERS_PER_COMMAND_MAX: usize = 1_024;
 
@@ -24,7 +24,7 @@ fn srandmember(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     if call.args.len() == 2 {
         let set = read_set(&mut call.keys, &key)?;
-        match set.and_then(|set| set.nth(call.server.rng.below(set.len() as u64) as usize)) {
+        match set.and_then(|set| set.nth(call.server.rng.next_below(set.len() as u64) as usize)) {
             Some(member) => reply_member(call.reply, member),
             None => call.reply.null(),
         }
@@ -33,13 +33,13 @@ fn srandmember(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() > 3 {
         return Err(CommandError::SYNTAX);
     }
-    let count = sampling_count(call, 2)?;
+    let count = parse_sample_count(call, 2)?;
     let Some(set) = read_set(&mut call.keys, &key)? else {
         call.reply.array(0);
         return Ok(());
     };
     if count < 0 {
-        let repeats = checked_repeats(count)?;
+        let repeats = checked_sample_count(count)?;
         call.reply.array(repeats);
         reply_with_replacement(call.reply, &set, repeats, &mut call.server.rng);
     } else {
@@ -53,7 +53,7 @@ fn srandmember(call: &mut Call<'_>) -> CommandResult {
 /// Writes `repeats` random members, sampled with replacement.
 fn reply_with_replacement(reply: &mut Reply, set: &SetView<'_>, repeats: usize, rng: &mut Rng) {
     let length = set.len();
-    let mut random_rank = || rng.below(length as u64) as usize;
+    let mut random_rank = || rng.next_below(length as u64) as usize;
     if let SetView::Members(_) = set {
         // Indexing into a packed set is linear, so collect the members once.
         let members: Vec<Member<'_>> = set.members().collect();
@@ -118,12 +118,12 @@ fn spop(call: &mut Call<'_>) -> CommandResult {
         drop(set);
         pop_all(call, &key, &mut popped);
         EditOutcome::Emptied
-    } else if (length - count) * REBUILD_FACTOR <= count {
+    } else if (length - count) * SPOP_REBUILD_RATIO <= count {
         drop(set);
-        pop_most(call, &key, count, &mut popped);
+        pop_by_rebuilding(call, &key, count, &mut popped);
         EditOutcome::NonEmpty
     } else {
-        pop_some(&mut set, count, call.reply, &mut call.server.rng, &mut popped);
+        pop_in_place(&mut set, count, call.reply, &mut call.server.rng, &mut popped);
         set.finish()
     };
     call.record_change(EventClass::SET, "spop", &key);
@@ -176,7 +176,7 @@ fn pop_all(call: &mut Call<'_>, key: &HashedKey<'_>, popped: &mut PoppedMembers)
 }
 
 /// Replies with `count` random members and replaces the set with a new one built from the remaining members.
-fn pop_most(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, popped: &mut PoppedMembers) {
+fn pop_by_rebuilding(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, popped: &mut PoppedMembers) {
     let limits = limits(&call.server.config);
     let mut database = call.keys.database_mut();
     let (database, slabs, hasher) = database.read_with_allocator();
@@ -200,20 +200,20 @@ fn pop_most(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, popped: &mut
 }
 
 /// Removes `count` random members and replies with them. `count` must be less than the set's size.
-fn pop_some(
+fn pop_in_place(
     set: &mut SetEdit<'_, '_>,
     count: usize,
     reply: &mut Reply,
     rng: &mut Rng,
     popped: &mut PoppedMembers,
 ) {
-    match set.form() {
+    match set.representation() {
         Representation::Packed(set) => {
             let ranks = sample(rng, set.view().len(), count);
-            set.take_ranks(&ranks, |member| popped.reply(reply, member));
+            set.remove_at_ranks(&ranks, |member| popped.reply(reply, member));
         }
         Representation::Object(object) => {
-            let (set, slabs) = object.set();
+            let (set, slabs) = object.expect_set();
             for _ in 0..count {
                 let Some(member) = set.random(rng).map(<[u8]>::to_vec) else { return };
                 popped.reply(reply, Member::Text(&member));
@@ -229,13 +229,13 @@ pub(super) const TABLE: &[Command] = &[
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
         .tips(&["nondeterministic_output"])
         .usage("key [count]")
-        .about("1.0.0", "Remove and return randomly chosen members of a set."),
+        .with_docs("1.0.0", "Remove and return randomly chosen members of a set."),
     Command::new("srandmember", -2, Group::Set, srandmember)
         .flags(Flags::READONLY)
         .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .tips(&["nondeterministic_output"])
         .usage("key [count]")
-        .about("1.0.0", "Return randomly chosen members of a set."),
+        .with_docs("1.0.0", "Return randomly chosen members of a set."),
 ];
 
 #[cfg(test)]
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn srandmember_and_spop_return_distinct_members_and_spop_removes_them() {
+    fn srandmember_and_spop_return_distinct_members() {
         for (prefix, size) in [("", 10), ("", 400), ("m:", 10), ("m:", 100), ("m:", 2_000)] {
             for count in [1, 2, size / 2, size - 1, size, size + 1] {
                 let mut node = Node::standalone();

@@ -5,11 +5,11 @@ use super::{READ_KEY, reply_member};
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, cursor};
+use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count]
 fn sscan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = cursor(call, 2)?;
+    let cursor = parse_cursor_arg(call, 2)?;
     let key = call.key(1);
     let Some(set) = read_set(&mut call.keys, &key)? else {
         call.reply.array(2);
@@ -37,4 +37,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("sscan", -3, Group::Set, ssc
     .keys(READ_KEY)
     .tips(&["nondeterministic_output"])
     .usage("key cursor [MATCH pattern] [COUNT count]")
-    .about("2.8.0", "Return the next batch of set members and a cursor to continue from.")];
+    .with_docs("2.8.0", "Return the next batch of set members and a cursor to continue from.")];

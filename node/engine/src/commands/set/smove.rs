@@ -1,6 +1,6 @@
 //! SMOVE.
 
-use super::WRITE;
+use super::WRITE_FLAGS;
 use super::edit::SetEdit;
 use crate::command_table::{CommandError, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -44,13 +44,13 @@ fn smove(call: &mut Call<'_>) -> CommandResult {
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("smove", 4, Group::Set, smove)
-    .flags(WRITE)
+    .flags(WRITE_FLAGS)
     .keys(&[
         KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE)),
         KeySpec::one(2, KeyFlags::RW.union(KeyFlags::INSERT)),
     ])
     .usage("source destination member")
-    .about("1.0.0", "Transfer a member between two sets.")];
+    .with_docs("1.0.0", "Transfer a member between two sets.")];
 
 #[cfg(test)]
 mod tests {

@@ -7,7 +7,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::resp::parse_score;
 
-const NAN: CommandError = CommandError::from_static("ERR resulting score is not a number (NaN)");
+const NAN_SCORE_ERROR: CommandError = CommandError::from_static("ERR resulting score is not a number (NaN)");
 
 /// The ZADD options.
 #[derive(Clone, Copy, Debug, Default)]
@@ -165,7 +165,7 @@ pub(in crate::commands) fn add_pairs(
         call.record_change(EventClass::SORTED_SET, event, &key);
     }
     match (failed, options.increment, result) {
-        (true, _, _) => return Err(NAN),
+        (true, _, _) => return Err(NAN_SCORE_ERROR),
         (_, true, Some(score)) => call.reply.double(score),
         (_, true, None) => call.reply.null(),
         _ if options.count_changed => call.reply.integer(added + changed),
@@ -179,10 +179,10 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]")
-        .about("1.2.0", "Add members to a sorted set, or update their scores."),
+        .with_docs("1.2.0", "Add members to a sorted set, or update their scores."),
     Command::new("zincrby", 4, Group::SortedSet, zincrby)
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))])
         .usage("key increment member")
-        .about("1.2.0", "Increase a sorted set member's score by a given amount."),
+        .with_docs("1.2.0", "Increase a sorted set member's score by a given amount."),
 ];

@@ -3,21 +3,21 @@
 
 use super::combine::{Operation, OutputMode, Query};
 use super::store::store;
-use super::{begin_pairs, reply_pair};
+use super::{reply_pair, write_pairs_header};
 use crate::collections::sorted_set::ScoredMember;
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::format_double;
 
-fn reply(call: &mut Call<'_>, operation: Operation) -> CommandResult {
+fn reply_result(call: &mut Call<'_>, operation: Operation) -> CommandResult {
     let query = Query::parse(call, 1, operation, OutputMode::Reply)?;
-    let result = query.result(call.keys.database(), operation);
+    let result = query.evaluate(call.keys.database(), operation);
     let scored = result.iter().map(|(member, score)| ScoredMember { score: *score, member });
     let mut result: Vec<ScoredMember<'_>> = scored.collect();
     result.sort_by(|one, other| one.compare(*other));
     if query.with_scores {
-        begin_pairs(call.reply, result.len());
+        write_pairs_header(call.reply, result.len());
         result.iter().for_each(|found| reply_pair(call.reply, found.member, found.score));
     } else {
         call.reply.array(result.len());
@@ -28,12 +28,12 @@ fn reply(call: &mut Call<'_>, operation: Operation) -> CommandResult {
 
 fn store_result(call: &mut Call<'_>, operation: Operation, event: &'static str) -> CommandResult {
     let query = Query::parse(call, 2, operation, OutputMode::Store)?;
-    let result = query.result(call.keys.database(), operation);
+    let result = query.evaluate(call.keys.database(), operation);
     let result: Vec<(Vec<u8>, f64)> =
         result.into_iter().map(|(member, score)| (member.into_owned(), score)).collect();
     let members = result.iter().map(|(member, score)| ScoredMember { score: *score, member });
     store(call, 1, members, event)?;
-    if call.dirty > 0 && !query.is_portable() && call.is_replicated {
+    if call.dirty > 0 && !query.is_backward_compatible() && call.is_replicated {
         replicate_stored(call, &result);
     }
     Ok(())
@@ -55,17 +55,17 @@ fn replicate_stored(call: &mut Call<'_>, result: &[(Vec<u8>, f64)]) {
 
 /// ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
 fn zunion(call: &mut Call<'_>) -> CommandResult {
-    reply(call, Operation::Union)
+    reply_result(call, Operation::Union)
 }
 
 /// ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
 fn zinter(call: &mut Call<'_>) -> CommandResult {
-    reply(call, Operation::Intersection)
+    reply_result(call, Operation::Intersection)
 }
 
 /// ZDIFF numkeys key [key ...] [WITHSCORES]
 fn zdiff(call: &mut Call<'_>) -> CommandResult {
-    reply(call, Operation::Difference)
+    reply_result(call, Operation::Difference)
 }
 
 /// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
@@ -86,17 +86,17 @@ fn zdiffstore(call: &mut Call<'_>) -> CommandResult {
 /// ZINTERCARD numkeys key [key ...] [LIMIT limit]
 fn zintercard(call: &mut Call<'_>) -> CommandResult {
     let query = Query::parse(call, 1, Operation::Intersection, OutputMode::Count)?;
-    let count = query.count(call.keys.database());
+    let count = query.count_intersection(call.keys.database());
     call.reply.integer(count as i64);
     Ok(())
 }
 
-const SOURCES: KeySpec = KeySpec::counted(1, 1, KeyFlags::RO.union(KeyFlags::ACCESS));
-const READ: Flags = Flags::READONLY;
-const STORE: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const SOURCE_KEYS: KeySpec = KeySpec::with_numkeys(1, 1, KeyFlags::RO.union(KeyFlags::ACCESS));
+const READ_FLAGS: Flags = Flags::READONLY;
+const STORE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const STORE_KEYS: &[KeySpec] = &[
     KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)),
-    KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
+    KeySpec::with_numkeys(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
 ];
 
 pub(super) const TABLE: &[Command] = &[
@@ -104,43 +104,43 @@ pub(super) const TABLE: &[Command] = &[
         .usage(
             "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
         )
-        .flags(READ)
-        .keys(&[SOURCES])
-        .about("6.2.0", "Return the union of the given sorted sets."),
+        .flags(READ_FLAGS)
+        .keys(&[SOURCE_KEYS])
+        .with_docs("6.2.0", "Return the union of the given sorted sets."),
     Command::new("zinter", -3, Group::SortedSet, zinter)
         .usage(
             "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
         )
-        .flags(READ)
-        .keys(&[SOURCES])
-        .about("6.2.0", "Return the intersection of the given sorted sets."),
+        .flags(READ_FLAGS)
+        .keys(&[SOURCE_KEYS])
+        .with_docs("6.2.0", "Return the intersection of the given sorted sets."),
     Command::new("zdiff", -3, Group::SortedSet, zdiff)
         .usage("numkeys key [key ...] [WITHSCORES]")
-        .flags(READ)
-        .keys(&[SOURCES])
-        .about("6.2.0", "Return the members of the first sorted set that are in none of the others."),
+        .flags(READ_FLAGS)
+        .keys(&[SOURCE_KEYS])
+        .with_docs("6.2.0", "Return the members of the first sorted set that are in none of the others."),
     Command::new("zunionstore", -4, Group::SortedSet, zunionstore)
         .usage(
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
         )
-        .flags(STORE)
+        .flags(STORE_FLAGS)
         .keys(STORE_KEYS)
-        .about("2.0.0", "Store the union of the given sorted sets."),
+        .with_docs("2.0.0", "Store the union of the given sorted sets."),
     Command::new("zinterstore", -4, Group::SortedSet, zinterstore)
         .usage(
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
         )
-        .flags(STORE)
+        .flags(STORE_FLAGS)
         .keys(STORE_KEYS)
-        .about("2.0.0", "Store the intersection of the given sorted sets."),
+        .with_docs("2.0.0", "Store the intersection of the given sorted sets."),
     Command::new("zdiffstore", -4, Group::SortedSet, zdiffstore)
         .usage("destination numkeys key [key ...]")
-        .flags(STORE)
+        .flags(STORE_FLAGS)
         .keys(STORE_KEYS)
-        .about("6.2.0", "Store the members of the first sorted set that are in none of the others."),
+        .with_docs("6.2.0", "Store the members of the first sorted set that are in none of the others."),
     Command::new("zintercard", -3, Group::SortedSet, zintercard)
         .usage("numkeys key [key ...] [LIMIT limit]")
-        .flags(READ)
-        .keys(&[SOURCES])
-        .about("7.0.0", "Count the members in the intersection of the given sorted sets."),
+        .flags(READ_FLAGS)
+        .keys(&[SOURCE_KEYS])
+        .with_docs("7.0.0", "Count the members in the intersection of the given sorted sets."),
 ];

@@ -67,7 +67,7 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FLAGS.union(Flags::FAST))
         .keys(&[KeySpec::range(1, -2, 1, POP_KEY_FLAGS)])
         .usage("key [key ...] timeout")
-        .about(
+        .with_docs(
             "5.0.0",
             "Pop the lowest-scoring member of the first non-empty sorted set, blocking while all are \
              empty.",
@@ -76,14 +76,14 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FLAGS.union(Flags::FAST))
         .keys(&[KeySpec::range(1, -2, 1, POP_KEY_FLAGS)])
         .usage("key [key ...] timeout")
-        .about(
+        .with_docs(
             "5.0.0",
             "Pop the highest-scoring member of the first non-empty sorted set, blocking while all are \
              empty.",
         ),
     Command::new("bzmpop", -5, Group::SortedSet, bzmpop)
         .flags(FLAGS)
-        .keys(&[KeySpec::counted(2, 1, POP_KEY_FLAGS)])
+        .keys(&[KeySpec::with_numkeys(2, 1, POP_KEY_FLAGS)])
         .usage("timeout numkeys key [key ...] <MIN | MAX> [COUNT count]")
-        .about("7.0.0", "Pop members from the first non-empty sorted set, blocking while all are empty."),
+        .with_docs("7.0.0", "Pop members from the first non-empty sorted set, blocking while all are empty."),
 ];

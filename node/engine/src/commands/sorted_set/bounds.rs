@@ -74,7 +74,7 @@ impl<'a> LexBound<'a> {
     }
 
     /// Returns whether `member` satisfies this bound as a minimum.
-    fn admits_as_min(self, member: &[u8]) -> bool {
+    fn is_satisfied_as_min(self, member: &[u8]) -> bool {
         match self {
             Self::NegativeInfinity => true,
             Self::PositiveInfinity => false,
@@ -84,7 +84,7 @@ impl<'a> LexBound<'a> {
     }
 
     /// Returns whether `member` satisfies this bound as a maximum.
-    fn admits_as_max(self, member: &[u8]) -> bool {
+    fn is_satisfied_as_max(self, member: &[u8]) -> bool {
         match self {
             Self::NegativeInfinity => false,
             Self::PositiveInfinity => true,
@@ -141,22 +141,23 @@ impl<'a> LexRange<'a> {
     fn resolve_packed(&self, bytes: &[u8], direction: Direction) -> (usize, usize) {
         let members: Vec<&[u8]> = packed::members(bytes).map(|found| found.scored.member).collect();
         let (Some(lowest), Some(highest)) = (members.first(), members.last()) else { return (0, 0) };
-        let may_overlap = self.min.admits_as_min(highest) && self.max.admits_as_max(lowest);
+        let may_overlap = self.min.is_satisfied_as_min(highest) && self.max.is_satisfied_as_max(lowest);
         if self.is_empty() || !may_overlap {
             return (0, 0);
         }
         match direction {
             Direction::Ascending => {
-                let first = members.iter().position(|member| self.min.admits_as_min(member));
+                let first = members.iter().position(|member| self.min.is_satisfied_as_min(member));
                 let Some(first) = first else { return (0, 0) };
-                let inside = members[first..].iter().take_while(|member| self.max.admits_as_max(member));
+                let inside =
+                    members[first..].iter().take_while(|member| self.max.is_satisfied_as_max(member));
                 (first, inside.count())
             }
             Direction::Descending => {
-                let last = members.iter().rposition(|member| self.max.admits_as_max(member));
+                let last = members.iter().rposition(|member| self.max.is_satisfied_as_max(member));
                 let Some(last) = last else { return (0, 0) };
                 let inside =
-                    members[..=last].iter().rev().take_while(|member| self.min.admits_as_min(member));
+                    members[..=last].iter().rev().take_while(|member| self.min.is_satisfied_as_min(member));
                 let count = inside.count();
                 (last + 1 - count, count)
             }

@@ -76,7 +76,7 @@ impl<'a> Query<'a> {
         operation: Operation,
         mode: OutputMode,
     ) -> Result<Self, CommandError> {
-        let count = call.integer(first)?;
+        let count = call.parse_integer(first)?;
         let Some(count) = usize::try_from(count).ok().filter(|count| *count > 0) else {
             let name = call.spec.name;
             return Err(CommandError::new(format!(
@@ -151,7 +151,7 @@ impl<'a> Query<'a> {
     fn inputs<'d>(&self, database: &'d Database, operation: Operation) -> Vec<(Input<'d>, f64)> {
         let mut inputs = Vec::with_capacity(self.sources.len());
         for (source, weight) in self.sources.iter().zip(&self.weights) {
-            match source.and_then(|key| Input::of(database, &key)) {
+            match source.and_then(|key| Input::lookup(database, &key)) {
                 Some(input) => inputs.push((input, *weight)),
                 None if operation == Operation::Union => {}
                 None if operation == Operation::Difference && !inputs.is_empty() => {}
@@ -165,7 +165,7 @@ impl<'a> Query<'a> {
     }
 
     /// Returns the members of the result, in no particular order.
-    pub fn result<'d>(&self, database: &'d Database, operation: Operation) -> Vec<(Cow<'d, [u8]>, f64)> {
+    pub fn evaluate<'d>(&self, database: &'d Database, operation: Operation) -> Vec<(Cow<'d, [u8]>, f64)> {
         let inputs = self.inputs(database, operation);
         match operation {
             Operation::Union => self.union(&inputs),
@@ -182,12 +182,12 @@ impl<'a> Query<'a> {
     }
 
     /// Returns whether every server supports this query. AGGREGATE COUNT requires Redis 8.8 or later.
-    pub fn is_portable(&self) -> bool {
+    pub fn is_backward_compatible(&self) -> bool {
         !matches!(self.aggregate, Aggregate::Count)
     }
 
     /// Counts the members of the intersection, stopping at the limit.
-    pub fn count(&self, database: &Database) -> usize {
+    pub fn count_intersection(&self, database: &Database) -> usize {
         let mut count = 0;
         self.intersect(&self.inputs(database, Operation::Intersection), |_, _| {
             count += 1;
@@ -245,12 +245,12 @@ enum Input<'d> {
 }
 
 impl<'d> Input<'d> {
-    fn of(database: &'d Database, key: &HashedKey<'_>) -> Option<Self> {
+    fn lookup(database: &'d Database, key: &HashedKey<'_>) -> Option<Self> {
         let entry = database.find(key)?;
         if entry.value_type() == ValueType::Set {
             Some(Self::Set(SetView::new(entry.collection())))
         } else {
-            ZsetRef::of(entry.collection()).map(Self::Zset)
+            ZsetRef::from_collection(entry.collection()).map(Self::Zset)
         }
     }
 

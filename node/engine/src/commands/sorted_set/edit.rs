@@ -19,7 +19,7 @@ pub(super) struct ZsetLimits {
 
 impl ZsetLimits {
     /// Reads the limits from the configuration.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         Self {
             entries: usize::try_from(config.packed.zset_max_listpack_entries).unwrap_or(0),
             value_bytes: usize::try_from(config.packed.zset_max_listpack_value).unwrap_or(usize::MAX),
@@ -28,7 +28,7 @@ impl ZsetLimits {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum ZsetRepresentation {
     Missing,
     Packed,
     Object,
@@ -39,7 +39,7 @@ pub(in crate::commands) struct ZsetEdit<'c, 'a> {
     keys: &'c mut Keys<'a>,
     key: HashedKey<'c>,
     limits: ZsetLimits,
-    form: Form,
+    form: ZsetRepresentation,
 }
 
 impl<'c, 'a> ZsetEdit<'c, 'a> {
@@ -50,28 +50,30 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     #[inline]
     pub fn open(keys: &'c mut Keys<'a>, config: &Config, key: &HashedKey<'c>) -> Result<Self, CommandError> {
         let form = match keys.collection_for_write(key, ValueType::SortedSet)? {
-            None => Form::Missing,
-            Some(Collection::Packed { .. }) => Form::Packed,
-            Some(Collection::Object(_)) => Form::Object,
+            None => ZsetRepresentation::Missing,
+            Some(Collection::Packed { .. }) => ZsetRepresentation::Packed,
+            Some(Collection::Object(_)) => ZsetRepresentation::Object,
         };
-        Ok(Self { keys, key: *key, limits: ZsetLimits::of(config), form })
+        Ok(Self { keys, key: *key, limits: ZsetLimits::from_config(config), form })
     }
 
     /// Returns whether the key does not exist.
     pub fn is_missing(&self) -> bool {
-        self.form == Form::Missing
+        self.form == ZsetRepresentation::Missing
     }
 
     /// Returns a read-only view of the set's current contents.
     pub fn get(&mut self) -> Option<ZsetRef<'_>> {
         match self.keys.peek(&self.key) {
-            Some(entry) if self.form != Form::Missing => ZsetRef::of(entry.collection()),
+            Some(entry) if self.form != ZsetRepresentation::Missing => {
+                ZsetRef::from_collection(entry.collection())
+            }
             _ => None,
         }
     }
 
     #[inline]
-    fn object(&mut self) -> Option<(&mut SortedSet, &mut SlabAllocator)> {
+    fn object_mut(&mut self) -> Option<(&mut SortedSet, &mut SlabAllocator)> {
         self.keys.object_mut(&self.key)?.into_sorted_set()
     }
 
@@ -79,7 +81,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     /// the listpack limits, the set switches to `skiplist` even if it already contains them.
     pub fn prepare_for_members(&mut self, count: usize, value_bytes: usize) {
         let exceeds = count > self.limits.entries
-            || (self.form == Form::Missing && value_bytes > self.limits.value_bytes);
+            || (self.form == ZsetRepresentation::Missing && value_bytes > self.limits.value_bytes);
         if exceeds {
             self.convert_to_skiplist();
         }
@@ -89,11 +91,11 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     /// set unchanged.
     #[inline]
     pub fn update(&mut self, member: &[u8], decide: impl FnOnce(Option<f64>) -> Option<f64>) {
-        if self.form != Form::Object {
+        if self.form != ZsetRepresentation::Object {
             return self.update_packed(member, decide);
         }
         let limits = self.limits;
-        let Some((set, slabs)) = self.object() else { return };
+        let Some((set, slabs)) = self.object_mut() else { return };
         let len = set.len();
         let skiplist = set.skiplist;
         let mut is_new = false;
@@ -134,7 +136,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
                 self.convert_to_object(false);
                 self.insert_into_object(new);
             }
-            None if self.form == Form::Missing => self.create_packed(&insert.concat()),
+            None if self.form == ZsetRepresentation::Missing => self.create_packed(&insert.concat()),
             None => self.splice(offset, 0, &insert),
             Some((start, end)) if (start..=end).contains(&offset) => self.splice(start, end - start, &insert),
             Some((start, end)) if offset < start => {
@@ -149,7 +151,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     fn insert_into_object(&mut self, new: ScoredMember<'_>) {
-        if let Some((set, slabs)) = self.object() {
+        if let Some((set, slabs)) = self.object_mut() {
             set.update(slabs, new.member, |_| Some(new.score));
         }
     }
@@ -157,7 +159,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     fn create_packed(&mut self, bytes: &[u8]) {
         let value = NewValue::Packed { value_type: ValueType::SortedSet, bytes, flag: false };
         self.keys.database_mut().set(&self.key, value, NewExpiry::None);
-        self.form = Form::Packed;
+        self.form = ZsetRepresentation::Packed;
     }
 
     #[inline]
@@ -167,8 +169,8 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
 
     /// Permanently switches to the `skiplist` encoding, regardless of size.
     pub fn convert_to_skiplist(&mut self) {
-        if self.form == Form::Object {
-            if let Some((set, _)) = self.object() {
+        if self.form == ZsetRepresentation::Object {
+            if let Some((set, _)) = self.object_mut() {
                 set.skiplist = true;
             }
         } else {
@@ -186,15 +188,15 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         let (slabs, hasher) = database.allocator_and_hasher();
         let mut set = SortedSet::new(hasher, skiplist);
         packed::members(&bytes).for_each(|found| set.insert(slabs, found.scored));
-        let expiry = if self.form == Form::Missing { NewExpiry::None } else { NewExpiry::Keep };
+        let expiry = if self.form == ZsetRepresentation::Missing { NewExpiry::None } else { NewExpiry::Keep };
         database.set(&self.key, NewValue::Object(Box::new(Object::SortedSet(set))), expiry);
-        self.form = Form::Object;
+        self.form = ZsetRepresentation::Object;
     }
 
     /// Removes a member. Returns false if it is not present. Call [`delete_if_empty`](Self::close) afterwards.
     pub fn remove(&mut self, member: &[u8]) -> bool {
-        if self.form == Form::Object {
-            return self.object().is_some_and(|(set, slabs)| set.remove(slabs, member).is_some());
+        if self.form == ZsetRepresentation::Object {
+            return self.object_mut().is_some_and(|(set, slabs)| set.remove(slabs, member).is_some());
         }
         let found = match self.get() {
             Some(ZsetRef::Packed(bytes)) => packed::find(bytes, member).map(|found| (found.start, found.end)),
@@ -218,8 +220,8 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         if count == 0 {
             return;
         }
-        if self.form == Form::Object {
-            if let Some((set, slabs)) = self.object() {
+        if self.form == ZsetRepresentation::Object {
+            if let Some((set, slabs)) = self.object_mut() {
                 set.remove_range(slabs, rank, count, direction, visit);
             }
             return;
@@ -244,7 +246,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         };
         if empty {
             self.keys.remove(&self.key);
-            self.form = Form::Missing;
+            self.form = ZsetRepresentation::Missing;
         }
         empty
     }

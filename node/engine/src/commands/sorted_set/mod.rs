@@ -28,7 +28,7 @@ fn reply_pair(reply: &mut Reply, member: &[u8], score: f64) {
 }
 
 /// Writes the array header for `count` calls of [`reply_pair`].
-fn begin_pairs(reply: &mut Reply, count: usize) {
+fn write_pairs_header(reply: &mut Reply, count: usize) {
     reply.array(if reply.protocol == Protocol::Resp3 { count } else { 2 * count });
 }
 

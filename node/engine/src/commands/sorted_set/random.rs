@@ -1,24 +1,24 @@
 //! ZRANDMEMBER and ZSCAN.
 
 use super::value::ZsetRef;
-use super::{begin_pairs, reply_pair};
+use super::{reply_pair, write_pairs_header};
 use crate::collections::sorted_set::{Direction, ScoredMember};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::sampling::{checked_repeats, sample, sampling_count};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, cursor};
+use crate::commands::sampling::{checked_sample_count, parse_sample_count, sample};
+use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
 use crate::resp::format_double;
 
 /// ZRANDMEMBER key [count [WITHSCORES]]
 fn zrandmember(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() > 2 {
-        return random_members(call);
+        return reply_random_members(call);
     }
     let key = call.key(1);
     let rng = &mut call.server.rng;
     let found = ZsetRef::read(&mut call.keys, &key)?
-        .and_then(|set| set.iter(rng.below(set.len() as u64) as usize, Direction::Ascending).next());
+        .and_then(|set| set.iter(rng.next_below(set.len() as u64) as usize, Direction::Ascending).next());
     match found {
         Some(found) => call.reply.bulk(found.member),
         None => call.reply.null(),
@@ -26,8 +26,8 @@ fn zrandmember(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn random_members(call: &mut Call<'_>) -> CommandResult {
-    let count = sampling_count(call, 2)?;
+fn reply_random_members(call: &mut Call<'_>) -> CommandResult {
+    let count = parse_sample_count(call, 2)?;
     let with_scores = match call.args.len() {
         3 => false,
         4 if call.is_keyword(3, "WITHSCORES") => true,
@@ -43,8 +43,8 @@ fn random_members(call: &mut Call<'_>) -> CommandResult {
         let length = set.len();
         let at = |rank| set.iter(rank, Direction::Ascending).next();
         if count < 0 {
-            let repeats = checked_repeats(count)?;
-            members.extend((0..repeats).filter_map(|_| at(rng.below(length as u64) as usize)));
+            let repeats = checked_sample_count(count)?;
+            members.extend((0..repeats).filter_map(|_| at(rng.next_below(length as u64) as usize)));
         } else if count as usize >= length {
             members.extend(set.iter(length - 1, Direction::Descending));
         } else {
@@ -52,7 +52,7 @@ fn random_members(call: &mut Call<'_>) -> CommandResult {
         }
     }
     if with_scores {
-        begin_pairs(call.reply, members.len());
+        write_pairs_header(call.reply, members.len());
         members.iter().for_each(|found| reply_pair(call.reply, found.member, found.score));
     } else {
         call.reply.array(members.len());
@@ -63,7 +63,7 @@ fn random_members(call: &mut Call<'_>) -> CommandResult {
 
 /// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]
 fn zscan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = cursor(call, 2)?;
+    let cursor = parse_cursor_arg(call, 2)?;
     let key = call.key(1);
     let Some(set) = ZsetRef::read(&mut call.keys, &key)? else {
         // The options are not validated if the key does not exist.
@@ -98,19 +98,19 @@ fn zscan(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("zrandmember", -2, Group::SortedSet, zrandmember)
         .usage("key [count [WITHSCORES]]")
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .tips(&["nondeterministic_output"])
-        .about("6.2.0", "Return randomly chosen members of a sorted set."),
+        .with_docs("6.2.0", "Return randomly chosen members of a sorted set."),
     Command::new("zscan", -3, Group::SortedSet, zscan)
         .usage("key cursor [MATCH pattern] [COUNT count] [NOSCORES]")
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .tips(&["nondeterministic_output"])
-        .about("2.8.0", "Return the next batch of sorted set members and a cursor to continue from."),
+        .with_docs("2.8.0", "Return the next batch of sorted set members and a cursor to continue from."),
 ];

@@ -3,7 +3,7 @@
 use super::bounds::{LexRange, Range, ScoreRange};
 use super::store::store;
 use super::value::ZsetRef;
-use super::{begin_pairs, reply_pair};
+use super::{reply_pair, write_pairs_header};
 use crate::collections::sorted_set::{Direction, ScoredMember};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -47,7 +47,7 @@ impl<'a> Query<'a> {
             if !is_store && call.is_keyword(index, "WITHSCORES") {
                 with_scores = true;
             } else if call.is_keyword(index, "LIMIT") && index + 2 < args.len() {
-                (offset, limit) = (call.integer(index + 1)?, call.integer(index + 2)?);
+                (offset, limit) = (call.parse_integer(index + 1)?, call.parse_integer(index + 2)?);
                 index += 2;
             } else if direction.is_none() && call.is_keyword(index, "REV") {
                 direction = Some(Direction::Descending);
@@ -113,7 +113,7 @@ fn range(call: &mut Call<'_>, implied: ImpliedOptions) -> CommandResult {
     let (begin, count) = query.resolve(set);
     let members = set.iter(begin, query.direction).take(count);
     if query.with_scores {
-        begin_pairs(call.reply, count);
+        write_pairs_header(call.reply, count);
         members.for_each(|found| reply_pair(call.reply, found.member, found.score));
     } else {
         call.reply.array(count);
@@ -197,39 +197,39 @@ fn zrangestore(call: &mut Call<'_>) -> CommandResult {
     store(call, 1, members, "zrangestore")
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("zrange", -4, Group::SortedSet, zrange)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]")
-        .about("1.2.0", "Return the members in a rank, score or lexicographical range."),
+        .with_docs("1.2.0", "Return the members in a rank, score or lexicographical range."),
     Command::new("zrevrange", -4, Group::SortedSet, zrevrange)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key start stop [WITHSCORES]")
-        .about("1.2.0", "Return the members in a rank range, highest score first."),
+        .with_docs("1.2.0", "Return the members in a rank range, highest score first."),
     Command::new("zrangebyscore", -4, Group::SortedSet, zrangebyscore)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key min max [WITHSCORES] [LIMIT offset count]")
-        .about("1.0.5", "Return the members in a score range."),
+        .with_docs("1.0.5", "Return the members in a score range."),
     Command::new("zrevrangebyscore", -4, Group::SortedSet, zrevrangebyscore)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key max min [WITHSCORES] [LIMIT offset count]")
-        .about("2.2.0", "Return the members in a score range, highest score first."),
+        .with_docs("2.2.0", "Return the members in a score range, highest score first."),
     Command::new("zrangebylex", -4, Group::SortedSet, zrangebylex)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key min max [LIMIT offset count]")
-        .about("2.8.9", "Return the members in a lexicographical range; all scores must be equal."),
+        .with_docs("2.8.9", "Return the members in a lexicographical range; all scores must be equal."),
     Command::new("zrevrangebylex", -4, Group::SortedSet, zrevrangebylex)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key max min [LIMIT offset count]")
-        .about(
+        .with_docs(
             "2.8.9",
             "Return the members in a lexicographical range in descending order; all scores must be equal.",
         ),
@@ -240,5 +240,5 @@ pub(super) const TABLE: &[Command] = &[
             KeySpec::one(2, KeyFlags::RO.union(KeyFlags::ACCESS)),
         ])
         .usage("dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]")
-        .about("6.2.0", "Store a range of members in another sorted set."),
+        .with_docs("6.2.0", "Store a range of members in another sorted set."),
 ];

@@ -9,15 +9,15 @@ use crate::commands::call::{Call, CommandResult};
 
 /// ZRANK key member [WITHSCORE]
 fn zrank(call: &mut Call<'_>) -> CommandResult {
-    rank(call, Direction::Ascending)
+    reply_rank(call, Direction::Ascending)
 }
 
 /// ZREVRANK key member [WITHSCORE]
 fn zrevrank(call: &mut Call<'_>) -> CommandResult {
-    rank(call, Direction::Descending)
+    reply_rank(call, Direction::Descending)
 }
 
-fn rank(call: &mut Call<'_>, direction: Direction) -> CommandResult {
+fn reply_rank(call: &mut Call<'_>, direction: Direction) -> CommandResult {
     let with_score = match call.args.len() {
         3 => false,
         4 if call.is_keyword(3, "WITHSCORE") => true,
@@ -50,16 +50,16 @@ fn rank(call: &mut Call<'_>, direction: Direction) -> CommandResult {
 /// ZCOUNT key min max
 fn zcount(call: &mut Call<'_>) -> CommandResult {
     let range = Range::Scores(ScoreRange::parse(call.args.get(2), call.args.get(3))?);
-    count(call, range)
+    reply_count(call, range)
 }
 
 /// ZLEXCOUNT key min max
 fn zlexcount(call: &mut Call<'_>) -> CommandResult {
     let range = Range::Lex(LexRange::parse(call.args.get(2), call.args.get(3))?);
-    count(call, range)
+    reply_count(call, range)
 }
 
-fn count(call: &mut Call<'_>, range: Range<'_>) -> CommandResult {
+fn reply_count(call: &mut Call<'_>, range: Range<'_>) -> CommandResult {
     let key = call.key(1);
     let set = ZsetRef::read(&mut call.keys, &key)?;
     let count = set.map_or(0, |set| range.resolve(set, Direction::Ascending).1);
@@ -67,28 +67,28 @@ fn count(call: &mut Call<'_>, range: Range<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
-const FAST_READ: Flags = Flags::READONLY.union(Flags::FAST);
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const FAST_READ_FLAGS: Flags = Flags::READONLY.union(Flags::FAST);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("zrank", -3, Group::SortedSet, zrank)
-        .flags(FAST_READ)
-        .keys(READ)
+        .flags(FAST_READ_FLAGS)
+        .keys(READ_KEY)
         .usage("key member [WITHSCORE]")
-        .about("2.0.0", "Return a member's rank, counting from the lowest score."),
+        .with_docs("2.0.0", "Return a member's rank, counting from the lowest score."),
     Command::new("zrevrank", -3, Group::SortedSet, zrevrank)
-        .flags(FAST_READ)
-        .keys(READ)
+        .flags(FAST_READ_FLAGS)
+        .keys(READ_KEY)
         .usage("key member [WITHSCORE]")
-        .about("2.0.0", "Return a member's rank, counting from the highest score."),
+        .with_docs("2.0.0", "Return a member's rank, counting from the highest score."),
     Command::new("zcount", 4, Group::SortedSet, zcount)
-        .flags(FAST_READ)
-        .keys(READ)
+        .flags(FAST_READ_FLAGS)
+        .keys(READ_KEY)
         .usage("key min max")
-        .about("2.0.0", "Count the members in a score range."),
+        .with_docs("2.0.0", "Count the members in a score range."),
     Command::new("zlexcount", 4, Group::SortedSet, zlexcount)
-        .flags(FAST_READ)
-        .keys(READ)
+        .flags(FAST_READ_FLAGS)
+        .keys(READ_KEY)
         .usage("key min max")
-        .about("2.8.9", "Count the members in a lexicographical range; all scores must be equal."),
+        .with_docs("2.8.9", "Count the members in a lexicographical range; all scores must be equal."),
 ];

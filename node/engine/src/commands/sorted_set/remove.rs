@@ -3,7 +3,7 @@
 use super::bounds::{LexRange, Range, ScoreRange};
 use super::edit::ZsetEdit;
 use super::value::ZsetRef;
-use super::{begin_pairs, reply_pair};
+use super::{reply_pair, write_pairs_header};
 use crate::collections::sorted_set::{Direction, ScoredMember};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -72,7 +72,7 @@ fn pop(call: &mut Call<'_>, from: Direction) -> CommandResult {
         return Ok(());
     }
     if requested.is_some() {
-        begin_pairs(call.reply, count);
+        write_pairs_header(call.reply, count);
         pop_members(&mut set, length, from, count, |found| reply_pair(call.reply, found.member, found.score));
     } else {
         // Without a count, the reply is a flat pair in both RESP2 and RESP3.
@@ -166,7 +166,7 @@ pub(super) fn pop_command_name(from: Direction) -> &'static [u8] {
     if from == Direction::Ascending { b"ZPOPMIN" } else { b"ZPOPMAX" }
 }
 
-const REMOVE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))];
+const REMOVE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))];
 const POP_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 const POP_KEY: &[KeySpec] = &[KeySpec::one(1, POP_KEY_FLAGS)];
 
@@ -208,37 +208,37 @@ fn zrem(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[
     Command::new("zremrangebyrank", 4, Group::SortedSet, zremrangebyrank)
         .flags(Flags::WRITE)
-        .keys(REMOVE)
+        .keys(REMOVE_KEY)
         .usage("key start stop")
-        .about("2.0.0", "Remove the members in a rank range."),
+        .with_docs("2.0.0", "Remove the members in a rank range."),
     Command::new("zremrangebyscore", 4, Group::SortedSet, zremrangebyscore)
         .flags(Flags::WRITE)
-        .keys(REMOVE)
+        .keys(REMOVE_KEY)
         .usage("key min max")
-        .about("1.2.0", "Remove the members in a score range."),
+        .with_docs("1.2.0", "Remove the members in a score range."),
     Command::new("zremrangebylex", 4, Group::SortedSet, zremrangebylex)
         .flags(Flags::WRITE)
-        .keys(REMOVE)
+        .keys(REMOVE_KEY)
         .usage("key min max")
-        .about("2.8.9", "Remove the members in a lexicographical range; all scores must be equal."),
+        .with_docs("2.8.9", "Remove the members in a lexicographical range; all scores must be equal."),
     Command::new("zpopmin", -2, Group::SortedSet, zpopmin)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(POP_KEY)
         .usage("key [count]")
-        .about("5.0.0", "Pop the members with the lowest scores."),
+        .with_docs("5.0.0", "Pop the members with the lowest scores."),
     Command::new("zpopmax", -2, Group::SortedSet, zpopmax)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(POP_KEY)
         .usage("key [count]")
-        .about("5.0.0", "Pop the members with the highest scores."),
+        .with_docs("5.0.0", "Pop the members with the highest scores."),
     Command::new("zmpop", -4, Group::SortedSet, zmpop)
         .flags(Flags::WRITE)
-        .keys(&[KeySpec::counted(1, 1, POP_KEY_FLAGS)])
+        .keys(&[KeySpec::with_numkeys(1, 1, POP_KEY_FLAGS)])
         .usage("numkeys key [key ...] <MIN | MAX> [COUNT count]")
-        .about("7.0.0", "Pop members from the first non-empty sorted set among the given keys."),
+        .with_docs("7.0.0", "Pop members from the first non-empty sorted set among the given keys."),
     Command::new("zrem", -3, Group::SortedSet, zrem)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key member [member ...]")
-        .about("1.2.0", "Remove members from a sorted set."),
+        .with_docs("1.2.0", "Remove members from a sorted set."),
 ];

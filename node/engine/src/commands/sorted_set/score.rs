@@ -40,23 +40,23 @@ fn zcard(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
-const FAST_READ: Flags = Flags::READONLY.union(Flags::FAST);
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const FAST_READ_FLAGS: Flags = Flags::READONLY.union(Flags::FAST);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("zscore", 3, Group::SortedSet, zscore)
-        .flags(FAST_READ)
-        .keys(READ)
+        .flags(FAST_READ_FLAGS)
+        .keys(READ_KEY)
         .usage("key member")
-        .about("1.2.0", "Return a sorted set member's score."),
+        .with_docs("1.2.0", "Return a sorted set member's score."),
     Command::new("zmscore", -3, Group::SortedSet, zmscore)
-        .flags(FAST_READ)
-        .keys(READ)
+        .flags(FAST_READ_FLAGS)
+        .keys(READ_KEY)
         .usage("key member [member ...]")
-        .about("6.2.0", "Return the scores of several sorted set members."),
+        .with_docs("6.2.0", "Return the scores of several sorted set members."),
     Command::new("zcard", 2, Group::SortedSet, zcard)
-        .flags(FAST_READ)
+        .flags(FAST_READ_FLAGS)
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("1.2.0", "Count the members in a sorted set."),
+        .with_docs("1.2.0", "Count the members in a sorted set."),
 ];

@@ -24,7 +24,7 @@ pub(in crate::commands) fn store<'m>(
         call.reply.integer(0);
         return Ok(());
     }
-    let limits = ZsetLimits::of(&call.server.config);
+    let limits = ZsetLimits::from_config(&call.server.config);
     let longest = members.iter().map(|member| member.member.len()).max().unwrap_or(0);
     let count = members.len();
     let skiplist = count > limits.entries || longest > limits.value_bytes;

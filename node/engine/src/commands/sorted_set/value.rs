@@ -14,7 +14,7 @@ pub(in crate::commands) enum ZsetRef<'a> {
 impl<'a> ZsetRef<'a> {
     /// Views `collection` as a sorted set.
     #[inline]
-    pub fn of(collection: Collection<'a>) -> Option<Self> {
+    pub fn from_collection(collection: Collection<'a>) -> Option<Self> {
         match collection {
             Collection::Packed { bytes, .. } => Some(Self::Packed(bytes)),
             Collection::Object(object) => object.as_sorted_set().map(Self::Object),
@@ -27,7 +27,7 @@ impl<'a> ZsetRef<'a> {
     /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
-        Ok(keys.collection(key, ValueType::SortedSet)?.and_then(Self::of))
+        Ok(keys.collection(key, ValueType::SortedSet)?.and_then(Self::from_collection))
     }
 
     pub fn len(self) -> usize {

@@ -7,17 +7,17 @@ use crate::commands::call::Call;
 use crate::keyspace::{Collection, HashedKey, Keys, ValueType};
 use crate::resp::Reply;
 
-const INVALID_ID: CommandError =
+const INVALID_ID_ERROR: CommandError =
     CommandError::from_static("ERR Invalid stream ID specified as stream command argument");
 
 /// Parses a stream ID in any form, including `ms-*`.
 pub(super) fn parse_id(text: &[u8]) -> Result<ParsedId, CommandError> {
-    ParsedId::parse(text).ok_or(INVALID_ID)
+    ParsedId::parse(text).ok_or(INVALID_ID_ERROR)
 }
 
 /// Parses `ms-seq`, or `ms` with `missing_seq` as the sequence number.
 pub(super) fn parse_strict_id(text: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
-    parse_id(text)?.with_seq(missing_seq).ok_or(INVALID_ID)
+    parse_id(text)?.with_seq(missing_seq).ok_or(INVALID_ID_ERROR)
 }
 
 /// Like `parse_strict_id`, but also accepts `-` and `+` for the lowest and highest ID.
@@ -57,7 +57,7 @@ fn strip_exclusive_prefix(text: &[u8]) -> Option<&[u8]> {
 ///
 /// # Errors
 /// WRONGTYPE if the key holds another type.
-pub(super) fn stream<'a>(
+pub(super) fn lookup_stream<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
 ) -> Result<Option<&'a Stream>, CommandError> {
@@ -72,7 +72,7 @@ pub(super) fn stream<'a>(
 /// # Errors
 /// WRONGTYPE if the key holds another type.
 #[inline]
-pub(super) fn stream_mut<'a>(
+pub(super) fn lookup_stream_mut<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
 ) -> Result<Option<&'a mut Stream>, CommandError> {
@@ -89,34 +89,34 @@ pub(super) fn stream_mut<'a>(
 ///
 /// # Errors
 /// WRONGTYPE if the key holds another type.
-pub(super) fn log_and_group<'a>(
+pub(super) fn lookup_group<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
     group: &[u8],
 ) -> Result<Option<(&'a mut Log, &'a mut Group)>, CommandError> {
-    let Some(Stream { log, groups, .. }) = stream_mut(keys, key)? else { return Ok(None) };
+    let Some(Stream { log, groups, .. }) = lookup_stream_mut(keys, key)? else { return Ok(None) };
     Ok(groups.get_mut(group).map(|group| (log, group)))
 }
 
-/// Like `log_and_group`, but counts the lookup as a read, even though the command modifies the group.
+/// Like `lookup_group`, but counts the lookup as a read, even though the command modifies the group.
 ///
 /// # Errors
 /// WRONGTYPE if the key holds another type.
-pub(super) fn log_and_group_as_read<'a>(
+pub(super) fn lookup_group_as_read<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
     group: &[u8],
 ) -> Result<Option<(&'a mut Log, &'a mut Group)>, CommandError> {
-    if stream(keys, key)?.is_none() { Ok(None) } else { log_and_group(keys, key, group) }
+    if lookup_stream(keys, key)?.is_none() { Ok(None) } else { lookup_group(keys, key, group) }
 }
 
 /// Returns the NOGROUP error for a missing key or consumer group.
-pub(super) fn no_key_or_group(key: &[u8], group: &[u8]) -> CommandError {
+pub(super) fn no_key_or_group_error(key: &[u8], group: &[u8]) -> CommandError {
     error_from_pieces(&[b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"])
 }
 
 /// Returns the NOGROUP error for a missing consumer group.
-pub(super) fn no_group(key: &[u8], group: &[u8]) -> CommandError {
+pub(super) fn no_group_error(key: &[u8], group: &[u8]) -> CommandError {
     error_from_pieces(&[b"NOGROUP No such consumer group '", group, b"' for key name '", key, b"'"])
 }
 
@@ -161,7 +161,7 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
 
 /// Writes entries as an array and returns their count.
 pub(super) fn reply_entries<'e>(reply: &mut Reply, entries: impl Iterator<Item = Entry<'e>>) -> usize {
-    let array_start = reply.begin();
+    let array_start = reply.begin_aggregate();
     let mut count = 0;
     for entry in entries {
         reply_entry(reply, entry);
@@ -173,5 +173,5 @@ pub(super) fn reply_entries<'e>(reply: &mut Reply, entries: impl Iterator<Item =
 
 /// Parses the value of COUNT at argument `index`. A negative value is treated as 0.
 pub(super) fn parse_count(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
-    Ok(call.integer(index)?.max(0) as usize)
+    Ok(call.parse_integer(index)?.max(0) as usize)
 }

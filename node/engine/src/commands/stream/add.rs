@@ -1,26 +1,28 @@
 //! XADD.
 
-use super::access::{parse_id, reply_id, stream_mut};
-use super::idempotent::{AUTO_ID_REQUIRED, DUPLICATE_IDMP_OPTION, IdempotencyKey};
-use super::trim::{TrimOptions, TrimResult, dispose, trim};
-use super::{STORE, UPDATE, new_stream, store};
+use super::access::{lookup_stream_mut, parse_id, reply_id};
+use super::idempotent::{AUTO_ID_REQUIRED_ERROR, DUPLICATE_IDMP_OPTION_ERROR, IdempotencyKey};
+use super::trim::{TrimOptions, TrimResult, free_trimmed_entries, trim};
+use super::{STORE_FLAGS, UPDATE_KEY_FLAGS, new_stream, store};
 use crate::collections::stream::{
-    AppendError, BlockLimits, ID_TEXT_BYTES_MAX, Log, ParsedId, ReferencePolicy, Stream, StreamId, Trim,
+    AppendError, BlockLimits, ID_TEXT_BYTES_MAX, Log, ParsedId, ReferencePolicy, Stream, StreamId,
+    TrimRequest,
 };
 use crate::command_table::{CommandError, Group, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 
-const ZERO_ID: CommandError =
+const ZERO_ID_ERROR: CommandError =
     CommandError::from_static("ERR The ID specified in XADD must be greater than 0-0");
 
-const EXHAUSTED: CommandError =
+const IDS_EXHAUSTED_ERROR: CommandError =
     CommandError::from_static("ERR The stream has exhausted the last possible ID, unable to add more items");
 
-const TOO_LARGE: CommandError = CommandError::from_static("ERR Elements are too large to be stored");
+const ENTRY_TOO_LARGE_ERROR: CommandError =
+    CommandError::from_static("ERR Elements are too large to be stored");
 
-const ID_TOO_SMALL: CommandError = CommandError::from_static(
+const ID_TOO_SMALL_ERROR: CommandError = CommandError::from_static(
     "ERR The ID specified in XADD is equal or smaller than the target stream top item",
 );
 
@@ -30,7 +32,7 @@ struct XaddArgs<'a> {
     create: bool,
     /// `None` for `*`: generate the ID from the current time.
     id: Option<ParsedId>,
-    trim: Option<Trim>,
+    trim: Option<TrimRequest>,
     references: Option<ReferencePolicy>,
     /// IDMP or IDMPAUTO: if the producer has already added this entry, reply with its existing ID.
     idempotency_key: Option<IdempotencyKey<'a>>,
@@ -47,7 +49,7 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::wrong_arity(call.spec.name));
     }
     if parsed.id.and_then(|id| id.with_seq(0)) == Some(StreamId::MIN) {
-        return Err(ZERO_ID);
+        return Err(ZERO_ID_ERROR);
     }
     let key = call.key(1);
     let (now_ms, args) = (call.now.unix_ms() as u64, call.args);
@@ -58,7 +60,7 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
         .as_ref()
         .map(|idempotency_key| (idempotency_key.producer, idempotency_key.idempotent_id(fields.clone())));
     if let Some((producer, idempotent_id)) = &idempotent_id
-        && let Some(stream) = stream_mut(&mut call.keys, &key)?
+        && let Some(stream) = lookup_stream_mut(&mut call.keys, &key)?
         && let Some(producers) = &mut stream.producers
         && let Some(id) = producers.find(producer, idempotent_id, now_ms)
     {
@@ -75,14 +77,14 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
     let add = |stream: &mut Stream| {
         let id = next_id(&stream.log, parsed.id, now_ms)?;
         stream.log.append(id, fields, limits).map_err(|error| match error {
-            AppendError::IdTooSmall => ID_TOO_SMALL,
-            AppendError::TooLarge => TOO_LARGE,
+            AppendError::IdTooSmall => ID_TOO_SMALL_ERROR,
+            AppendError::TooLarge => ENTRY_TOO_LARGE_ERROR,
         })?;
         let trimmed =
             parsed.trim.map(|requested| trim(stream, &requested, parsed.references)).unwrap_or_default();
         Ok::<_, CommandError>((id, trimmed))
     };
-    let (id, trimmed) = match stream_mut(&mut call.keys, &key)? {
+    let (id, trimmed) = match lookup_stream_mut(&mut call.keys, &key)? {
         Some(stream) => add(stream)?,
         None if !parsed.create => {
             call.reply.null();
@@ -101,13 +103,13 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
     }
     replicate_added(call, &parsed, id, &trimmed);
     if let Some((producer, idempotent_id)) = idempotent_id {
-        if let Some(stream) = stream_mut(&mut call.keys, &key)? {
+        if let Some(stream) = lookup_stream_mut(&mut call.keys, &key)? {
             stream.producers.get_or_insert_default().add(producer, &idempotent_id, id);
         }
         let mut buffer = [0; ID_TEXT_BYTES_MAX];
         call.replicate(&[b"XIDMPRECORD", key.bytes, producer, &idempotent_id, id.write(&mut buffer)]);
     }
-    dispose(&mut call.keys, trimmed.detached);
+    free_trimmed_entries(&mut call.keys, trimmed.detached);
     reply_id(call.reply, id);
     Ok(())
 }
@@ -166,7 +168,7 @@ fn parse_xadd_args<'a>(call: &Call<'a>) -> Result<XaddArgs<'a>, CommandError> {
         } else if let Some(found) = IdempotencyKey::parse(call, index)? {
             index = found.args.end;
             if idempotency_key.replace(found).is_some() {
-                return Err(DUPLICATE_IDMP_OPTION);
+                return Err(DUPLICATE_IDMP_OPTION_ERROR);
             }
         } else {
             id = Some(parse_id(call.args.get(index))?);
@@ -174,7 +176,7 @@ fn parse_xadd_args<'a>(call: &Call<'a>) -> Result<XaddArgs<'a>, CommandError> {
         }
     }
     if idempotency_key.is_some() && id.is_some() && !call.keys.is_replaying() {
-        return Err(AUTO_ID_REQUIRED);
+        return Err(AUTO_ID_REQUIRED_ERROR);
     }
     let references = options.references;
     let trim = options.finish(call, false)?;
@@ -198,7 +200,7 @@ fn block_limits(call: &Call<'_>) -> BlockLimits {
 
 /// Computes the ID of a new entry. An explicit ID may be too low; `Log::append` checks that.
 fn next_id(log: &Log, requested: Option<ParsedId>, now_ms: u64) -> Result<StreamId, CommandError> {
-    let next = log.last_id.next().ok_or(EXHAUSTED)?;
+    let next = log.last_id.next().ok_or(IDS_EXHAUSTED_ERROR)?;
     Ok(match requested {
         None if now_ms > log.last_id.ms => StreamId::new(now_ms, 0),
         None => next,
@@ -208,7 +210,7 @@ fn next_id(log: &Log, requested: Option<ParsedId>, now_ms: u64) -> Result<Stream
             if next.ms == ms {
                 next
             } else {
-                return Err(ID_TOO_SMALL);
+                return Err(ID_TOO_SMALL_ERROR);
             }
         }
         Some(ParsedId::AutoSeq(ms)) => StreamId::new(ms, 0),
@@ -216,14 +218,14 @@ fn next_id(log: &Log, requested: Option<ParsedId>, now_ms: u64) -> Result<Stream
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("xadd", -5, Group::Stream, xadd)
-    .flags(STORE)
-    .keys(&[KeySpec::one(1, UPDATE).notes("Trimming can remove existing entries.")])
+    .flags(STORE_FLAGS)
+    .keys(&[KeySpec::one(1, UPDATE_KEY_FLAGS).notes("Trimming can remove existing entries.")])
     .tips(&["nondeterministic_output"])
     .usage(
         "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO pid | IDMP pid iid] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] \
              <* | id> field value [field value ...]",
     )
-    .about("5.0.0", "Append an entry to a stream, creating the stream if needed and optionally trimming it.")];
+    .with_docs("5.0.0", "Append an entry to a stream, creating the stream if needed and optionally trimming it.")];
 
 #[cfg(test)]
 mod tests {
@@ -251,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_stream_keeps_its_key_and_removed_entries_are_freed_in_steps() {
+    fn trimming_keeps_the_stream_key_and_frees_entries_incrementally() {
         let mut node = Node::standalone();
         let before = node.run("MEMORY USAGE s");
         node.expect(&[

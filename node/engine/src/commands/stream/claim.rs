@@ -1,10 +1,10 @@
 //! XCLAIM and XAUTOCLAIM.
 
 use super::access::{
-    error_from_pieces, log_and_group, log_and_group_as_read, no_key_or_group, parse_interval_start,
+    error_from_pieces, lookup_group, lookup_group_as_read, no_key_or_group_error, parse_interval_start,
     parse_strict_id, reply_entry, reply_id,
 };
-use super::replicate::{GroupChanges, Names};
+use super::replicate::{ConsumerNames, GroupChanges};
 use crate::collections::stream::{Claim, ConsumerKey, Group, PendingEntry, StreamId};
 use crate::command_table::{CommandError, Flags, Group as CommandGroup, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -25,7 +25,7 @@ const COUNT_MAX: i64 = i64::MAX / 16;
 ///
 /// # Errors
 /// Returns `message` if it is not an integer.
-fn integer(call: &Call<'_>, index: usize, message: &'static str) -> Result<i64, CommandError> {
+fn parse_integer(call: &Call<'_>, index: usize, message: &'static str) -> Result<i64, CommandError> {
     parse_i64(call.args.get(index)).ok_or(CommandError::from_static(message))
 }
 
@@ -61,12 +61,13 @@ impl Options {
                 options.just_id = true;
                 index -= 1;
             } else if has_value && call.is_keyword(value - 1, "idle") {
-                let idle_ms = integer(call, value, "ERR Invalid IDLE option argument for XCLAIM")?;
+                let idle_ms = parse_integer(call, value, "ERR Invalid IDLE option argument for XCLAIM")?;
                 options.delivered_ms = now_ms.wrapping_sub(idle_ms);
             } else if has_value && call.is_keyword(value - 1, "time") {
-                options.delivered_ms = integer(call, value, "ERR Invalid TIME option argument for XCLAIM")?;
+                options.delivered_ms =
+                    parse_integer(call, value, "ERR Invalid TIME option argument for XCLAIM")?;
             } else if has_value && call.is_keyword(value - 1, "retrycount") {
-                let count = integer(call, value, "ERR Invalid RETRYCOUNT option argument for XCLAIM")?;
+                let count = parse_integer(call, value, "ERR Invalid RETRYCOUNT option argument for XCLAIM")?;
                 options.deliveries = u64::try_from(count).ok();
             } else if has_value && call.is_keyword(value - 1, "lastid") {
                 options.last_id = parse_strict_id(call.args.get(value), 0)?;
@@ -108,13 +109,13 @@ fn record_changes(call: &mut Call<'_>, key: &HashedKey<'_>, changes: u64, is_new
 /// [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]
 fn xclaim(call: &mut Call<'_>) -> CommandResult {
     let (key, args, now_ms) = (call.key(1), call.args, call.now.unix_ms());
-    let no_group = || no_key_or_group(key.bytes, args.get(2));
-    log_and_group_as_read(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
-    let min_idle_ms = integer(call, 4, "ERR Invalid min-idle-time argument for XCLAIM")?;
+    let no_group = || no_key_or_group_error(key.bytes, args.get(2));
+    lookup_group_as_read(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
+    let min_idle_ms = parse_integer(call, 4, "ERR Invalid min-idle-time argument for XCLAIM")?;
     let ids: Vec<StreamId> = args.iter_from(5).map_while(|text| parse_strict_id(text, 0).ok()).collect();
     let options = Options::parse(call, 5 + ids.len())?;
 
-    let (log, group) = log_and_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
+    let (log, group) = lookup_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
     let (consumer, is_new) = find_or_create_consumer(group, args.get(3), now_ms);
     let mut changes = GroupChanges::begin(call.is_replicated, group, is_new);
     group.last_id = group.last_id.max(options.last_id);
@@ -125,7 +126,7 @@ fn xclaim(call: &mut Call<'_>) -> CommandResult {
         keep_delivery_count: options.just_id,
     };
     let reply = &mut *call.reply;
-    let array_start = reply.begin();
+    let array_start = reply.begin_aggregate();
     let (mut claimed, mut dropped) = (0, 0);
     for id in ids {
         let Some(entry) = log.range(id, id).next() else {
@@ -153,20 +154,20 @@ fn xclaim(call: &mut Call<'_>) -> CommandResult {
     }
     reply.end_array(array_start, claimed);
     changes.end(group);
-    changes.replicate(call, Names { key: key.bytes, group: args.get(2), consumer: args.get(3) });
+    changes.replicate(call, ConsumerNames { key: key.bytes, group: args.get(2), consumer: args.get(3) });
     record_changes(call, &key, claimed as u64 + dropped, is_new);
     Ok(())
 }
 
 /// XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]
 fn xautoclaim(call: &mut Call<'_>) -> CommandResult {
-    let min_idle_ms = integer(call, 4, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
+    let min_idle_ms = parse_integer(call, 4, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
     let mut next = Some(parse_interval_start(call.args.get(5))?);
     let (mut count, mut just_id) = (COUNT_DEFAULT, false);
     let mut index = 6;
     while index < call.args.len() {
         if index + 1 < call.args.len() && call.is_keyword(index, "count") {
-            let number = call.integer(index + 1).ok().filter(|number| (1..=COUNT_MAX).contains(number));
+            let number = call.parse_integer(index + 1).ok().filter(|number| (1..=COUNT_MAX).contains(number));
             count = number.ok_or(CommandError::from_static("ERR COUNT must be > 0"))? as usize;
             index += 2;
         } else if call.is_keyword(index, "justid") {
@@ -177,8 +178,8 @@ fn xautoclaim(call: &mut Call<'_>) -> CommandResult {
         }
     }
     let (key, args, now_ms) = (call.key(1), call.args, call.now.unix_ms());
-    let (log, group) = log_and_group_as_read(&mut call.keys, &key, args.get(2))?
-        .ok_or_else(|| no_key_or_group(key.bytes, args.get(2)))?;
+    let (log, group) = lookup_group_as_read(&mut call.keys, &key, args.get(2))?
+        .ok_or_else(|| no_key_or_group_error(key.bytes, args.get(2)))?;
     let (consumer, is_new) = find_or_create_consumer(group, args.get(3), now_ms);
     let mut changes = GroupChanges::begin(call.is_replicated, group, is_new);
     let claim = Claim { consumer, delivered_ms: now_ms, deliveries: None, keep_delivery_count: just_id };
@@ -211,7 +212,7 @@ fn xautoclaim(call: &mut Call<'_>) -> CommandResult {
         claimed.iter().flat_map(|id| log.range(*id, *id)).for_each(|entry| reply_entry(call.reply, entry));
     }
     reply_ids(call.reply, &deleted);
-    changes.replicate(call, Names { key: key.bytes, group: args.get(2), consumer: args.get(3) });
+    changes.replicate(call, ConsumerNames { key: key.bytes, group: args.get(2), consumer: args.get(3) });
     record_changes(call, &key, (claimed.len() + deleted.len()) as u64, is_new);
     Ok(())
 }
@@ -239,8 +240,8 @@ pub(super) const TABLE: &[Command] = &[
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME \
              unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         )
-        .about("5.0.0", "Transfer ownership of pending entries to a consumer."),
+        .with_docs("5.0.0", "Transfer ownership of pending entries to a consumer."),
     claim_command("xautoclaim", xautoclaim, &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key group consumer min-idle-time start [COUNT count] [JUSTID]")
-        .about("6.2.0", "Scan pending entries from a start ID and transfer the idle ones to a consumer."),
+        .with_docs("6.2.0", "Scan pending entries from a start ID and transfer the idle ones to a consumer."),
 ];

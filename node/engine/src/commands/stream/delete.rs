@@ -1,6 +1,6 @@
 //! XDEL.
 
-use super::access::{parse_strict_id, stream_mut};
+use super::access::{lookup_stream_mut, parse_strict_id};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -10,7 +10,7 @@ use crate::config::EventClass;
 fn xdel(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let args = call.args;
-    let Some(stream) = stream_mut(&mut call.keys, &key)? else {
+    let Some(stream) = lookup_stream_mut(&mut call.keys, &key)? else {
         call.reply.integer(0);
         return Ok(());
     };
@@ -34,4 +34,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("xdel", -3, Group::Stream, x
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
     .usage("key id [id ...]")
-    .about("5.0.0", "Delete stream entries by ID and return how many existed.")];
+    .with_docs("5.0.0", "Delete stream entries by ID and return how many existed.")];

@@ -1,7 +1,8 @@
 //! XGROUP and XACK.
 
 use super::access::{
-    error_from_pieces, log_and_group_as_read, no_group, parse_id_or_min_max, parse_strict_id, stream_mut,
+    error_from_pieces, lookup_group_as_read, lookup_stream_mut, no_group_error, parse_id_or_min_max,
+    parse_strict_id,
 };
 use super::{new_stream, store};
 use crate::collections::Object;
@@ -33,7 +34,7 @@ impl Options {
                 options.create_stream = true;
                 index += 1;
             } else if index + 1 < call.args.len() && call.is_keyword(index, "entriesread") {
-                options.entries_read = match call.integer(index + 1)? {
+                options.entries_read = match call.parse_integer(index + 1)? {
                     -1 => None,
                     count => Some(u64::try_from(count).map_err(|_| {
                         CommandError::from_static("ERR value for ENTRIESREAD must be positive or -1")
@@ -41,7 +42,7 @@ impl Options {
                 };
                 index += 2;
             } else {
-                return Err(unknown_subcommand(call));
+                return Err(unknown_subcommand_error(call));
             }
         }
         Ok(options)
@@ -49,7 +50,7 @@ impl Options {
 }
 
 /// Returns the error for a subcommand that was given unrecognized arguments.
-pub(super) fn unknown_subcommand(call: &Call<'_>) -> CommandError {
+pub(super) fn unknown_subcommand_error(call: &Call<'_>) -> CommandError {
     let container = call.spec.name.split('|').next().unwrap_or_default().to_ascii_uppercase();
     let name = call.args.get(1);
     error_from_pieces(&[
@@ -61,7 +62,7 @@ pub(super) fn unknown_subcommand(call: &Call<'_>) -> CommandError {
     ])
 }
 
-const NO_KEY: CommandError = CommandError::from_static(
+const NO_KEY_ERROR: CommandError = CommandError::from_static(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option \
      to create an empty stream automatically.",
 );
@@ -72,12 +73,12 @@ fn create(call: &mut Call<'_>) -> CommandResult {
     let is_too_long = call.args.len() > CREATE_ARGS_MAX;
     let key = call.key(2);
     let (name, text) = (call.args.get(3), call.args.get(4));
-    let found = stream_mut(&mut call.keys, &key)?;
+    let found = lookup_stream_mut(&mut call.keys, &key)?;
     if found.is_none() && !options.create_stream {
-        return Err(NO_KEY);
+        return Err(NO_KEY_ERROR);
     }
     if is_too_long {
-        return Err(unknown_subcommand(call));
+        return Err(unknown_subcommand_error(call));
     }
     let last_id = match text {
         b"$" => found.as_ref().map_or(StreamId::MIN, |stream| stream.log.last_id),
@@ -107,7 +108,7 @@ fn setid(call: &mut Call<'_>) -> CommandResult {
     let options = Options::parse(call, false)?;
     let key = call.key(2);
     let text = call.args.get(4);
-    let too_long = (call.args.len() > SETID_ARGS_MAX).then(|| unknown_subcommand(call));
+    let too_long = (call.args.len() > SETID_ARGS_MAX).then(|| unknown_subcommand_error(call));
     with_group(call, |log_last_id, group| {
         too_long.map_or(Ok(()), Err)?;
         group.last_id = match text {
@@ -132,10 +133,10 @@ fn with_group<T>(
 ) -> Result<T, CommandError> {
     let key = call.key(2);
     let name = call.args.get(3);
-    let Stream { log, groups, .. } = stream_mut(&mut call.keys, &key)?.ok_or(NO_KEY)?;
+    let Stream { log, groups, .. } = lookup_stream_mut(&mut call.keys, &key)?.ok_or(NO_KEY_ERROR)?;
     match groups.get_mut(name) {
         Some(group) => change(log.last_id, group),
-        None => Err(no_group(key.bytes, name)),
+        None => Err(no_group_error(key.bytes, name)),
     }
 }
 
@@ -143,13 +144,13 @@ fn with_group<T>(
 fn destroy(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(2);
     let name = call.args.get(3);
-    let removed = stream_mut(&mut call.keys, &key)?.ok_or(NO_KEY)?.groups.remove(name);
+    let removed = lookup_stream_mut(&mut call.keys, &key)?.ok_or(NO_KEY_ERROR)?.groups.remove(name);
     call.reply.integer(i64::from(removed.is_some()));
     if let Some(group) = removed {
         call.keys.dispose(Object::Stream(Box::new(Stream::from_group(group))));
         call.record_change_without_signal(EventClass::STREAM, "xgroup-destroy", &key);
         // Wake the clients blocked on this group, so that they get an error.
-        call.server.blocking.touch(call.keys.db, &key);
+        call.server.blocking.signal_key_ready(call.keys.db, &key);
     }
     Ok(())
 }
@@ -190,7 +191,7 @@ fn delconsumer(call: &mut Call<'_>) -> CommandResult {
 fn xack(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let args = call.args;
-    let Some((_, group)) = log_and_group_as_read(&mut call.keys, &key, args.get(2))? else {
+    let Some((_, group)) = lookup_group_as_read(&mut call.keys, &key, args.get(2))? else {
         call.reply.integer(0);
         return Ok(());
     };
@@ -217,38 +218,38 @@ const fn subcommand(
     Command::new(name, arity, CommandGroup::Stream, handler).flags(Flags::WRITE.union(flags)).keys(keys)
 }
 
-const INSERT: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::INSERT))];
-const DELETE: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::DELETE))];
-const UPDATE: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::UPDATE))];
-const NONE: Flags = Flags::empty();
+const INSERT_KEY: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::INSERT))];
+const DELETE_KEY: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::DELETE))];
+const UPDATE_KEY: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::UPDATE))];
+const NO_FLAGS: Flags = Flags::empty();
 
 pub(super) const TABLE: &[Command] = &[
     Command::container(
         "xgroup",
         CommandGroup::Stream,
         &[
-            subcommand("xgroup|create", -5, create, Flags::DENYOOM, INSERT)
+            subcommand("xgroup|create", -5, create, Flags::DENYOOM, INSERT_KEY)
                 .usage("key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]")
-                .about("5.0.0", "Create a consumer group that starts reading after the given ID."),
-            subcommand("xgroup|createconsumer", 5, createconsumer, Flags::DENYOOM, INSERT)
+                .with_docs("5.0.0", "Create a consumer group that starts reading after the given ID."),
+            subcommand("xgroup|createconsumer", 5, createconsumer, Flags::DENYOOM, INSERT_KEY)
                 .usage("key group consumer")
-                .about("6.2.0", "Add a consumer to a group."),
-            subcommand("xgroup|delconsumer", 5, delconsumer, NONE, DELETE)
+                .with_docs("6.2.0", "Add a consumer to a group."),
+            subcommand("xgroup|delconsumer", 5, delconsumer, NO_FLAGS, DELETE_KEY)
                 .usage("key group consumer")
-                .about("5.0.0", "Remove a consumer from a group and discard its pending entries."),
-            subcommand("xgroup|destroy", 4, destroy, NONE, DELETE)
+                .with_docs("5.0.0", "Remove a consumer from a group and discard its pending entries."),
+            subcommand("xgroup|destroy", 4, destroy, NO_FLAGS, DELETE_KEY)
                 .usage("key group")
-                .about("5.0.0", "Delete a consumer group."),
+                .with_docs("5.0.0", "Delete a consumer group."),
             help::row("xgroup|help", CommandGroup::Stream, "5.0.0"),
-            subcommand("xgroup|setid", -5, setid, NONE, UPDATE)
+            subcommand("xgroup|setid", -5, setid, NO_FLAGS, UPDATE_KEY)
                 .usage("key group <id | $> [ENTRIESREAD entries-read]")
-                .about("5.0.0", "Set the ID after which a consumer group continues reading."),
+                .with_docs("5.0.0", "Set the ID after which a consumer group continues reading."),
         ],
     )
-    .about("5.0.0", "Manage the consumer groups of a stream."),
+    .with_docs("5.0.0", "Manage the consumer groups of a stream."),
     Command::new("xack", -4, CommandGroup::Stream, xack)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key group id [id ...]")
-        .about("5.0.0", "Acknowledge entries and return how many were pending."),
+        .with_docs("5.0.0", "Acknowledge entries and return how many were pending."),
 ];

@@ -5,25 +5,25 @@ use std::ops::Range;
 
 use twox_hash::XxHash3_128;
 
-use super::access::{parse_strict_id, stream, stream_mut};
-use super::{STORE, UPDATE};
+use super::access::{lookup_stream, lookup_stream_mut, parse_strict_id};
+use super::{STORE_FLAGS, UPDATE_KEY_FLAGS};
 use crate::collections::stream::{Producers, Retention, StreamId};
 use crate::command_table::{CommandError, Flags, Group, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 
 const DURATION_MAX_S: i64 = 86_400;
-const IDS_MAX: i64 = 10_000;
+const IDEMPOTENT_IDS_MAX: i64 = 10_000;
 
-const INVALID_DURATION: CommandError =
+const INVALID_DURATION_ERROR: CommandError =
     CommandError::from_static("ERR IDMP-DURATION must be between 1 and 86400 seconds");
-const INVALID_SIZE: CommandError =
+const INVALID_MAXSIZE_ERROR: CommandError =
     CommandError::from_static("ERR IDMP-MAXSIZE must be between 1 and 10000 entries");
-pub(super) const AUTO_ID_REQUIRED: CommandError =
+pub(super) const AUTO_ID_REQUIRED_ERROR: CommandError =
     CommandError::from_static("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
-pub(super) const DUPLICATE_IDMP_OPTION: CommandError =
+pub(super) const DUPLICATE_IDMP_OPTION_ERROR: CommandError =
     CommandError::from_static("ERR syntax error, IDMP/IDMPAUTO specified multiple times");
-const IID_CONFLICT: CommandError =
+const IID_CONFLICT_ERROR: CommandError =
     CommandError::from_static("ERR IID already exists for this producer with a different stream ID");
 
 /// The producer ID and idempotent ID that identify an entry for deduplication.
@@ -80,22 +80,22 @@ impl<'a> IdempotencyKey<'a> {
 /// XCFGSET key [IDMP-DURATION duration] [IDMP-MAXSIZE maxsize]
 fn xcfgset(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    lookup_stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     let (mut duration_s, mut ids_max) = (None, None);
     for index in (2..call.args.len()).step_by(2) {
         let has_value = index + 1 < call.args.len();
         if has_value && call.is_keyword(index, "idmp-duration") {
-            let value = call.integer(index + 1)?;
+            let value = call.parse_integer(index + 1)?;
             if !(1..=DURATION_MAX_S).contains(&value) {
-                return Err(INVALID_DURATION);
+                return Err(INVALID_DURATION_ERROR);
             }
             if duration_s.replace(value as u64).is_some() {
                 return Err(CommandError::from_static("ERR IDMP-DURATION specified multiple times"));
             }
         } else if has_value && call.is_keyword(index, "idmp-maxsize") {
-            let value = call.integer(index + 1)?;
-            if !(1..=IDS_MAX).contains(&value) {
-                return Err(INVALID_SIZE);
+            let value = call.parse_integer(index + 1)?;
+            if !(1..=IDEMPOTENT_IDS_MAX).contains(&value) {
+                return Err(INVALID_MAXSIZE_ERROR);
             }
             if ids_max.replace(value as usize).is_some() {
                 return Err(CommandError::from_static("ERR IDMP-MAXSIZE specified multiple times"));
@@ -107,7 +107,7 @@ fn xcfgset(call: &mut Call<'_>) -> CommandResult {
     if duration_s.is_none() && ids_max.is_none() {
         return Err(CommandError::from_static("ERR At least one parameter must be specified"));
     }
-    let stream = stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    let stream = lookup_stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     let producers = stream.producers.get_or_insert_default();
     let Retention { duration_s: old_duration_s, ids_max: old_ids_max } = producers.retention;
     producers.set_retention(Retention {
@@ -131,14 +131,14 @@ fn xidmprecord(call: &mut Call<'_>) -> CommandResult {
     if idempotent_id.is_empty() {
         return Err(CommandError::from_static("ERR idempotent ID must be non-empty"));
     }
-    let stream = stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    let stream = lookup_stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     // When replayed from the AOF or another node, the entry may have been deleted since.
     if !stream.log.contains(id) && !is_replay {
         return Err(CommandError::from_static("ERR No such message in stream"));
     }
     let producers: &mut Producers = stream.producers.get_or_insert_default();
     match producers.find(producer, idempotent_id, id.ms) {
-        Some(existing) if existing != id => return Err(IID_CONFLICT),
+        Some(existing) if existing != id => return Err(IID_CONFLICT_ERROR),
         Some(StreamId { .. }) => {}
         None => {
             producers.add(producer, idempotent_id, id);
@@ -160,17 +160,17 @@ pub(super) fn replicate_by_name(call: &mut Call<'_>, name: &[u8]) {
 pub(super) const TABLE: &[Command] = &[
     Command::new("xcfgset", -2, Group::Stream, xcfgset)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, UPDATE)])
+        .keys(&[KeySpec::one(1, UPDATE_KEY_FLAGS)])
         .usage("key [IDMP-DURATION idmp-duration] [IDMP-MAXSIZE idmp-maxsize]")
-        .about(
+        .with_docs(
             "8.6.0",
             "Set how long a stream remembers its producers' idempotent IDs, and how many it keeps.",
         ),
     Command::new("xidmprecord", 5, Group::Stream, xidmprecord)
-        .flags(STORE)
-        .keys(&[KeySpec::one(1, UPDATE)])
+        .flags(STORE_FLAGS)
+        .keys(&[KeySpec::one(1, UPDATE_KEY_FLAGS)])
         .usage("key pid iid stream-id")
-        .about("8.6.2", "Record an entry's producer ID and idempotent ID; used for replication."),
+        .with_docs("8.6.2", "Record an entry's producer ID and idempotent ID; used for replication."),
 ];
 
 #[cfg(test)]

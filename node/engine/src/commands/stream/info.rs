@@ -1,7 +1,7 @@
 //! XINFO.
 
-use super::access::{no_group, parse_count, reply_entries, reply_entry, reply_id, stream};
-use super::group::unknown_subcommand;
+use super::access::{lookup_stream, no_group_error, parse_count, reply_entries, reply_entry, reply_id};
+use super::group::unknown_subcommand_error;
 use crate::collections::stream::{Consumer, Entry, Group, Log, Producers, Retention, Stream, StreamId};
 use crate::command_table::{CommandError, Flags, Group as CommandGroup, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -15,9 +15,9 @@ const FULL_COUNT_DEFAULT: usize = 10;
 /// XINFO STREAM key [FULL [COUNT count]]
 fn stream_info(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(2);
-    stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    lookup_stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     let (limit, now_ms) = (parse_full_limit(call)?, call.now.unix_ms());
-    let stream = stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    let stream = lookup_stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     let reply = &mut *call.reply;
     match limit {
         None => {
@@ -42,15 +42,15 @@ fn parse_full_limit(call: &Call<'_>) -> Result<Option<usize>, CommandError> {
         return Ok(None);
     }
     if !call.is_keyword(3, "full") || !(count == 4 || count == 6) {
-        return Err(unknown_subcommand(call));
+        return Err(unknown_subcommand_error(call));
     }
     if count == 4 {
         return Ok(Some(FULL_COUNT_DEFAULT));
     }
     if !call.is_keyword(4, "count") {
-        return Err(unknown_subcommand(call));
+        return Err(unknown_subcommand_error(call));
     }
-    let limit = call.integer(5)?;
+    let limit = call.parse_integer(5)?;
     Ok(Some(match limit {
         ..0 => FULL_COUNT_DEFAULT,
         0 => usize::MAX,
@@ -173,7 +173,7 @@ fn reply_full_consumer(reply: &mut Reply, group: &Group, consumer: &Consumer, li
 /// XINFO GROUPS key
 fn groups(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(2);
-    let Stream { log, groups, .. } = stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    let Stream { log, groups, .. } = lookup_stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     let reply = &mut *call.reply;
     reply.array(groups.len());
     for (name, group) in groups.iter() {
@@ -192,8 +192,8 @@ fn groups(call: &mut Call<'_>) -> CommandResult {
 /// XINFO CONSUMERS key group
 fn consumers(call: &mut Call<'_>) -> CommandResult {
     let (key, name, now_ms) = (call.key(2), call.args.get(3), call.now.unix_ms());
-    let Stream { groups, .. } = stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
-    let group = groups.get(name).ok_or_else(|| no_group(key.bytes, name))?;
+    let Stream { groups, .. } = lookup_stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    let group = groups.get(name).ok_or_else(|| no_group_error(key.bytes, name))?;
     let reply = &mut *call.reply;
     reply.array(group.consumers().len());
     for consumer in group.consumers() {
@@ -224,14 +224,14 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         subcommand("xinfo|consumers", 4, consumers)
             .tips(&["nondeterministic_output"])
             .usage("key group")
-            .about("5.0.0", "List the consumers in a consumer group."),
+            .with_docs("5.0.0", "List the consumers in a consumer group."),
         subcommand("xinfo|groups", 3, groups)
             .usage("key")
-            .about("5.0.0", "List the consumer groups of a stream."),
+            .with_docs("5.0.0", "List the consumer groups of a stream."),
         help::row("xinfo|help", CommandGroup::Stream, "5.0.0"),
         subcommand("xinfo|stream", -3, stream_info)
             .usage("key [FULL [COUNT count]]")
-            .about("5.0.0", "Describe a stream; FULL includes its entries and consumer groups."),
+            .with_docs("5.0.0", "Describe a stream; FULL includes its entries and consumer groups."),
     ],
 )
-.about("5.0.0", "Inspect streams, consumer groups and consumers.")];
+.with_docs("5.0.0", "Inspect streams, consumer groups and consumers.")];

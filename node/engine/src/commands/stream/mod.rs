@@ -45,8 +45,8 @@ fn new_stream(call: &Call<'_>) -> Box<Stream> {
 /// client command can do.
 pub(super) fn set_consumer_times(call: &mut Call<'_>) -> CommandResult {
     let (key, args) = (call.key(3), call.args);
-    let (seen_ms, active_ms) = (call.integer(6)?, call.integer(7)?);
-    if let Some((_, group)) = access::log_and_group(&mut call.keys, &key, args.get(4))?
+    let (seen_ms, active_ms) = (call.parse_integer(6)?, call.parse_integer(7)?);
+    if let Some((_, group)) = access::lookup_group(&mut call.keys, &key, args.get(4))?
         && let Some(consumer) = group.find_consumer(args.get(5))
     {
         let consumer = group.consumer_mut(consumer);
@@ -55,8 +55,8 @@ pub(super) fn set_consumer_times(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const STORE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
-const UPDATE: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
+const STORE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
+const UPDATE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
 
 /// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[

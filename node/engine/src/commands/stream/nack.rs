@@ -2,15 +2,16 @@
 
 use std::ops::Range;
 
-use super::access::{error_from_pieces, log_and_group, no_key_or_group, parse_strict_id};
+use super::access::{error_from_pieces, lookup_group, no_key_or_group_error, parse_strict_id};
 use super::idempotent::replicate_by_name;
 use crate::collections::stream::DELIVERIES_MAX;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 
-const NOT_POSITIVE: CommandError = CommandError::from_static("ERR numids must be a positive integer");
-const WRONG_COUNT: CommandError = CommandError::from_static("ERR number of IDs doesn't match numids");
+const INVALID_NUMIDS_ERROR: CommandError = CommandError::from_static("ERR numids must be a positive integer");
+const NUMIDS_MISMATCH_ERROR: CommandError =
+    CommandError::from_static("ERR number of IDs doesn't match numids");
 
 /// The kind of failure, which determines the entry's new delivery count.
 #[derive(Clone, Copy)]
@@ -33,7 +34,7 @@ impl Mode {
     }
 
     /// Returns the entry's new delivery count.
-    fn deliveries(self, previous: u64) -> u64 {
+    fn new_delivery_count(self, previous: u64) -> u64 {
         match self {
             Self::Silent => previous.saturating_sub(1),
             Self::Fail => previous,
@@ -59,16 +60,16 @@ impl Options {
         while index < call.args.len() {
             let has_value = index + 1 < call.args.len();
             if has_value && call.is_keyword(index, "ids") {
-                let count = call.integer(index + 1).ok().and_then(|count| i32::try_from(count).ok());
-                let count = count.filter(|count| *count > 0).ok_or(NOT_POSITIVE)? as usize;
+                let count = call.parse_integer(index + 1).ok().and_then(|count| i32::try_from(count).ok());
+                let count = count.filter(|count| *count > 0).ok_or(INVALID_NUMIDS_ERROR)? as usize;
                 let end = index + 2 + count;
                 if end > call.args.len() {
-                    return Err(WRONG_COUNT);
+                    return Err(NUMIDS_MISMATCH_ERROR);
                 }
                 options.ids = index + 2..end;
                 index = end;
             } else if has_value && call.is_keyword(index, "retrycount") {
-                let count = u64::try_from(call.integer(index + 1)?);
+                let count = u64::try_from(call.parse_integer(index + 1)?);
                 let count = count
                     .map_err(|_| CommandError::from_static("ERR Invalid RETRYCOUNT value, must be >= 0"))?;
                 options.deliveries = Some(count);
@@ -94,12 +95,12 @@ impl Options {
 /// XNACK key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]
 fn xnack(call: &mut Call<'_>) -> CommandResult {
     let (key, args) = (call.key(1), call.args);
-    let no_group = || no_key_or_group(key.bytes, args.get(2));
-    log_and_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
+    let no_group = || no_key_or_group_error(key.bytes, args.get(2));
+    lookup_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
     let mode = Mode::parse(args.get(3))?;
     let options = Options::parse(call, 4)?;
     let ids = options.ids.map(|index| parse_strict_id(args.get(index), 0)).collect::<Result<Vec<_>, _>>()?;
-    let (log, group) = log_and_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
+    let (log, group) = lookup_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
     let mut released = 0;
     for id in ids {
         let pending = group.pending(id);
@@ -107,14 +108,14 @@ fn xnack(call: &mut Call<'_>) -> CommandResult {
             continue;
         }
         let previous = pending.map_or(0, |pending| pending.deliveries);
-        group.release(id, options.deliveries.unwrap_or_else(|| mode.deliveries(previous)));
+        group.release(id, options.deliveries.unwrap_or_else(|| mode.new_delivery_count(previous)));
         released += 1;
     }
     if released > 0 {
         call.dirty += released;
         replicate_by_name(call, b"XNACK");
         // Wake clients blocked with CLAIM: released entries can be claimed immediately.
-        call.server.blocking.touch(call.keys.db, &key);
+        call.server.blocking.signal_key_ready(call.keys.db, &key);
     }
     call.reply.integer(released as i64);
     Ok(())
@@ -124,14 +125,14 @@ pub(super) const TABLE: &[Command] = &[Command::new("xnack", -7, Group::Stream, 
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
     .usage("key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]")
-    .about("8.8.0", "Release pending entries so that any consumer in the group can claim them.")];
+    .with_docs("8.8.0", "Release pending entries so that any consumer in the group can claim them.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::{Node, TestServer};
 
     #[test]
-    fn released_entries_are_claimed_first_regardless_of_min_idle_time() {
+    fn nacked_entries_are_claimed_first_regardless_of_min_idle_time() {
         let mut node = Node::standalone();
         for line in ["XADD s 1-0 a b", "XADD s 2-0 a b", "XADD s 3-0 a b", "XGROUP CREATE s g 0"] {
             node.run(line);
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn blocked_claim_receives_entries_that_become_idle_or_are_released() {
+    fn blocked_xreadgroup_claim_receives_idle_or_nacked_entries() {
         let mut host = TestServer::standalone();
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(
@@ -163,19 +164,19 @@ mod tests {
             "XADD s 1-0 a b\nXADD s 2-0 a b\nXGROUP CREATE s g 0\nXREADGROUP GROUP g c STREAMS s >",
         );
         assert_eq!(host.run(&mut other, "XREADGROUP GROUP g d BLOCK 0 CLAIM 50 STREAMS s >"), "");
-        assert!(host.wait_for(&mut other).contains("1-0"));
+        assert!(host.wait_for_output(&mut other).contains("1-0"));
         assert_eq!(host.run(&mut other, "XREADGROUP GROUP g d BLOCK 0 CLAIM 100000 STREAMS s >"), "");
         assert_eq!(host.run(&mut one, "XNACK s g FAIL IDS 1 2-0"), ":1\r\n");
         assert!(other.received().contains("2-0"));
     }
 
     #[test]
-    fn blocked_claim_receives_entries_delivered_to_another_consumer_later() {
+    fn blocked_xreadgroup_claim_receives_entries_that_become_pending_later() {
         let mut host = TestServer::standalone();
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(&mut one, "XADD s 1-0 a b\nXGROUP CREATE s g $");
         assert_eq!(host.run(&mut other, "XREADGROUP GROUP g d BLOCK 0 CLAIM 200 STREAMS s >"), "");
         host.run(&mut one, "XCLAIM s g c 0 1-0 FORCE");
-        assert!(host.wait_for(&mut other).contains("1-0"));
+        assert!(host.wait_for_output(&mut other).contains("1-0"));
     }
 }

@@ -1,7 +1,7 @@
 //! XPENDING.
 
 use super::access::{
-    no_key_or_group, parse_count, parse_interval_end, parse_interval_start, reply_id, stream,
+    lookup_stream, no_key_or_group_error, parse_count, parse_interval_end, parse_interval_start, reply_id,
 };
 use crate::collections::stream::{Group, PendingEntry, StreamId};
 use crate::command_table::{CommandError, Flags, Group as CommandGroup, KeyFlags, KeySpec};
@@ -24,7 +24,7 @@ impl<'a> Query<'a> {
         let args = call.args;
         let (mut first, mut idle_ms) = (3, 0);
         if call.is_keyword(3, "idle") {
-            idle_ms = call.integer(4)?;
+            idle_ms = call.parse_integer(4)?;
             if args.len() < 8 {
                 return Err(CommandError::SYNTAX);
             }
@@ -44,9 +44,10 @@ fn xpending(call: &mut Call<'_>) -> CommandResult {
     }
     let query = if call.args.len() == 3 { None } else { Some(Query::parse(call)?) };
     let (key, name) = (call.key(1), call.args.get(2));
-    let found = stream(&mut call.keys, &key)?;
-    let group =
-        found.and_then(|stream| stream.groups.get(name)).ok_or_else(|| no_key_or_group(key.bytes, name))?;
+    let found = lookup_stream(&mut call.keys, &key)?;
+    let group = found
+        .and_then(|stream| stream.groups.get(name))
+        .ok_or_else(|| no_key_or_group_error(key.bytes, name))?;
     match query {
         None => reply_summary(call.reply, group),
         Some(query) => reply_pending_entries(call.reply, group, &query, call.now.unix_ms()),
@@ -68,7 +69,7 @@ fn reply_summary(reply: &mut Reply, group: &Group) {
     };
     reply_id(reply, first);
     reply_id(reply, ids.next_back().unwrap_or(first));
-    let array_start = reply.begin();
+    let array_start = reply.begin_aggregate();
     let mut count = 0;
     for consumer in group.consumers().filter(|consumer| consumer.pending_count() > 0) {
         reply.array(2);
@@ -83,7 +84,7 @@ fn reply_summary(reply: &mut Reply, group: &Group) {
 fn reply_pending_entries(reply: &mut Reply, group: &Group, query: &Query<'_>, now_ms: i64) {
     let Query { idle_ms, start, end, count, consumer } = *query;
     let is_idle = |pending: &PendingEntry| pending.is_idle(now_ms, idle_ms);
-    let array_start = reply.begin();
+    let array_start = reply.begin_aggregate();
     let mut written = 0;
     let mut write = |id: StreamId, pending: &PendingEntry| {
         reply.array(4);
@@ -126,4 +127,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("xpending", -3, CommandGroup
     .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
     .tips(&["nondeterministic_output"])
     .usage("key group [[IDLE min-idle-time] start end count [consumer]]")
-    .about("5.0.0", "List a consumer group's delivered but unacknowledged entries.")];
+    .with_docs("5.0.0", "List a consumer group's delivered but unacknowledged entries.")];

@@ -1,21 +1,21 @@
 //! XRANGE, XREVRANGE and XLEN.
 
-use super::access::{parse_count, parse_interval_end, parse_interval_start, reply_entries, stream};
+use super::access::{lookup_stream, parse_count, parse_interval_end, parse_interval_start, reply_entries};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 
 /// XRANGE key start end [COUNT count]
 fn xrange(call: &mut Call<'_>) -> CommandResult {
-    range(call, false)
+    reply_range(call, false)
 }
 
 /// XREVRANGE key end start [COUNT count]
 fn xrevrange(call: &mut Call<'_>) -> CommandResult {
-    range(call, true)
+    reply_range(call, true)
 }
 
-fn range(call: &mut Call<'_>, backward: bool) -> CommandResult {
+fn reply_range(call: &mut Call<'_>, backward: bool) -> CommandResult {
     let (start, end) = if backward { (3, 2) } else { (2, 3) };
     let (start, end) = (parse_interval_start(call.args.get(start))?, parse_interval_end(call.args.get(end))?);
     let mut count = usize::MAX;
@@ -28,7 +28,7 @@ fn range(call: &mut Call<'_>, backward: bool) -> CommandResult {
         index += 2;
     }
     let key = call.key(1);
-    let Some(stream) = stream(&mut call.keys, &key)? else {
+    let Some(stream) = lookup_stream(&mut call.keys, &key)? else {
         call.reply.array(0);
         return Ok(());
     };
@@ -47,7 +47,7 @@ const KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))]
 /// XLEN key
 fn xlen(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let length = stream(&mut call.keys, &key)?.map_or(0, |stream| stream.log.len());
+    let length = lookup_stream(&mut call.keys, &key)?.map_or(0, |stream| stream.log.len());
     call.reply.integer(length as i64);
     Ok(())
 }
@@ -57,15 +57,15 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY)
         .keys(KEY)
         .usage("key start end [COUNT count]")
-        .about("5.0.0", "Return the stream entries in an ID range."),
+        .with_docs("5.0.0", "Return the stream entries in an ID range."),
     Command::new("xrevrange", -4, Group::Stream, xrevrange)
         .flags(Flags::READONLY)
         .keys(KEY)
         .usage("key end start [COUNT count]")
-        .about("5.0.0", "Return the stream entries in an ID range, newest first."),
+        .with_docs("5.0.0", "Return the stream entries in an ID range, newest first."),
     Command::new("xlen", 2, Group::Stream, xlen)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("5.0.0", "Count the entries in a stream."),
+        .with_docs("5.0.0", "Count the entries in a stream."),
 ];

@@ -1,9 +1,9 @@
 //! XREAD and XREADGROUP.
 
-use super::access::{log_and_group, reply_entries, reply_entry, reply_id, reply_id_and_fields, stream};
-use super::read_request::{ReadRequest, Start, encode_starts, resolve_start};
-use super::replicate::{GroupChanges, Names};
-use crate::clients::{Waiting, WakeCondition};
+use super::access::{lookup_group, lookup_stream, reply_entries, reply_entry, reply_id, reply_id_and_fields};
+use super::read_request::{ReadRequest, ReadStart, encode_starts, resolve_start};
+use super::replicate::{ConsumerNames, GroupChanges};
+use crate::clients::{WaitReason, WakeCondition};
 use crate::collections::stream::{Claim, ConsumerKey, Entry, Group, Log, PendingEntry, Stream, StreamId};
 use crate::command_table::{
     BeginSearch, CommandError, FindKeys, Flags, Group as CommandGroup, KeyFlags, KeySpec,
@@ -57,7 +57,7 @@ fn read(call: &mut Call<'_>, request: &ReadRequest<'_>) -> CommandResult {
     let waited_for =
         WakeCondition { value_type: ValueType::Stream, wake_on_delete: request.group_and_consumer.is_some() };
     call.block_on_keys(keys, waited_for, timeout, encode_starts(&starts))?;
-    if call.session.waiting == Waiting::Keys
+    if call.session.waiting == WaitReason::Keys
         && let (Some(min_idle_ms), Some((group, _))) = (request.min_idle_ms, request.group_and_consumer)
     {
         let due_ms = (0..request.stream_count).map(|stream| {
@@ -77,8 +77,9 @@ fn read(call: &mut Call<'_>, request: &ReadRequest<'_>) -> CommandResult {
 /// Returns the earliest Unix time in milliseconds at which a pending entry of `group` can have been idle for
 /// `min_idle_ms`.
 fn earliest_claim_ms(call: &mut Call<'_>, key: &HashedKey<'_>, group: &[u8], min_idle_ms: i64) -> i64 {
-    let found = log_and_group(&mut call.keys, key, group).ok().flatten();
-    let first = found.and_then(|(log, group)| group.by_idleness().find(|(id, _)| log.contains(*id)));
+    let found = lookup_group(&mut call.keys, key, group).ok().flatten();
+    let first =
+        found.and_then(|(log, group)| group.pending_in_claim_order().find(|(id, _)| log.contains(*id)));
     match first {
         Some((_, pending)) => pending.delivered_ms().saturating_add(min_idle_ms),
         // Nothing is pending, so the earliest candidate is an entry delivered to another consumer from now
@@ -98,7 +99,7 @@ impl StreamsReply {
     /// Writes a stream's key. The caller writes its entries next.
     fn begin(&mut self, reply: &mut Reply, key: &[u8]) {
         if self.header.is_none() {
-            self.header = Some(reply.begin());
+            self.header = Some(reply.begin_aggregate());
         }
         self.count += 1;
         if reply.protocol == Protocol::Resp2 {
@@ -123,11 +124,11 @@ fn read_after(
     streams_reply: &mut StreamsReply,
     request: &ReadRequest<'_>,
     key: &HashedKey<'_>,
-    start: Start,
+    start: ReadStart,
 ) -> CommandResult {
-    let Start::After(after) = start else { return Ok(()) };
+    let ReadStart::After(after) = start else { return Ok(()) };
     let Some(start) = after.next() else { return Ok(()) };
-    let Some(Stream { log, .. }) = stream(&mut call.keys, key)? else { return Ok(()) };
+    let Some(Stream { log, .. }) = lookup_stream(&mut call.keys, key)? else { return Ok(()) };
     let mut entries = log.range(start, StreamId::MAX).take(request.limit).peekable();
     if entries.peek().is_some() {
         streams_reply.begin(call.reply, key.bytes);
@@ -144,18 +145,18 @@ fn read_for_group(
     request: &ReadRequest<'_>,
     key: &HashedKey<'_>,
     (group_name, consumer_name): (&[u8], &[u8]),
-    start: Start,
+    start: ReadStart,
 ) -> CommandResult {
     let now_ms = call.now.unix_ms();
-    let Some((log, group)) = log_and_group(&mut call.keys, key, group_name)? else { return Ok(()) };
+    let Some((log, group)) = lookup_group(&mut call.keys, key, group_name)? else { return Ok(()) };
     let existing = group.find_consumer(consumer_name);
     let consumer = existing.unwrap_or_else(|| group.add_consumer(consumer_name, now_ms));
     group.consumer_mut(consumer).seen_ms = now_ms;
     let changes = GroupChanges::begin(call.is_replicated, group, existing.is_none());
     let mut reader = GroupReader { log, group, consumer, now_ms, changes };
     let did_serve = match start {
-        Start::New => reader.read_new(call.reply, streams_reply, request, key.bytes),
-        Start::After(after) => {
+        ReadStart::New => reader.read_new(call.reply, streams_reply, request, key.bytes),
+        ReadStart::After(after) => {
             streams_reply.begin(call.reply, key.bytes);
             reader.read_history(call.reply, after, request.limit);
             true
@@ -163,7 +164,7 @@ fn read_for_group(
     };
     let GroupReader { group, mut changes, .. } = reader;
     changes.end(group);
-    changes.replicate(call, Names { key: key.bytes, group: group_name, consumer: consumer_name });
+    changes.replicate(call, ConsumerNames { key: key.bytes, group: group_name, consumer: consumer_name });
     call.dirty += u64::from(did_serve);
     if existing.is_none() {
         call.record_change_without_signal(EventClass::STREAM, "xgroup-createconsumer", key);
@@ -200,7 +201,7 @@ impl GroupReader<'_> {
             return false;
         }
         streams_reply.begin(reply, key);
-        let header = reply.begin();
+        let header = reply.begin_aggregate();
         let mut count = idle.len();
         self.claim(reply, &idle);
         for entry in entries {
@@ -226,7 +227,7 @@ impl GroupReader<'_> {
     /// Returns up to `limit` pending entries, of any consumer, that have been idle for at least
     /// `min_idle_ms`.
     fn idle_entries(&mut self, min_idle_ms: i64, limit: usize) -> Vec<(StreamId, PendingEntry)> {
-        let pending = self.group.by_idleness();
+        let pending = self.group.pending_in_claim_order();
         let idle = pending.take_while(|(_, pending)| pending.is_idle(self.now_ms, min_idle_ms));
         idle.filter(|(id, _)| self.log.contains(*id)).take(limit).collect()
     }
@@ -279,7 +280,7 @@ fn reply_delivered(reply: &mut Reply, entry: Entry<'_>, idle_ms: i64, deliveries
     reply.integer(deliveries as i64);
 }
 
-const fn keys_after_streams(from: i32) -> KeySpec {
+const fn streams_key_spec(from: i32) -> KeySpec {
     KeySpec {
         flags: KeyFlags::RO.union(KeyFlags::ACCESS),
         begin: BeginSearch::Keyword("STREAMS", from),
@@ -288,22 +289,22 @@ const fn keys_after_streams(from: i32) -> KeySpec {
     }
 }
 
-const BLOCKING: Flags = Flags::BLOCKING;
+const BLOCKING_FLAGS: Flags = Flags::BLOCKING;
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("xread", -4, CommandGroup::Stream, xread)
-        .flags(BLOCKING.union(Flags::READONLY))
-        .keys(&[keys_after_streams(1)])
+        .flags(BLOCKING_FLAGS.union(Flags::READONLY))
+        .keys(&[streams_key_spec(1)])
         .usage("[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]")
-        .about("5.0.0", "Read the entries after a given ID from each stream, optionally blocking until some arrive."),
+        .with_docs("5.0.0", "Read the entries after a given ID from each stream, optionally blocking until some arrive."),
     Command::new("xreadgroup", -7, CommandGroup::Stream, xreadgroup)
-        .flags(BLOCKING.union(Flags::WRITE))
-        .keys(&[keys_after_streams(4)])
+        .flags(BLOCKING_FLAGS.union(Flags::WRITE))
+        .keys(&[streams_key_spec(4)])
         .usage(
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key \
              [key ...] id [id ...]",
         )
-        .about(
+        .with_docs(
             "5.0.0",
             "Read new entries as a member of a consumer group, or reread the consumer's pending \
                  entries.",
@@ -355,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn blocked_xread_gets_all_entries_and_group_consumers_share_them() {
+    fn new_entries_are_broadcast_to_xread_and_shared_within_a_group() {
         let mut host = TestServer::standalone();
         let [mut a, mut b, mut c, mut d, mut writer] = std::array::from_fn(|_| host.connect());
         host.run(&mut writer, "XADD s 1-1 f v\nXGROUP CREATE s g $");

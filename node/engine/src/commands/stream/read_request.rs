@@ -1,6 +1,6 @@
 //! Argument parsing for XREAD and XREADGROUP.
 
-use super::access::{error_from_pieces, parse_count, parse_strict_id, stream};
+use super::access::{error_from_pieces, lookup_stream, parse_count, parse_strict_id};
 use crate::collections::stream::{Log, StreamId};
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
@@ -25,7 +25,7 @@ pub(super) struct ReadRequest<'a> {
 
 /// Where reading a stream starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Start {
+pub(super) enum ReadStart {
     After(StreamId),
     /// `>`: after the group's last delivered ID.
     New,
@@ -98,9 +98,9 @@ impl<'a> ReadRequest<'a> {
 }
 
 fn min_idle_ms(text: &[u8]) -> Result<i64, CommandError> {
-    const NO_INTEGER: CommandError =
+    const NOT_AN_INTEGER_ERROR: CommandError =
         CommandError::from_static("ERR min-idle-time is not an integer or out of range");
-    let min_idle_ms = parse_i64(text).ok_or(NO_INTEGER)?;
+    let min_idle_ms = parse_i64(text).ok_or(NOT_AN_INTEGER_ERROR)?;
     if min_idle_ms < 0 {
         return Err(CommandError::from_static("ERR min-idle-time must be a positive integer"));
     }
@@ -126,12 +126,12 @@ pub(super) fn resolve_start(
     call: &mut Call<'_>,
     request: &ReadRequest<'_>,
     index: usize,
-) -> Result<Start, CommandError> {
+) -> Result<ReadStart, CommandError> {
     let key_index = request.first_key + index;
     let key = call.key(key_index);
     let text = call.args.get(key_index + request.stream_count);
     let saved_id = saved_start(call, index);
-    let found = stream(&mut call.keys, &key)?;
+    let found = lookup_stream(&mut call.keys, &key)?;
     if let Some((group, _)) = request.group_and_consumer {
         if found.is_none_or(|stream| stream.groups.get(group).is_none()) {
             return Err(error_from_pieces(&[
@@ -143,15 +143,15 @@ pub(super) fn resolve_start(
             ]));
         }
         return match text {
-            b">" => Ok(Start::New),
+            b">" => Ok(ReadStart::New),
             b"$" | b"+" => Err(meaningless_id_error(char::from(text[0]))),
             // Redis represents `>` internally as the maximum ID, so treat that ID the same way.
             _ => Ok(Some(parse_strict_id(text, 0)?)
                 .filter(|id| *id < StreamId::MAX)
-                .map_or(Start::New, Start::After)),
+                .map_or(ReadStart::New, ReadStart::After)),
         };
     }
-    Ok(Start::After(match text {
+    Ok(ReadStart::After(match text {
         b"$" => saved_id.unwrap_or_else(|| found.map_or(StreamId::MIN, |stream| stream.log.last_id)),
         b"+" => found.map_or(StreamId::MIN, |stream| id_before_last_entry(&stream.log)),
         b">" => {
@@ -178,16 +178,16 @@ fn id_before_last_entry(log: &Log) -> StreamId {
 }
 
 /// Encodes the resolved start IDs for the retry of a blocked command, when `$` would resolve to a later ID.
-pub(super) fn encode_starts(starts: &[Start]) -> Vec<u64> {
-    let numbers = |start: &Start| match start {
-        Start::After(id) => [id.ms, id.seq],
-        Start::New => [0, 0],
+pub(super) fn encode_starts(starts: &[ReadStart]) -> Vec<u64> {
+    let numbers = |start: &ReadStart| match start {
+        ReadStart::After(id) => [id.ms, id.seq],
+        ReadStart::New => [0, 0],
     };
     starts.iter().flat_map(numbers).collect()
 }
 
 /// Returns the start ID of stream number `index` that the first attempt saved.
 fn saved_start(call: &Call<'_>, index: usize) -> Option<StreamId> {
-    let numbers = call.memo()?.get(2 * index..2 * index + 2)?;
+    let numbers = call.saved_blocking_state()?.get(2 * index..2 * index + 2)?;
     Some(StreamId::new(numbers[0], numbers[1]))
 }

@@ -7,7 +7,7 @@ use super::trim::IDS_PER_COMMAND_MAX;
 
 /// The names of a stream key, a consumer group and a consumer.
 #[derive(Clone, Copy)]
-pub(super) struct Names<'a> {
+pub(super) struct ConsumerNames<'a> {
     pub key: &'a [u8],
     pub group: &'a [u8],
     pub consumer: &'a [u8],
@@ -64,12 +64,12 @@ impl GroupChanges {
     }
 
     /// Replicates the recorded changes instead of the command.
-    pub fn replicate(&self, call: &mut Call<'_>, names: Names<'_>) {
+    pub fn replicate(&self, call: &mut Call<'_>, names: ConsumerNames<'_>) {
         call.suppress_verbatim_replication();
         if !self.is_replicated {
             return;
         }
-        let Names { key, group, consumer } = names;
+        let ConsumerNames { key, group, consumer } = names;
         if self.consumer_is_new && self.claimed.is_empty() {
             call.replicate(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
         }
@@ -97,7 +97,12 @@ impl GroupChanges {
     }
 
     /// Replicates entries that share a delivery time and delivery count as one XCLAIM.
-    fn replicate_claimed(&self, call: &mut Call<'_>, names: Names<'_>, claimed: &[(StreamId, PendingEntry)]) {
+    fn replicate_claimed(
+        &self,
+        call: &mut Call<'_>,
+        names: ConsumerNames<'_>,
+        claimed: &[(StreamId, PendingEntry)],
+    ) {
         let Some((_, pending)) = claimed.first() else { return };
         let ids = format_ids(claimed.iter().map(|(id, _)| *id));
         let (time, count) = (pending.delivered_ms().to_string(), pending.deliveries.to_string());

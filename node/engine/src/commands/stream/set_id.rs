@@ -1,7 +1,7 @@
 //! XSETID.
 
-use super::access::{parse_strict_id, stream_mut};
-use super::{STORE, UPDATE};
+use super::access::{lookup_stream_mut, parse_strict_id};
+use super::{STORE_FLAGS, UPDATE_KEY_FLAGS};
 use crate::collections::stream::{Log, Stream, StreamId};
 use crate::command_table::{CommandError, Group, KeySpec};
 use crate::commands::Command;
@@ -16,7 +16,7 @@ fn xsetid(call: &mut Call<'_>) -> CommandResult {
     while index < call.args.len() {
         let has_more = index + 1 < call.args.len();
         if has_more && call.is_keyword(index, "entriesadded") {
-            let count = u64::try_from(call.integer(index + 1)?);
+            let count = u64::try_from(call.parse_integer(index + 1)?);
             let count = count.map_err(|_| CommandError::from_static("ERR entries_added must be positive"))?;
             entries_added = Some(count);
         } else if has_more && call.is_keyword(index, "maxdeletedid") {
@@ -37,7 +37,7 @@ fn xsetid(call: &mut Call<'_>) -> CommandResult {
     let is_replay = call.keys.is_replaying();
     let max_deleted_id = max_deleted_id.filter(|id| is_replay || *id != StreamId::MIN);
     let key = call.key(1);
-    let Stream { log, .. } = stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
+    let Stream { log, .. } = lookup_stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     check_new_last_id(log, id, entries_added)?;
     log.last_id = id;
     log.entries_added = entries_added.unwrap_or(log.entries_added);
@@ -70,7 +70,7 @@ fn check_new_last_id(log: &Log, id: StreamId, entries_added: Option<u64>) -> Com
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("xsetid", -3, Group::Stream, xsetid)
-    .flags(STORE)
-    .keys(&[KeySpec::one(1, UPDATE)])
+    .flags(STORE_FLAGS)
+    .keys(&[KeySpec::one(1, UPDATE_KEY_FLAGS)])
     .usage("key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]")
-    .about("5.0.0", "Set a stream's last ID and counters; used for replication.")];
+    .with_docs("5.0.0", "Set a stream's last ID and counters; used for replication.")];

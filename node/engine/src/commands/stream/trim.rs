@@ -1,9 +1,9 @@
 //! XTRIM, and the trimming options that it shares with XADD.
 
-use super::access::{parse_strict_id, stream_mut};
+use super::access::{lookup_stream_mut, parse_strict_id};
 use crate::collections::Object;
 use crate::collections::stream::{
-    ID_TEXT_BYTES_MAX, Log, ReferencePolicy, Stream, StreamId, Trim, TrimThreshold,
+    ID_TEXT_BYTES_MAX, Log, ReferencePolicy, Stream, StreamId, TrimRequest, TrimThreshold,
 };
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -61,7 +61,7 @@ impl TrimOptions {
         }
         if call.is_keyword(index, "maxlen") {
             let value = self.parse_exactness(call, index)?;
-            let length = call.integer(value)?;
+            let length = call.parse_integer(value)?;
             let length = u64::try_from(length)
                 .map_err(|_| CommandError::from_static("ERR The MAXLEN argument must be >= 0."))?;
             self.bound = Some(TrimThreshold::MaxLen(length));
@@ -101,7 +101,7 @@ impl TrimOptions {
     /// # Errors
     /// Returns Redis's errors for LIMIT without approximate trimming, and for a missing MAXLEN or MINID if
     /// one is `required`.
-    pub fn finish(mut self, call: &Call<'_>, required: bool) -> Result<Option<Trim>, CommandError> {
+    pub fn finish(mut self, call: &Call<'_>, required: bool) -> Result<Option<TrimRequest>, CommandError> {
         let block_entries = call.server.config.packed.stream_node_max_entries;
         if !self.approximate && !call.keys.expires_by_own_clock() {
             // Valkey replicates a limited trim with an exact threshold but keeps the LIMIT. Ignore it on
@@ -132,7 +132,7 @@ impl TrimOptions {
                 limit => limit.min(DEFAULT_LIMIT_MAX),
             }),
         };
-        Ok(Some(Trim { bound, approximate: self.approximate, limit: limit.map(|limit| limit as u64) }))
+        Ok(Some(TrimRequest { bound, approximate: self.approximate, limit: limit.map(|limit| limit as u64) }))
     }
 
     fn check_limit(&self) -> CommandResult {
@@ -212,7 +212,11 @@ pub(super) fn replicate_ids(call: &mut Call<'_>, prefix: &[&[u8]], ids: &[Stream
 }
 
 /// Trims a stream and collects the data needed to replicate the result.
-pub(super) fn trim(stream: &mut Stream, trim: &Trim, references: Option<ReferencePolicy>) -> TrimResult {
+pub(super) fn trim(
+    stream: &mut Stream,
+    trim: &TrimRequest,
+    references: Option<ReferencePolicy>,
+) -> TrimResult {
     let references = references.unwrap_or_default();
     let result = stream.trim(trim, references);
     TrimResult {
@@ -230,7 +234,7 @@ pub(super) fn trim(stream: &mut Stream, trim: &Trim, references: Option<Referenc
 }
 
 /// Frees the trimmed entries incrementally.
-pub(super) fn dispose(keys: &mut Keys<'_>, detached: Option<Log>) {
+pub(super) fn free_trimmed_entries(keys: &mut Keys<'_>, detached: Option<Log>) {
     if let Some(log) = detached {
         keys.dispose(Object::Stream(Box::new(Stream::from_log(log))));
     }
@@ -246,7 +250,7 @@ fn xtrim(call: &mut Call<'_>) -> CommandResult {
     let references = options.references;
     let requested = options.finish(call, true)?;
     let key = call.key(1);
-    let trimmed = match (stream_mut(&mut call.keys, &key)?, requested) {
+    let trimmed = match (lookup_stream_mut(&mut call.keys, &key)?, requested) {
         (Some(stream), Some(requested)) => trim(stream, &requested, references),
         _ => TrimResult::default(),
     };
@@ -256,7 +260,7 @@ fn xtrim(call: &mut Call<'_>) -> CommandResult {
         call.replicate(&[b"XTRIM", key.bytes, name, b"=", &bound]);
         trimmed.replicate_references(call, key.bytes);
     }
-    dispose(&mut call.keys, trimmed.detached);
+    free_trimmed_entries(&mut call.keys, trimmed.detached);
     if removed > 0 {
         call.record_change(EventClass::STREAM, "xtrim", &key);
         call.dirty += removed - 1;
@@ -270,4 +274,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("xtrim", -4, Group::Stream, 
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
     .tips(&["nondeterministic_output"])
     .usage("key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]")
-    .about("5.0.0", "Remove the oldest entries of a stream.")];
+    .with_docs("5.0.0", "Remove the oldest entries of a stream.")];

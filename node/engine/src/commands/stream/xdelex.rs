@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::access::{parse_strict_id, stream, stream_mut};
+use super::access::{lookup_stream, lookup_stream_mut, parse_strict_id};
 use super::trim::{parse_reference_policy, replicate_acks, replicate_ids};
 use crate::collections::stream::{ReferencePolicy, Stream, StreamId};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -11,8 +11,9 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::keyspace::HashedKey;
 
-const NOT_POSITIVE: CommandError = CommandError::from_static("ERR Number of IDs must be a positive integer");
-const WRONG_COUNT: CommandError =
+const INVALID_NUMIDS_ERROR: CommandError =
+    CommandError::from_static("ERR Number of IDs must be a positive integer");
+const NUMIDS_MISMATCH_ERROR: CommandError =
     CommandError::from_static("ERR The `numids` parameter must match the number of arguments");
 
 /// The reply code for one ID.
@@ -39,11 +40,13 @@ impl Request {
         let mut index = first;
         while index < call.args.len() {
             if call.is_keyword(index, "IDS") && index + 1 < call.args.len() {
-                let count = call.integer(index + 1).ok().and_then(|count| usize::try_from(count).ok());
-                let count = count.filter(|count| *count > 0).ok_or(NOT_POSITIVE)?;
+                let count = call.parse_integer(index + 1).ok().and_then(|count| usize::try_from(count).ok());
+                let count = count.filter(|count| *count > 0).ok_or(INVALID_NUMIDS_ERROR)?;
                 let start = index + 2;
-                let end =
-                    start.checked_add(count).filter(|end| *end <= call.args.len()).ok_or(WRONG_COUNT)?;
+                let end = start
+                    .checked_add(count)
+                    .filter(|end| *end <= call.args.len())
+                    .ok_or(NUMIDS_MISMATCH_ERROR)?;
                 ids = Some(start..end);
                 index = end;
                 continue;
@@ -85,7 +88,7 @@ impl Changes {
 
     /// Updates the dirty counter and replicates the changes as XACK and XDEL, which every server with streams
     /// supports.
-    fn report(mut self, call: &mut Call<'_>, key: &HashedKey<'_>) {
+    fn record_and_replicate(mut self, call: &mut Call<'_>, key: &HashedKey<'_>) {
         call.suppress_verbatim_replication();
         let changes = self.deleted.len() + self.acknowledged.len();
         if !self.deleted.is_empty() {
@@ -131,11 +134,11 @@ fn for_each_id(
     mut apply: impl FnMut(&mut Changes, &mut Stream, StreamId, ReferencePolicy) -> Outcome,
 ) -> CommandResult {
     let key = call.key(1);
-    let found = stream(&mut call.keys, &key)?;
+    let found = lookup_stream(&mut call.keys, &key)?;
     let exists = found.is_some_and(|found| group.is_none_or(|name| found.groups.get(name).is_some()));
     let request = Request::parse(call, if group.is_some() { 3 } else { 2 })?;
     let mut recorded = Changes::default();
-    let outcomes = if exists && let Some(stream) = stream_mut(&mut call.keys, &key)? {
+    let outcomes = if exists && let Some(stream) = lookup_stream_mut(&mut call.keys, &key)? {
         let ids = request.ids.map(|index| parse_strict_id(call.args.get(index), 0));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
         ids.into_iter().map(|id| apply(&mut recorded, stream, id, request.references)).collect()
@@ -144,28 +147,28 @@ fn for_each_id(
     };
     call.reply.array(outcomes.len());
     outcomes.into_iter().for_each(|outcome| call.reply.integer(outcome as i64));
-    recorded.report(call, &key);
+    recorded.record_and_replicate(call, &key);
     Ok(())
 }
 
 const FLAGS: Flags = Flags::WRITE.union(Flags::FAST);
-const DELETE: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
+const DELETE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("xdelex", -5, Group::Stream, xdelex)
         .flags(FLAGS)
-        .keys(&[KeySpec::one(1, DELETE)])
+        .keys(&[KeySpec::one(1, DELETE_KEY_FLAGS)])
         .usage("key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]")
-        .about(
+        .with_docs(
             "8.2.0",
             "Delete stream entries; optionally drop consumer groups' references, or keep entries \
                  that a group still needs.",
         ),
     Command::new("xackdel", -6, Group::Stream, xackdel)
         .flags(FLAGS)
-        .keys(&[KeySpec::one(1, DELETE.union(KeyFlags::UPDATE))])
+        .keys(&[KeySpec::one(1, DELETE_KEY_FLAGS.union(KeyFlags::UPDATE))])
         .usage("key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]")
-        .about(
+        .with_docs(
             "8.2.0",
             "Acknowledge entries for a group and delete them; optionally keep entries that another \
                  group still needs.",

@@ -1,15 +1,15 @@
 //! BITFIELD and BITFIELD_RO.
 
-use super::bitmap::{bit_offset, checked_offset};
+use super::bitmap::{checked_offset, parse_bit_offset};
 use crate::bits::{read_field, write_field};
-use crate::command_table::{CommandError, Flags, Group, InvalidKeys, KeyFlags, KeySpec};
+use crate::command_table::{CommandError, Flags, Group, InvalidKeysError, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::string_value::{bytes_of, length_of, string_value};
 use crate::config::EventClass;
 use crate::resp::{Args, parse_i64};
 
-const INVALID_TYPE: CommandError = CommandError::from_static(
+const INVALID_TYPE_ERROR: CommandError = CommandError::from_static(
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
 );
 
@@ -26,12 +26,12 @@ impl FieldType {
         let (signed, digits) = match text {
             [b'i', digits @ ..] => (true, digits),
             [b'u', digits @ ..] => (false, digits),
-            _ => return Err(INVALID_TYPE),
+            _ => return Err(INVALID_TYPE_ERROR),
         };
         let width_max = if signed { 64 } else { 63 };
         match parse_i64(digits) {
             Some(width) if (1..=width_max).contains(&width) => Ok(Self { signed, width: width as u32 }),
-            _ => Err(INVALID_TYPE),
+            _ => Err(INVALID_TYPE_ERROR),
         }
     }
 
@@ -133,11 +133,11 @@ fn parse(call: &Call<'_>) -> Result<Vec<Operation>, CommandError> {
             return Err(CommandError::SYNTAX);
         }
         let field = FieldType::parse(call.args.get(index + 1))?;
-        let offset = field_offset(call, index + 2, field)?;
+        let offset = parse_field_offset(call, index + 2, field)?;
         let action = match is_get {
             true => Action::Get,
-            false if is_set => Action::Set(call.integer(index + 3)?),
-            false => Action::IncrementBy(call.integer(index + 3)?),
+            false if is_set => Action::Set(call.parse_integer(index + 3)?),
+            false => Action::IncrementBy(call.parse_integer(index + 3)?),
         };
         operations.push(Operation { field, offset, action, overflow });
         index += if is_get { 3 } else { 4 };
@@ -146,14 +146,14 @@ fn parse(call: &Call<'_>) -> Result<Vec<Operation>, CommandError> {
 }
 
 /// Parses argument `index` as a bit offset. With a `#` prefix, the number is multiplied by the field width.
-fn field_offset(call: &Call<'_>, index: usize, field: FieldType) -> Result<u64, CommandError> {
+fn parse_field_offset(call: &Call<'_>, index: usize, field: FieldType) -> Result<u64, CommandError> {
     match call.args.get(index) {
         [b'#', digits @ ..] => {
             // As in Redis, the product wraps at 64 bits.
             let offset = parse_i64(digits).map(|number| number.wrapping_mul(i64::from(field.width)));
             checked_offset(call, offset)
         }
-        _ => bit_offset(call, index),
+        _ => parse_bit_offset(call, index),
     }
 }
 
@@ -163,7 +163,7 @@ fn bitfield(call: &mut Call<'_>) -> CommandResult {
     let operations = parse(call)?;
     let writes = |operation: &&Operation| !matches!(operation.action, Action::Get);
     match operations.iter().filter(writes).map(Operation::required_length).max() {
-        Some(length) => write(call, &operations, length),
+        Some(length) => run_writes(call, &operations, length),
         None => read(call, &operations),
     }
 }
@@ -189,7 +189,7 @@ fn read(call: &mut Call<'_>, operations: &[Operation]) -> CommandResult {
 }
 
 /// Grows the string to at least `length` bytes, then executes the operations.
-fn write(call: &mut Call<'_>, operations: &[Operation], length: usize) -> CommandResult {
+fn run_writes(call: &mut Call<'_>, operations: &[Operation], length: usize) -> CommandResult {
     let key = call.key(1);
     let old_length = match call.keys.read_for_write(&key) {
         Some(entry) => length_of(string_value(&entry)?),
@@ -222,11 +222,11 @@ fn write(call: &mut Call<'_>, operations: &[Operation], length: usize) -> Comman
     Ok(())
 }
 
-const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const READ_WRITE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
+const READ_KEY_FLAGS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+const READ_WRITE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 
 /// Returns the key, as read-only if every operation is a GET. Malformed arguments count as a write.
-fn bitfield_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+fn find_bitfield_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     let mut index = 2;
     while index < args.len() {
         let word = args.get(index);
@@ -234,30 +234,30 @@ fn bitfield_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
         index += match () {
             () if word.eq_ignore_ascii_case(b"GET") && remaining >= 2 => 3,
             () if word.eq_ignore_ascii_case(b"OVERFLOW") && remaining >= 1 => 2,
-            () => return Ok(vec![(1, READ_WRITE)]),
+            () => return Ok(vec![(1, READ_WRITE_KEY_FLAGS)]),
         };
     }
-    Ok(vec![(1, READ)])
+    Ok(vec![(1, READ_KEY_FLAGS)])
 }
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("bitfield", -2, Group::Bitmap, bitfield)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[
-            KeySpec::one(1, READ_WRITE.union(KeyFlags::VARIABLE_FLAGS)).notes("The key is not modified if all operations are GET.")
+            KeySpec::one(1, READ_WRITE_KEY_FLAGS.union(KeyFlags::VARIABLE_FLAGS)).notes("The key is not modified if all operations are GET.")
         ])
-        .with_key_finder(bitfield_key)
+        .with_key_finder(find_bitfield_key)
         .usage(
             "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset \
              increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset \
              increment> ...]]",
         )
-        .about("3.2.0", "Get, set or increment integer fields of any bit width in a string."),
+        .with_docs("3.2.0", "Get, set or increment integer fields of any bit width in a string."),
     Command::new("bitfield_ro", -2, Group::Bitmap, bitfield_ro)
         .flags(Flags::READONLY.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, READ)])
+        .keys(&[KeySpec::one(1, READ_KEY_FLAGS)])
         .usage("key [GET encoding offset [GET encoding offset ...]]")
-        .about("6.0.0", "Get integer fields of any bit width from a string (read-only)."),
+        .with_docs("6.0.0", "Get integer fields of any bit width from a string (read-only)."),
 ];
 
 #[cfg(test)]

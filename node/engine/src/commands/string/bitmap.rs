@@ -8,23 +8,23 @@ use crate::commands::string_value::{bytes_of, length_of, string_value};
 use crate::config::EventClass;
 use crate::resp::parse_i64;
 
-const INVALID_OFFSET: CommandError =
+const INVALID_OFFSET_ERROR: CommandError =
     CommandError::from_static("ERR bit offset is not an integer or out of range");
 
 /// Parses argument `index` as a bit offset.
-pub(super) fn bit_offset(call: &Call<'_>, index: usize) -> Result<u64, CommandError> {
+pub(super) fn parse_bit_offset(call: &Call<'_>, index: usize) -> Result<u64, CommandError> {
     checked_offset(call, parse_i64(call.args.get(index)))
 }
 
 /// Checks that `offset` is non-negative and lies within a string of at most `proto-max-bulk-len` bytes.
 pub(super) fn checked_offset(call: &Call<'_>, offset: Option<i64>) -> Result<u64, CommandError> {
-    let offset = offset.and_then(|offset| u64::try_from(offset).ok()).ok_or(INVALID_OFFSET)?;
-    if offset / 8 < call.server.config.proto_max_bulk_len { Ok(offset) } else { Err(INVALID_OFFSET) }
+    let offset = offset.and_then(|offset| u64::try_from(offset).ok()).ok_or(INVALID_OFFSET_ERROR)?;
+    if offset / 8 < call.server.config.proto_max_bulk_len { Ok(offset) } else { Err(INVALID_OFFSET_ERROR) }
 }
 
 /// SETBIT key offset value
 fn setbit(call: &mut Call<'_>) -> CommandResult {
-    let offset = bit_offset(call, 2)?;
+    let offset = parse_bit_offset(call, 2)?;
     let bit = match call.args.get(3) {
         b"0" => false,
         b"1" => true,
@@ -55,7 +55,7 @@ fn setbit(call: &mut Call<'_>) -> CommandResult {
 
 /// GETBIT key offset
 fn getbit(call: &mut Call<'_>) -> CommandResult {
-    let offset = bit_offset(call, 2)?;
+    let offset = parse_bit_offset(call, 2)?;
     let key = call.key(1);
     let bit = match call.keys.read(&key) {
         Some(entry) => {
@@ -86,7 +86,7 @@ impl Range {
         }
         let mut range = Self { start: 0, end: -1, in_bits: false };
         if has(first) {
-            range.start = call.integer(first)?;
+            range.start = call.parse_integer(first)?;
         }
         if has(first + 2) {
             range.in_bits = call.is_keyword(first + 2, "bit");
@@ -95,14 +95,14 @@ impl Range {
             }
         }
         if has(first + 1) {
-            range.end = call.integer(first + 1)?;
+            range.end = call.parse_integer(first + 1)?;
         }
         Ok(range)
     }
 
     /// Returns the first and last bit of the range in a string of `length` bytes, or `None` if the range is
     /// empty.
-    fn bits(self, length: usize) -> Option<(u64, u64)> {
+    fn bit_bounds(self, length: usize) -> Option<(u64, u64)> {
         let total = if self.in_bits { 8 * length as i64 } else { length as i64 };
         let from_start = |index: i64| if index < 0 { total.saturating_add(index).max(0) } else { index };
         let (start, end) = (from_start(self.start), from_start(self.end).min(total - 1));
@@ -124,8 +124,8 @@ fn bitcount(call: &mut Call<'_>) -> CommandResult {
             // A reversed negative range is empty here. BITPOS instead clamps it to the first byte if both
             // indexes are out of range.
             let is_reversed = range.start < 0 && range.end < 0 && range.start > range.end;
-            let bits = range.bits(bytes.len()).filter(|_| !is_reversed);
-            bits.map_or(0, |(first, last)| bits::count_between(&bytes, first, last))
+            let bits = range.bit_bounds(bytes.len()).filter(|_| !is_reversed);
+            bits.map_or(0, |(first, last)| bits::popcount_in_range(&bytes, first, last))
         }
         None => 0,
     };
@@ -135,7 +135,7 @@ fn bitcount(call: &mut Call<'_>) -> CommandResult {
 
 /// BITPOS key bit [start [end [BYTE | BIT]]]
 fn bitpos(call: &mut Call<'_>) -> CommandResult {
-    let bit = match call.integer(2)? {
+    let bit = match call.parse_integer(2)? {
         0 => false,
         1 => true,
         _ => return Err(CommandError::from_static("ERR The bit argument must be 1 or 0.")),
@@ -149,41 +149,41 @@ fn bitpos(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     };
     let bytes = bytes_of(string_value(&entry)?);
-    let position = range.bits(bytes.len()).and_then(|(first, last)| {
+    let position = range.bit_bounds(bytes.len()).and_then(|(first, last)| {
         // Without an explicit end, the string is treated as padded with zeros.
         let past_end = (!bit && !has_end).then_some(last + 1);
-        bits::find_between(&bytes, bit, first, last).or(past_end)
+        bits::find_bit_in_range(&bytes, bit, first, last).or(past_end)
     });
     call.reply.integer(position.map_or(-1, |position| position as i64));
     Ok(())
 }
 
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("setbit", 4, Group::Bitmap, setbit)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))])
         .usage("key offset value")
-        .about(
+        .with_docs(
             "2.2.0",
             "Set or clear one bit of a string, growing the string if needed, and return the previous bit.",
         ),
     Command::new("getbit", 3, Group::Bitmap, getbit)
         .flags(Flags::READONLY.union(Flags::FAST))
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key offset")
-        .about("2.2.0", "Return one bit of a string."),
+        .with_docs("2.2.0", "Return one bit of a string."),
     Command::new("bitcount", -2, Group::Bitmap, bitcount)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key [start [end [BYTE | BIT]]]")
-        .about("2.6.0", "Count the 1 bits in a string or in a range of it."),
+        .with_docs("2.6.0", "Count the 1 bits in a string or in a range of it."),
     Command::new("bitpos", -3, Group::Bitmap, bitpos)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key bit [start [end [BYTE | BIT]]]")
-        .about("2.8.7", "Find the first 1 or 0 bit in a string or in a range of it."),
+        .with_docs("2.8.7", "Find the first 1 or 0 bit in a string or in a range of it."),
 ];
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ impl BitOperator {
     }
 
     /// Returns whether every server supports this operator. The others require Redis 8.2 or later.
-    fn is_portable(self) -> bool {
+    fn is_backward_compatible(self) -> bool {
         match self {
             Self::Not | Self::Fold(Operation::And | Operation::Or | Operation::Xor) => true,
             Self::Fold(Operation::AndNot) | Self::OthersWithFirst(_) | Self::One => false,
@@ -93,7 +93,7 @@ fn bitop(call: &mut Call<'_>) -> CommandResult {
     let result = operator.evaluate(call)?;
     let target = call.key(2);
     store(call, &target, &result);
-    if call.dirty > 0 && !operator.is_portable() {
+    if call.dirty > 0 && !operator.is_backward_compatible() {
         // Replicate the result, because not every replica supports this operator.
         match &result[..] {
             [] => call.replicate(&[b"DEL", target.bytes]),
@@ -122,14 +122,14 @@ pub(super) const TABLE: &[Command] = &[Command::new("bitop", -4, Group::Bitmap, 
         KeySpec::range(3, -1, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
     ])
     .usage("<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]")
-    .about("2.6.0", "Combine strings with a bitwise operator and store the result.")];
+    .with_docs("2.6.0", "Combine strings with a bitwise operator and store the result.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn diff_diff1_andor_and_one_match_redis_8() {
+    fn bitop_diff_diff1_andor_and_one_operators_match_redis_8() {
         Node::standalone().expect(&[
             ("SET a abc", "+OK\r\n"),
             ("SET b Bb", "+OK\r\n"),

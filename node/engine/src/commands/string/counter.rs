@@ -10,29 +10,31 @@ use crate::long_double::LongDouble;
 
 /// INCR key
 fn incr(call: &mut Call<'_>) -> CommandResult {
-    add(call, 1)
+    increment_by(call, 1)
 }
 
 /// DECR key
 fn decr(call: &mut Call<'_>) -> CommandResult {
-    add(call, -1)
+    increment_by(call, -1)
 }
 
 /// INCRBY key increment
 fn incrby(call: &mut Call<'_>) -> CommandResult {
-    let increment = call.integer(2)?;
-    add(call, increment)
+    let increment = call.parse_integer(2)?;
+    increment_by(call, increment)
 }
 
 /// DECRBY key decrement
 fn decrby(call: &mut Call<'_>) -> CommandResult {
-    let increment =
-        call.integer(2)?.checked_neg().ok_or(CommandError::from_static("ERR decrement would overflow"))?;
-    add(call, increment)
+    let increment = call
+        .parse_integer(2)?
+        .checked_neg()
+        .ok_or(CommandError::from_static("ERR decrement would overflow"))?;
+    increment_by(call, increment)
 }
 
 #[inline]
-fn add(call: &mut Call<'_>, increment: i64) -> CommandResult {
+fn increment_by(call: &mut Call<'_>, increment: i64) -> CommandResult {
     let key = call.key(1);
     let (old, expiry) = match call.keys.read_for_write(&key) {
         Some(entry) => {
@@ -45,7 +47,7 @@ fn add(call: &mut Call<'_>, increment: i64) -> CommandResult {
     // The lookup above has already removed the key if it had expired.
     let mut database = call.keys.database_mut();
     if expiry == NewExpiry::None || !database.set_int_in_place(&key, new) {
-        database.set_modified(&key, NewValue::Int(new), expiry);
+        database.set_modified_value(&key, NewValue::Int(new), expiry);
     }
     call.record_change(EventClass::STRING, "incrby", &key);
     call.reply.integer(new);
@@ -64,7 +66,7 @@ fn incrbyfloat(call: &mut Call<'_>) -> CommandResult {
         .checked_add(increment)
         .ok_or(CommandError::from_static("ERR increment would produce NaN or Infinity"))?;
     let mut text = Vec::new();
-    new.push_to(&mut text);
+    new.write_decimal(&mut text);
     // As in Redis, store the result as text even if it is an integer, so that OBJECT ENCODING matches.
     call.keys.database_mut().set(&key, NewValue::Bytes(&text), expiry);
     call.record_change(EventClass::STRING, "incrbyfloat", &key);
@@ -82,35 +84,35 @@ fn parse_float_value(value: Value<'_>) -> Result<LongDouble, CommandError> {
     }
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("incr", 2, Group::String, incr)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(KEY)
         .usage("key")
-        .about("1.0.0", "Increment an integer by one; a missing key counts as 0."),
+        .with_docs("1.0.0", "Increment an integer by one; a missing key counts as 0."),
     Command::new("decr", 2, Group::String, decr)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(KEY)
         .usage("key")
-        .about("1.0.0", "Decrement an integer by one; a missing key counts as 0."),
+        .with_docs("1.0.0", "Decrement an integer by one; a missing key counts as 0."),
     Command::new("incrby", 3, Group::String, incrby)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(KEY)
         .usage("key increment")
-        .about("1.0.0", "Increment an integer by a given amount; a missing key counts as 0."),
+        .with_docs("1.0.0", "Increment an integer by a given amount; a missing key counts as 0."),
     Command::new("decrby", 3, Group::String, decrby)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(KEY)
         .usage("key decrement")
-        .about("1.0.0", "Decrement an integer by a given amount; a missing key counts as 0."),
+        .with_docs("1.0.0", "Decrement an integer by a given amount; a missing key counts as 0."),
     Command::new("incrbyfloat", 3, Group::String, incrbyfloat)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(KEY)
         .usage("key increment")
-        .about("2.6.0", "Increment a number by a floating-point amount; a missing key counts as 0."),
+        .with_docs("2.6.0", "Increment a number by a floating-point amount; a missing key counts as 0."),
 ];
 
 #[cfg(test)]

@@ -8,9 +8,9 @@ use crate::commands::string_value::string_value;
 use crate::config::EventClass;
 use crate::keyspace::ValueType;
 
-const INVALID_CONDITION: CommandError =
+const INVALID_CONDITION_ERROR: CommandError =
     CommandError::from_static("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
-const NOT_A_STRING: CommandError =
+const NOT_A_STRING_ERROR: CommandError =
     CommandError::from_static("ERR Key should be of string type if conditions are specified");
 
 /// DELEX key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]
@@ -24,9 +24,9 @@ fn delex(call: &mut Call<'_>) -> CommandResult {
     let condition_met = match call.keys.read_for_write(&key) {
         None => false,
         Some(_) if args.len() == 2 => true,
-        Some(entry) if entry.value_type() != ValueType::String => return Err(NOT_A_STRING),
+        Some(entry) if entry.value_type() != ValueType::String => return Err(NOT_A_STRING_ERROR),
         Some(entry) => {
-            let condition = Comparison::parse(args.get(2), args.get(3)).ok_or(INVALID_CONDITION)?;
+            let condition = Comparison::parse(args.get(2), args.get(3)).ok_or(INVALID_CONDITION_ERROR)?;
             condition.holds_for(entry.value())?
         }
     };
@@ -53,7 +53,7 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
         .usage("key [IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest]")
-        .about(
+        .with_docs(
             "8.4.0",
             "Delete a key, optionally only if its value or digest equals, or differs from, the given \
                  one.",
@@ -62,7 +62,7 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .usage("key")
-        .about("8.4.0", "Return the XXH3 digest of a string value, for use with IFDEQ and IFDNE."),
+        .with_docs("8.4.0", "Return the XXH3 digest of a string value, for use with IFDEQ and IFDNE."),
 ];
 
 #[cfg(test)]

@@ -26,4 +26,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("delifeq", 3, Group::String,
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RM.union(KeyFlags::DELETE))])
     .usage("key value")
-    .about("9.0.0", "Delete a key only if its value equals the given string.")];
+    .with_docs("9.0.0", "Delete a key only if its value equals the given string.")];

@@ -1,6 +1,6 @@
 //! GET, GETEX and GETDEL.
 
-use super::{READ, READ_AND_UPDATE};
+use super::{READ_AND_UPDATE_KEY_FLAGS, READ_KEY_FLAGS};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -72,22 +72,22 @@ fn getdel(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[
     Command::new("get", 2, Group::String, get)
         .flags(Flags::READONLY.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, READ)])
+        .keys(&[KeySpec::one(1, READ_KEY_FLAGS)])
         .usage("key")
-        .about("1.0.0", "Return a key's string value."),
+        .with_docs("1.0.0", "Return a key's string value."),
     Command::new("getex", -2, Group::String, getex)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, READ_AND_UPDATE).notes("The command can change the key's expiry.")])
+        .keys(&[KeySpec::one(1, READ_AND_UPDATE_KEY_FLAGS).notes("The command can change the key's expiry.")])
         .usage(
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
              unix-time-milliseconds | PERSIST]",
         )
-        .about("6.2.0", "Return a key's string value and optionally set or clear its expiry."),
+        .with_docs("6.2.0", "Return a key's string value and optionally set or clear its expiry."),
     Command::new("getdel", 2, Group::String, getdel)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
         .usage("key")
-        .about("6.2.0", "Delete a key and return its string value."),
+        .with_docs("6.2.0", "Delete a key and return its string value."),
 ];
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
     use crate::testing::{Node, START_MS};
 
     #[test]
-    fn getex_updates_the_ttl_and_deletes_the_key_on_a_past_expiry() {
+    fn getex_updates_the_ttl_or_expires_the_key() {
         let mut node = Node::standalone();
         node.expect(&[
             ("SET k v", "+OK\r\n"),

@@ -5,13 +5,13 @@
 //! SET from the same client would be executed and answered immediately. Otherwise the reply is a plain miss,
 //! and the client learns the reason from its own SET.
 
-use super::READ;
+use super::READ_KEY_FLAGS;
 use super::set::{replicate_set, store};
 use crate::acl::Request;
 use crate::command_table::{Entry, Flags, Group, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::expiry::{TimeFormat, positive_deadline};
+use crate::commands::expiry::{TimeFormat, parse_positive_deadline};
 use crate::commands::string_value::reply_value;
 use crate::keyspace::NewExpiry;
 use crate::memory_limit;
@@ -19,14 +19,14 @@ use crate::ownership::cluster_slot;
 
 /// GETORLOCK key lock milliseconds
 fn getorlock(call: &mut Call<'_>) -> CommandResult {
-    let expiry = NewExpiry::At(positive_deadline(call, 3, TimeFormat::MILLISECONDS)?);
+    let expiry = NewExpiry::At(parse_positive_deadline(call, 3, TimeFormat::MILLISECONDS)?);
     let key = call.key(1);
     if let Some(entry) = call.keys.read(&key) {
         return reply_value(call.reply, &entry);
     }
     // SET may have been renamed, or another command may have been renamed to SET.
-    let set = call.server.command(call.session, b"set").filter(|set| set.spec.name == "set");
-    if set.is_some_and(|set| is_allowed(call, set) && would_run_immediately(call, set)) {
+    let set = call.server.lookup_command(call.session, b"set").filter(|set| set.spec.name == "set");
+    if set.is_some_and(|set| is_set_allowed(call, set) && would_run_immediately(call, set)) {
         store(call, 1, 2, expiry);
         replicate_set(call, 2, expiry, b"PXAT");
         call.reply.integer(1);
@@ -39,7 +39,7 @@ fn getorlock(call: &mut Call<'_>) -> CommandResult {
 /// Returns whether the dispatcher would accept a SET from this client without an error or redirect. A denial
 /// is not counted or logged, because the client sent no SET. The GETORLOCK arguments stand in for those of
 /// SET, since the key and value have the same positions.
-fn is_allowed(call: &Call<'_>, set: Entry) -> bool {
+fn is_set_allowed(call: &Call<'_>, set: Entry) -> bool {
     let (server, session, keyspace) = (&*call.server, &*call.session, &*call.keys.keyspace);
     let owns_slot = || {
         cluster_slot(&server.topology, call.now, keyspace, session, set.spec, call.args, call.first_key)
@@ -58,15 +58,16 @@ fn would_run_immediately(call: &Call<'_>, set: Entry) -> bool {
     let server = &*call.server;
     !(server.is_paused_for(set.spec.flags, call.slot)
         || server.migrations.may_block_writes()
-        || server.defers_writes(call.session))
+        || server.defers_write_replies(call.session))
 }
 
 /// Not allowed in scripts or transactions. They are checked up front by their commands' flags, so a read-only
 /// one must never write.
-const NO_SCRIPT_OR_MULTI: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
+const NO_SCRIPT_OR_MULTI_FLAGS: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
 
 pub(super) const TABLE: &[Command] = &[Command::new("getorlock", 4, Group::String, getorlock)
-    .flags(Flags::READONLY.union(Flags::FAST).union(NO_SCRIPT_OR_MULTI))
-    .keys(&[KeySpec::one(1, READ).notes("The lock is stored only if the client is allowed to SET the key.")])
+    .flags(Flags::READONLY.union(Flags::FAST).union(NO_SCRIPT_OR_MULTI_FLAGS))
+    .keys(&[KeySpec::one(1, READ_KEY_FLAGS)
+        .notes("The lock is stored only if the client is allowed to SET the key.")])
     .usage("key lock milliseconds")
-    .about("9.1.0", "Return a key's string value; on a miss, try to store a lock with a time to live.")];
+    .with_docs("9.1.0", "Return a key's string value; on a miss, try to store a lock with a time to live.")];

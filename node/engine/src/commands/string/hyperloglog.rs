@@ -5,14 +5,14 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::string_value::string_value;
 use crate::config::EventClass;
-use crate::hyperloglog::{self as hll, Corrupt, Encoding, Union};
+use crate::hyperloglog::{self as hll, CorruptHll, Encoding, Union};
 use crate::keyspace::{EntryRef, HashedKey, NewExpiry, NewValue, Value};
 
-const NOT_A_HYPERLOGLOG: CommandError =
+const NOT_A_HYPERLOGLOG_ERROR: CommandError =
     CommandError::from_static("WRONGTYPE Key is not a valid HyperLogLog string value.");
 
-impl From<Corrupt> for CommandError {
-    fn from(_: Corrupt) -> Self {
+impl From<CorruptHll> for CommandError {
+    fn from(_: CorruptHll) -> Self {
         Self::from_static("INVALIDOBJ Corrupted HLL object detected")
     }
 }
@@ -25,9 +25,9 @@ pub(super) fn bytes_of<'a>(entry: &EntryRef<'a>) -> Result<(&'a [u8], Encoding),
     let bytes = match string_value(entry)? {
         Value::Bytes { bytes, .. } => bytes,
         Value::Large(bytes) => bytes.as_slice(),
-        Value::Int(_) => return Err(NOT_A_HYPERLOGLOG),
+        Value::Int(_) => return Err(NOT_A_HYPERLOGLOG_ERROR),
     };
-    Ok((bytes, hll::encoding(bytes).ok_or(NOT_A_HYPERLOGLOG)?))
+    Ok((bytes, hll::encoding(bytes).ok_or(NOT_A_HYPERLOGLOG_ERROR)?))
 }
 
 /// Stores a HyperLogLog, preserving the key's expiry.
@@ -93,13 +93,13 @@ fn add_to_copy(
     // Store even if nothing changed or the registers are corrupt: the value becomes raw, and elements added
     // before the error are retained.
     store(call, key, &bytes);
-    added.map(|()| updates).map_err(|error: Corrupt| error.into())
+    added.map(|()| updates).map_err(|error: CorruptHll| error.into())
 }
 
 /// PFCOUNT key [key ...]
 fn pfcount(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() == 2 {
-        return count_one(call);
+        return count_single_key(call);
     }
     let mut union = Union::default();
     for index in 1..call.args.len() {
@@ -113,7 +113,7 @@ fn pfcount(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Replies with the cached cardinality of one HyperLogLog, computing and caching it if it is stale.
-fn count_one(call: &mut Call<'_>) -> CommandResult {
+fn count_single_key(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let Some(entry) = call.keys.read(&key) else {
         call.reply.integer(0);
@@ -157,26 +157,32 @@ fn pfmerge(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("pfadd", -2, Group::HyperLogLog, pfadd)
-        .flags(WRITE.union(Flags::FAST))
+        .flags(WRITE_FLAGS.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key [element [element ...]]")
-        .about("2.8.9", "Add elements to a HyperLogLog and return whether its estimate may have changed."),
+        .with_docs(
+            "2.8.9",
+            "Add elements to a HyperLogLog and return whether its estimate may have changed.",
+        ),
     Command::new("pfcount", -2, Group::HyperLogLog, pfcount)
         .flags(Flags::READONLY.union(Flags::MAY_REPLICATE))
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RW.union(KeyFlags::ACCESS))
             .notes("The computed cardinality is cached in the value.")])
         .usage("key [key ...]")
-        .about("2.8.9", "Estimate the number of distinct elements in the union of the given HyperLogLogs."),
+        .with_docs(
+            "2.8.9",
+            "Estimate the number of distinct elements in the union of the given HyperLogLogs.",
+        ),
     Command::new("pfmerge", -2, Group::HyperLogLog, pfmerge)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(&[
             KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::INSERT)),
             KeySpec::range(2, -1, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
         ])
         .usage("destkey [sourcekey [sourcekey ...]]")
-        .about("2.8.9", "Merge HyperLogLogs into a destination key."),
+        .with_docs("2.8.9", "Merge HyperLogLogs into a destination key."),
 ];

@@ -23,7 +23,7 @@ fn pfdebug(call: &mut Call<'_>) -> CommandResult {
         }
         b"decode" => call.reply.bulk(hll::format_runs(&bytes).as_bytes()),
         b"getreg" => {
-            let registers = hll::registers(&bytes)?;
+            let registers = hll::unpack_registers(&bytes)?;
             make_dense(call)?;
             call.reply.array(registers.len());
             registers.iter().for_each(|value| call.reply.integer((*value).into()));
@@ -64,8 +64,8 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::ADMIN))
         .keys(&[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::ACCESS))])
         .usage("subcommand key")
-        .about("2.8.9", "Inspect a HyperLogLog's internals or convert it to the dense encoding."),
+        .with_docs("2.8.9", "Inspect a HyperLogLog's internals or convert it to the dense encoding."),
     Command::new("pfselftest", 1, Group::HyperLogLog, pfselftest)
         .flags(Flags::ADMIN)
-        .about("2.8.9", "Test the sparse and dense HyperLogLog encodings against known cardinalities."),
+        .with_docs("2.8.9", "Test the sparse and dense HyperLogLog encodings against known cardinalities."),
 ];

@@ -11,14 +11,18 @@ use crate::keyspace::{HashedKey, NewExpiry, NewValue, Value};
 use crate::long_double::LongDouble;
 use crate::resp::{Args, parse_i64};
 
-const ENX_WITHOUT_EXPIRY: CommandError = CommandError::from_static("ERR ENX flag requires an expiration");
-const BOUNDS_CROSSED: CommandError = CommandError::from_static("ERR LBOUND can't be greater than UBOUND");
-const INVALID_INTEGER_INCREMENT: CommandError =
+const ENX_WITHOUT_EXPIRY_ERROR: CommandError =
+    CommandError::from_static("ERR ENX flag requires an expiration");
+const INVERTED_BOUNDS_ERROR: CommandError =
+    CommandError::from_static("ERR LBOUND can't be greater than UBOUND");
+const INVALID_INTEGER_INCREMENT_ERROR: CommandError =
     CommandError::from_static("ERR Increment is not an integer or out of range");
-const INVALID_FLOAT_INCREMENT: CommandError = CommandError::from_static("ERR Increment is not a valid float");
-const INFINITE_INCREMENT: CommandError =
+const INVALID_FLOAT_INCREMENT_ERROR: CommandError =
+    CommandError::from_static("ERR Increment is not a valid float");
+const INFINITE_INCREMENT_ERROR: CommandError =
     CommandError::from_static("ERR BYFLOAT increment cannot be Infinity");
-const INFINITE: CommandError = CommandError::from_static("ERR increment would produce NaN or Infinity");
+const NON_FINITE_RESULT_ERROR: CommandError =
+    CommandError::from_static("ERR increment would produce NaN or Infinity");
 
 /// The parsed INCREX options.
 #[derive(Default)]
@@ -68,12 +72,12 @@ impl<'a> Options<'a> {
         let has_increment = self.by_int.is_some() || self.by_float.is_some();
         match arg.to_ascii_uppercase().as_slice() {
             b"BYINT" if !has_increment => {
-                self.by_int = Some(parse_i64(args.get(value?)).ok_or(INVALID_INTEGER_INCREMENT)?);
+                self.by_int = Some(parse_i64(args.get(value?)).ok_or(INVALID_INTEGER_INCREMENT_ERROR)?);
             }
             b"BYFLOAT" if !has_increment => {
-                let increment = LongDouble::parse(args.get(value?)).ok_or(INVALID_FLOAT_INCREMENT)?;
+                let increment = LongDouble::parse(args.get(value?)).ok_or(INVALID_FLOAT_INCREMENT_ERROR)?;
                 if !increment.is_finite() {
-                    return Err(INFINITE_INCREMENT);
+                    return Err(INFINITE_INCREMENT_ERROR);
                 }
                 self.by_float = Some(increment);
             }
@@ -105,11 +109,11 @@ impl<'a> Options<'a> {
 trait Number: Copy + Ord {
     const LOWEST: Self;
     const HIGHEST: Self;
-    const INVALID: CommandError;
-    const INVALID_LOWER: CommandError;
-    const INVALID_UPPER: CommandError;
+    const INVALID_VALUE_ERROR: CommandError;
+    const INVALID_LBOUND_ERROR: CommandError;
+    const INVALID_UBOUND_ERROR: CommandError;
     /// The error for an applied increment that is too large to represent in the reply.
-    const DELTA_OVERFLOW: CommandError;
+    const DELTA_OVERFLOW_ERROR: CommandError;
 
     fn zero() -> Self;
     fn parse(text: &[u8]) -> Option<Self>;
@@ -123,12 +127,12 @@ trait Number: Copy + Ord {
 impl Number for i64 {
     const LOWEST: Self = Self::MIN;
     const HIGHEST: Self = Self::MAX;
-    const INVALID: CommandError = CommandError::NOT_AN_INTEGER;
-    const INVALID_LOWER: CommandError =
+    const INVALID_VALUE_ERROR: CommandError = CommandError::NOT_AN_INTEGER;
+    const INVALID_LBOUND_ERROR: CommandError =
         CommandError::from_static("ERR LBOUND is not an integer or out of range");
-    const INVALID_UPPER: CommandError =
+    const INVALID_UBOUND_ERROR: CommandError =
         CommandError::from_static("ERR UBOUND is not an integer or out of range");
-    const DELTA_OVERFLOW: CommandError = CommandError::OVERFLOW;
+    const DELTA_OVERFLOW_ERROR: CommandError = CommandError::OVERFLOW;
 
     fn zero() -> Self {
         0
@@ -158,10 +162,10 @@ impl Number for i64 {
 impl Number for LongDouble {
     const LOWEST: Self = Self::MIN;
     const HIGHEST: Self = Self::MAX;
-    const INVALID: CommandError = CommandError::NOT_A_FLOAT;
-    const INVALID_LOWER: CommandError = CommandError::from_static("ERR LBOUND is not a valid float");
-    const INVALID_UPPER: CommandError = CommandError::from_static("ERR UBOUND is not a valid float");
-    const DELTA_OVERFLOW: CommandError = INFINITE;
+    const INVALID_VALUE_ERROR: CommandError = CommandError::NOT_A_FLOAT;
+    const INVALID_LBOUND_ERROR: CommandError = CommandError::from_static("ERR LBOUND is not a valid float");
+    const INVALID_UBOUND_ERROR: CommandError = CommandError::from_static("ERR UBOUND is not a valid float");
+    const DELTA_OVERFLOW_ERROR: CommandError = NON_FINITE_RESULT_ERROR;
 
     fn zero() -> Self {
         Self::from(0)
@@ -189,7 +193,7 @@ impl Number for LongDouble {
 
     fn to_bytes(self) -> Vec<u8> {
         let mut text = Vec::new();
-        self.push_to(&mut text);
+        self.write_decimal(&mut text);
         text
     }
 }
@@ -210,13 +214,13 @@ fn apply_increment<N: Number>(
     increment: N,
     event: &'static str,
 ) -> CommandResult {
-    let lower = options.lower.map_or(Some(N::LOWEST), N::parse).ok_or(N::INVALID_LOWER)?;
-    let upper = options.upper.map_or(Some(N::HIGHEST), N::parse).ok_or(N::INVALID_UPPER)?;
+    let lower = options.lower.map_or(Some(N::LOWEST), N::parse).ok_or(N::INVALID_LBOUND_ERROR)?;
+    let upper = options.upper.map_or(Some(N::HIGHEST), N::parse).ok_or(N::INVALID_UBOUND_ERROR)?;
     if lower > upper {
-        return Err(BOUNDS_CROSSED);
+        return Err(INVERTED_BOUNDS_ERROR);
     }
     let requested_expiry = match options.expiry {
-        ExpiryOption::Unspecified if options.only_if_no_expiry => return Err(ENX_WITHOUT_EXPIRY),
+        ExpiryOption::Unspecified if options.only_if_no_expiry => return Err(ENX_WITHOUT_EXPIRY_ERROR),
         ExpiryOption::Unspecified => NewExpiry::Keep,
         other => other.for_new_value(call)?,
     };
@@ -228,7 +232,9 @@ fn apply_increment<N: Number>(
         return Ok(());
     }
     let (old, expires) = match found {
-        Some(entry) => (N::from_value(string_value(&entry)?).ok_or(N::INVALID)?, entry.expiry_ms().is_some()),
+        Some(entry) => {
+            (N::from_value(string_value(&entry)?).ok_or(N::INVALID_VALUE_ERROR)?, entry.expiry_ms().is_some())
+        }
         None => (N::zero(), false),
     };
     let sum = old.add(increment);
@@ -240,7 +246,7 @@ fn apply_increment<N: Number>(
             return Ok(());
         }
     };
-    let applied = new.difference(old).ok_or(N::DELTA_OVERFLOW)?;
+    let applied = new.difference(old).ok_or(N::DELTA_OVERFLOW_ERROR)?;
     let text = new.to_bytes();
     let expiry = match requested_expiry {
         NewExpiry::At(_) if options.only_if_no_expiry && expires => NewExpiry::Keep,
@@ -295,7 +301,7 @@ pub(super) const TABLE: &[Command] = &[Command::new("increx", -2, Group::String,
         "key [NX | XX] [BYFLOAT increment | BYINT increment] [LBOUND lowerbound] [UBOUND upperbound] [SATURATE] \
          [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]",
     )
-    .about("8.8.0", "Increment a number within optional bounds and optionally set its expiry; a missing key counts \
+    .with_docs("8.8.0", "Increment a number within optional bounds and optionally set its expiry; a missing key counts \
          as 0.")];
 
 #[cfg(test)]
@@ -333,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn byfloat_matches_incrbyfloat() {
+    fn increx_byfloat_matches_incrbyfloat() {
         let mut node = Node::standalone();
         node.expect(&[
             ("SET n 10", "+OK\r\n"),

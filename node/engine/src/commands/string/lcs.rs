@@ -20,8 +20,8 @@ struct Options {
 
 /// LCS key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]
 fn lcs(call: &mut Call<'_>) -> CommandResult {
-    let a = operand(call, 1);
-    let b = operand(call, 2);
+    let a = read_operand(call, 1);
+    let b = read_operand(call, 2);
     let (a, b) = (a?, b?);
     let options = parse(call)?;
     let cells = (a.len() as u64 + 1).saturating_mul(b.len() as u64 + 1);
@@ -35,7 +35,7 @@ fn lcs(call: &mut Call<'_>) -> CommandResult {
         call.reply.integer(i64::from(table.length));
         return Ok(());
     }
-    let matches = table.matches(&a, &b);
+    let matches = table.backtrack_matches(&a, &b);
     if !options.matches {
         let text: Vec<u8> =
             matches.iter().rev().flat_map(|found| &a[found.a..found.a + found.length]).copied().collect();
@@ -64,7 +64,7 @@ fn lcs(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Returns the string at the key in argument `index`, or an empty string if the key does not exist.
-fn operand(call: &mut Call<'_>, index: usize) -> Result<Vec<u8>, CommandError> {
+fn read_operand(call: &mut Call<'_>, index: usize) -> Result<Vec<u8>, CommandError> {
     let key = call.key(index);
     match call.keys.read(&key) {
         Some(entry) => match string_value(&entry) {
@@ -86,7 +86,7 @@ fn parse(call: &Call<'_>) -> Result<Options, CommandError> {
         } else if call.is_keyword(index, "WITHMATCHLEN") {
             options.with_match_length = true;
         } else if call.is_keyword(index, "MINMATCHLEN") && index + 1 < call.args.len() {
-            options.match_length_min = u64::try_from(call.integer(index + 1)?).unwrap_or(0);
+            options.match_length_min = u64::try_from(call.parse_integer(index + 1)?).unwrap_or(0);
             index += 1;
         } else {
             return Err(CommandError::SYNTAX);
@@ -148,7 +148,7 @@ impl Table {
     }
 
     /// Backtracks to find the matching runs that form the subsequence, last run first.
-    fn matches(&self, a: &[u8], b: &[u8]) -> Vec<Match> {
+    fn backtrack_matches(&self, a: &[u8], b: &[u8]) -> Vec<Match> {
         let mut matches: Vec<Match> = Vec::new();
         let (mut row, mut column) = (a.len(), b.len());
         while row > 0 && column > 0 {
@@ -175,19 +175,22 @@ pub(super) const TABLE: &[Command] = &[Command::new("lcs", -3, Group::String, lc
     .flags(Flags::READONLY)
     .keys(&[KeySpec::range(1, 1, 1, KeyFlags::RO.union(KeyFlags::ACCESS))])
     .usage("key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]")
-    .about("7.0.0", "Find the longest common subsequence of two strings.")];
+    .with_docs("7.0.0", "Find the longest common subsequence of two strings.")];
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn matches_are_returned_last_first_and_sum_to_the_lcs_length() {
+    fn lcs_match_ranges_cover_the_subsequence_in_reverse_order() {
         let (a, b) = (b"ohmytext".as_slice(), b"mynewtext".as_slice());
         let table = Table::new(a, b, true);
         assert_eq!(table.length, 6);
-        assert_eq!(table.matches(a, b), [Match { a: 4, b: 5, length: 4 }, Match { a: 2, b: 0, length: 2 }]);
+        assert_eq!(
+            table.backtrack_matches(a, b),
+            [Match { a: 4, b: 5, length: 4 }, Match { a: 2, b: 0, length: 2 }]
+        );
         assert_eq!(Table::new(a, b, false).length, 6);
-        assert!(Table::new(b"", b, true).matches(b"", b).is_empty());
+        assert!(Table::new(b"", b, true).backtrack_matches(b"", b).is_empty());
     }
 }

@@ -19,9 +19,9 @@ mod set;
 use crate::command_table::{Flags, KeyFlags};
 use crate::commands::Command;
 
-const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const READ_AND_UPDATE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const READ_KEY_FLAGS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+const READ_AND_UPDATE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 /// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[

@@ -52,7 +52,7 @@ fn mset(call: &mut Call<'_>) -> CommandResult {
 fn msetnx(call: &mut Call<'_>) -> CommandResult {
     check_pairs(call)?;
     let end = call.args.len();
-    let none_exist = holds_for_all(call, Condition::Missing, 1, end);
+    let none_exist = condition_holds_for_all(call, Condition::Missing, 1, end);
     if none_exist {
         for index in (1..end).step_by(2) {
             store(call, index, index + 1, NewExpiry::None);
@@ -68,7 +68,7 @@ fn check_pairs(call: &Call<'_>) -> CommandResult {
 
 /// Returns whether the NX or XX condition holds for every key in the key-value pairs in arguments
 /// `first..end`.
-fn holds_for_all(call: &mut Call<'_>, condition: Condition<'_>, first: usize, end: usize) -> bool {
+fn condition_holds_for_all(call: &mut Call<'_>, condition: Condition<'_>, first: usize, end: usize) -> bool {
     let must_exist = match condition {
         Condition::Missing => false,
         Condition::Exists => true,
@@ -86,7 +86,7 @@ fn msetex(call: &mut Call<'_>) -> CommandResult {
     let end = end_of_pairs(call)?;
     let options = Options::parse(call.args, end, call.args.len(), OptionsCommand::MSetEx)?;
     let expiry = options.expiry.for_new_value(call)?;
-    if !holds_for_all(call, options.condition, 2, end) {
+    if !condition_holds_for_all(call, options.condition, 2, end) {
         call.reply.integer(0);
         return Ok(());
     }
@@ -131,8 +131,8 @@ fn end_of_pairs(call: &Call<'_>) -> Result<usize, CommandError> {
     if end > call.args.len() { Err(CommandError::SYNTAX) } else { Ok(end) }
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
-const UPDATE: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const UPDATE_KEY_FLAGS: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
 const MULTI_SHARD_TIPS: &[&str] = &["request_policy:multi_shard", "response_policy:all_succeeded"];
 
 pub(super) const TABLE: &[Command] = &[
@@ -141,27 +141,30 @@ pub(super) const TABLE: &[Command] = &[
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .tips(&["request_policy:multi_shard"])
         .usage("key [key ...]")
-        .about("1.0.0", "Return the string values of several keys."),
+        .with_docs("1.0.0", "Return the string values of several keys."),
     Command::new("mset", -3, Group::String, mset)
-        .flags(WRITE)
-        .keys(&[KeySpec::range(1, -1, 2, UPDATE)])
+        .flags(WRITE_FLAGS)
+        .keys(&[KeySpec::range(1, -1, 2, UPDATE_KEY_FLAGS)])
         .tips(MULTI_SHARD_TIPS)
         .usage("key value [key value ...]")
-        .about("1.0.1", "Set several keys to string values, overwriting any existing values."),
+        .with_docs("1.0.1", "Set several keys to string values, overwriting any existing values."),
     Command::new("msetnx", -3, Group::String, msetnx)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(&[KeySpec::range(1, -1, 2, KeyFlags::OW.union(KeyFlags::INSERT))])
         .usage("key value [key value ...]")
-        .about("1.0.1", "Set several keys to string values, only if none of them exists."),
+        .with_docs("1.0.1", "Set several keys to string values, only if none of them exists."),
     Command::new("msetex", -4, Group::String, msetex)
-        .flags(WRITE)
-        .keys(&[KeySpec::counted(1, 2, UPDATE)])
+        .flags(WRITE_FLAGS)
+        .keys(&[KeySpec::with_numkeys(1, 2, UPDATE_KEY_FLAGS)])
         .tips(MULTI_SHARD_TIPS)
         .usage(
             "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT \
              unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         )
-        .about("9.1.0", "Set several keys to string values, with an optional shared expiry and condition."),
+        .with_docs(
+            "9.1.0",
+            "Set several keys to string values, with an optional shared expiry and condition.",
+        ),
 ];
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ fn append(call: &mut Call<'_>) -> CommandResult {
 
 /// SETRANGE key offset value
 fn setrange(call: &mut Call<'_>) -> CommandResult {
-    let offset = u64::try_from(call.integer(2)?)
+    let offset = u64::try_from(call.parse_integer(2)?)
         .map_err(|_| CommandError::from_static("ERR offset is out of range"))?;
     let key = call.key(1);
     let bytes = call.args.get(3);
@@ -65,7 +65,7 @@ fn check_length(call: &Call<'_>, length: u64, added: usize) -> CommandResult {
 
 /// GETRANGE key start end
 fn getrange(call: &mut Call<'_>) -> CommandResult {
-    let (start, end) = (call.integer(2)?, call.integer(3)?);
+    let (start, end) = (call.parse_integer(2)?, call.parse_integer(3)?);
     let key = call.key(1);
     match call.keys.read(&key) {
         Some(entry) => {
@@ -99,35 +99,35 @@ fn strlen(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
-const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("append", 3, Group::String, append)
-        .flags(WRITE.union(Flags::FAST))
+        .flags(WRITE_FLAGS.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key value")
-        .about("2.0.0", "Append bytes to a key's string value."),
+        .with_docs("2.0.0", "Append bytes to a key's string value."),
     Command::new("setrange", 4, Group::String, setrange)
-        .flags(WRITE)
+        .flags(WRITE_FLAGS)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key offset value")
-        .about("2.2.0", "Overwrite a string starting at an offset, growing it if needed."),
+        .with_docs("2.2.0", "Overwrite a string starting at an offset, growing it if needed."),
     Command::new("getrange", 4, Group::String, getrange)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key start end")
-        .about("2.4.0", "Return a byte range of a string."),
+        .with_docs("2.4.0", "Return a byte range of a string."),
     Command::new("substr", 4, Group::String, getrange)
         .flags(Flags::READONLY)
-        .keys(READ)
+        .keys(READ_KEY)
         .usage("key start end")
-        .about("1.0.0", "A legacy alias of GETRANGE."),
+        .with_docs("1.0.0", "A legacy alias of GETRANGE."),
     Command::new("strlen", 2, Group::String, strlen)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("2.2.0", "Return the length of a string in bytes."),
+        .with_docs("2.2.0", "Return the length of a string in bytes."),
 ];
 
 #[cfg(test)]

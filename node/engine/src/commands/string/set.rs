@@ -1,11 +1,11 @@
 //! SET, SETNX, SETEX, PSETEX and GETSET.
 
 use super::get::{get, reply_key_value};
-use super::{READ_AND_UPDATE, WRITE};
-use crate::command_table::{CommandError, Flags, Group, InvalidKeys, KeyFlags, KeySpec};
+use super::{READ_AND_UPDATE_KEY_FLAGS, WRITE_FLAGS};
+use crate::command_table::{CommandError, Flags, Group, InvalidKeysError, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::expiry::{TimeFormat, positive_deadline, remove_as_expired};
+use crate::commands::expiry::{TimeFormat, parse_positive_deadline, remove_as_expired};
 use crate::commands::options::{Condition, Options, OptionsCommand};
 use crate::commands::string_value::{new_value, string_value};
 use crate::config::EventClass;
@@ -53,9 +53,9 @@ fn set(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Returns the key of SET and its flags. The key needs read access only when the GET option is given.
-fn set_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
+fn find_set_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     let reads = args.iter_from(3).any(|word| word.eq_ignore_ascii_case(b"GET"));
-    Ok(vec![(1, if reads { READ_AND_UPDATE } else { KeyFlags::OW.union(KeyFlags::UPDATE) })])
+    Ok(vec![(1, if reads { READ_AND_UPDATE_KEY_FLAGS } else { KeyFlags::OW.union(KeyFlags::UPDATE) })])
 }
 
 /// Returns whether the SET condition is met.
@@ -126,7 +126,7 @@ fn psetex(call: &mut Call<'_>) -> CommandResult {
 }
 
 fn set_with_deadline(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
-    let deadline_ms = positive_deadline(call, 2, form)?;
+    let deadline_ms = parse_positive_deadline(call, 2, form)?;
     store(call, 1, 3, NewExpiry::At(deadline_ms));
     replicate_set(call, 3, NewExpiry::At(deadline_ms), b"PXAT");
     call.reply.ok();
@@ -141,44 +141,44 @@ fn getset(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const STORE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE))];
+const STORE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("set", -3, Group::String, set)
-        .flags(WRITE)
-        .keys(&[KeySpec::one(1, READ_AND_UPDATE.union(KeyFlags::VARIABLE_FLAGS))
+        .flags(WRITE_FLAGS)
+        .keys(&[KeySpec::one(1, READ_AND_UPDATE_KEY_FLAGS.union(KeyFlags::VARIABLE_FLAGS))
             .notes("With the GET option, the key is also read.")])
-        .with_key_finder(set_key)
+        .with_key_finder(find_set_key)
         .usage(
             "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value | IFDEQ comparison-digest | \
              IFDNE comparison-digest] [GET] [EX seconds | PX milliseconds | \
              EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         )
-        .about(
+        .with_docs(
             "1.0.0",
             "Set a key to a string value, replacing any existing value; optionally with a condition \
                  and an expiry.",
         ),
     Command::new("setnx", 3, Group::String, setnx)
-        .flags(WRITE.union(Flags::FAST))
+        .flags(WRITE_FLAGS.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::INSERT))])
         .usage("key value")
-        .about("1.0.0", "Set a key to a string value unless the key already exists."),
+        .with_docs("1.0.0", "Set a key to a string value unless the key already exists."),
     Command::new("setex", 4, Group::String, setex)
-        .flags(WRITE)
-        .keys(STORE)
+        .flags(WRITE_FLAGS)
+        .keys(STORE_KEY)
         .usage("key seconds value")
-        .about("2.0.0", "Set a key to a string value with a time to live in seconds."),
+        .with_docs("2.0.0", "Set a key to a string value with a time to live in seconds."),
     Command::new("psetex", 4, Group::String, psetex)
-        .flags(WRITE)
-        .keys(STORE)
+        .flags(WRITE_FLAGS)
+        .keys(STORE_KEY)
         .usage("key milliseconds value")
-        .about("2.6.0", "Set a key to a string value with a time to live in milliseconds."),
+        .with_docs("2.6.0", "Set a key to a string value with a time to live in milliseconds."),
     Command::new("getset", 3, Group::String, getset)
-        .flags(WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, READ_AND_UPDATE)])
+        .flags(WRITE_FLAGS.union(Flags::FAST))
+        .keys(&[KeySpec::one(1, READ_AND_UPDATE_KEY_FLAGS)])
         .usage("key value")
-        .about("1.0.0", "Set a key to a string value and return the previous value."),
+        .with_docs("1.0.0", "Set a key to a string value and return the previous value."),
 ];
 
 #[cfg(test)]
@@ -227,11 +227,11 @@ mod tests {
     fn large_value_is_stored_without_copying() {
         let mut node = Node::standalone();
         let args: Vec<Arg> = [b"SET".to_vec(), b"k".to_vec(), vec![b'x'; 100_000]].map(Arg::from).into();
-        let args = Args::owned(&args);
+        let args = Args::from_owned(&args);
         node.run_args(args);
         let key = node.core.keyspace.hash_key(b"k");
         match node.core.keyspace.database(0).find(&key).unwrap().value() {
-            Value::Large(stored) => assert!(Arc::ptr_eq(stored, args.large(2).unwrap())),
+            Value::Large(stored) => assert!(Arc::ptr_eq(stored, args.large_arg(2).unwrap())),
             other => panic!("stored as {other:?}"),
         }
         assert_eq!(node.run("STRLEN k"), ":100000\r\n");

@@ -1,7 +1,7 @@
 //! MULTI, EXEC and DISCARD.
 
-use super::{BASE_FLAGS, FAST, row};
-use crate::clients::{PartialReply, QueuedCommand, SessionFlags, Transaction, Waiting, Watch};
+use super::{BASE_FLAGS, FAST_FLAGS, row};
+use crate::clients::{PartialReply, QueuedCommand, SessionFlags, Transaction, WaitReason, Watch};
 use crate::command_table::{CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -42,9 +42,10 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
     let Some(mut transaction) = call.session.transaction.take() else {
         return Err(CommandError::from_static("ERR EXEC without MULTI"));
     };
-    let changed = transaction.watches().find(|watch| has_changed(call, watch)).map(|watch| watch.name.slot);
+    let changed =
+        transaction.watches().find(|watch| watched_key_changed(call, watch)).map(|watch| watch.name.slot);
     if changed.is_some() {
-        call.server.reveal(call.session, changed);
+        call.server.add_reply_dependency(call.session, changed);
     }
     call.server.unwatch(&mut transaction);
     let refused = transaction.is_aborted;
@@ -53,7 +54,7 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
         call.reply.array(transaction.commands().len());
         return run_queued(call, reply_start, transaction, 0);
     }
-    end(call, transaction);
+    end_transaction(call, transaction);
     if refused {
         return Err(CommandError::from_static("EXECABORT Transaction discarded because of previous errors."));
     }
@@ -63,14 +64,14 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
 
 /// Returns whether a watched key has changed. A key whose slot has moved to another shard counts as changed,
 /// because it may have been modified there.
-fn has_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
+fn watched_key_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
     let (server, slot) = (&*call.server, watch.name.slot);
     let has_moved = server.identity.cluster
         && !server.topology.is_owned_by_shard(slot)
         && server.topology.open_slot(slot).is_none();
     has_moved
         || server.watches.has_changed(watch)
-        || (watch.existed && !call.keys.in_database(watch.name.db).exists(&watch.name.hashed()))
+        || (watch.existed && !call.keys.in_database(watch.name.db).exists(&watch.name.as_hashed_key()))
 }
 
 /// Takes the saved progress of this EXEC if one of its scripts is suspended.
@@ -92,7 +93,7 @@ fn run_queued(
     for (index, command) in transaction.commands().iter().enumerate().skip(first) {
         let QueuedCommand { entry, slot, first_key, .. } = *command;
         let args = transaction.args(command);
-        if call.session.flags.contains(SessionFlags::RESTRICTED) {
+        if call.session.flags.contains(SessionFlags::ACL_RESTRICTED) {
             let asked = AclRequest { session: call.session, reply: call.reply, entry, args };
             if let Err(error) = call.server.reauthorize_queued(asked) {
                 call.server.stats.count_error(error.code());
@@ -102,13 +103,13 @@ fn run_queued(
         }
         nested.run(call, args, entry, slot, first_key);
         match call.session.waiting {
-            Waiting::Control(id) => {
-                call.session.waiting = Waiting::No;
+            WaitReason::Control(id) => {
+                call.session.waiting = WaitReason::No;
                 first_gap.get_or_insert_with(|| call.reply.mark());
                 gaps.push((id, call.reply.queue.len()));
                 call.server.scripts.forbids_suspend = true;
             }
-            Waiting::Script => {
+            WaitReason::Script => {
                 let reply = call.reply.take_since(reply_start);
                 if let Some(running) = &mut call.server.scripts.running {
                     running.exec = Some(ExecProgress { transaction, next: index, reply });
@@ -121,14 +122,14 @@ fn run_queued(
     nested.end(call);
     call.server.scripts.forbids_suspend = false;
     if let Some(first_gap) = first_gap {
-        keep_partial_reply(call, first_gap, &gaps);
+        defer_partial_reply(call, first_gap, &gaps);
     }
-    end(call, transaction);
+    end_transaction(call, transaction);
     Ok(())
 }
 
 /// Leaves the transaction state and recycles the transaction's buffers.
-fn end(call: &mut Call<'_>, transaction: Box<Transaction>) {
+fn end_transaction(call: &mut Call<'_>, transaction: Box<Transaction>) {
     call.session.flags.remove(SessionFlags::IN_EXEC | SessionFlags::MULTI);
     call.server.spare_transaction.put(transaction);
 }
@@ -136,20 +137,21 @@ fn end(call: &mut Call<'_>, transaction: Box<Transaction>) {
 /// Holds back the reply from the first gap onwards until Python has filled all gaps. Each gap is a control
 /// request id and its offset in the reply.
 #[cold]
-fn keep_partial_reply(call: &mut Call<'_>, first_gap: Mark, gaps: &[(u64, usize)]) {
+fn defer_partial_reply(call: &mut Call<'_>, first_gap: Mark, gaps: &[(u64, usize)]) {
     let end = call.reply.queue.len();
     let rest = call.reply.take_since(first_gap);
     let start = end - rest.len();
     let ends = gaps.iter().skip(1).map(|(_, at)| *at).chain([end]);
     let parts = gaps.iter().zip(ends).map(|((id, at), end)| (*id, rest[at - start..end - start].to_vec()));
     call.session.partial_reply = Some(Box::new(PartialReply::new(parts)));
-    call.session.waiting = Waiting::Control(gaps[0].0);
+    call.session.waiting = WaitReason::Control(gaps[0].0);
 }
 
 pub(super) const TABLE: &[Command] = &[
-    row("multi", 1, multi, FAST.union(Flags::NO_MULTI))
-        .about("1.2.0", "Start a transaction. Commands are queued until EXEC."),
+    row("multi", 1, multi, FAST_FLAGS.union(Flags::NO_MULTI))
+        .with_docs("1.2.0", "Start a transaction. Commands are queued until EXEC."),
     row("exec", 1, exec, BASE_FLAGS.union(Flags::SKIP_COMMANDLOG))
-        .about("1.2.0", "Run the queued commands atomically."),
-    row("discard", 1, discard, FAST).about("2.0.0", "Abort the transaction and drop its queued commands."),
+        .with_docs("1.2.0", "Run the queued commands atomically."),
+    row("discard", 1, discard, FAST_FLAGS)
+        .with_docs("2.0.0", "Abort the transaction and drop its queued commands."),
 ];

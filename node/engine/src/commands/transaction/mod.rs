@@ -10,7 +10,7 @@ use crate::commands::Command;
 use crate::commands::Handler;
 
 const BASE_FLAGS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
-const FAST: Flags = BASE_FLAGS.union(Flags::FAST).union(Flags::ALLOW_BUSY);
+const FAST_FLAGS: Flags = BASE_FLAGS.union(Flags::FAST).union(Flags::ALLOW_BUSY);
 
 const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> Command {
     Command::new(name, arity, Group::Transactions, handler).flags(flags)

@@ -3,8 +3,8 @@ use crate::ownership::Topology;
 use crate::resp::Protocol;
 use crate::testing::{Node, TestServer};
 
-const QUEUED: &str = "+QUEUED\r\n";
-const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
+const QUEUED_REPLY: &str = "+QUEUED\r\n";
+const EXECABORT_REPLY: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
 
 #[test]
 fn exec_runs_all_queued_commands_even_if_one_fails() {
@@ -13,11 +13,11 @@ fn exec_runs_all_queued_commands_even_if_one_fails() {
         ("EXEC", "-ERR EXEC without MULTI\r\n"),
         ("DISCARD", "-ERR DISCARD without MULTI\r\n"),
         ("MULTI", "+OK\r\n"),
-        ("SET k v", QUEUED),
-        ("INCR k", QUEUED),
-        ("SELECT 3", QUEUED),
-        ("SET k 1", QUEUED),
-        ("GET k", QUEUED),
+        ("SET k v", QUEUED_REPLY),
+        ("INCR k", QUEUED_REPLY),
+        ("SELECT 3", QUEUED_REPLY),
+        ("SET k 1", QUEUED_REPLY),
+        ("GET k", QUEUED_REPLY),
     ]);
     assert_eq!(node.run_as(2, "EXISTS k"), ":0\r\n");
     node.expect(&[
@@ -44,8 +44,8 @@ fn queueing_error_aborts_the_transaction() {
         node.expect(&[
             ("MULTI", "+OK\r\n"),
             (command, error),
-            ("SET k v", QUEUED),
-            ("EXEC", ABORTED),
+            ("SET k v", QUEUED_REPLY),
+            ("EXEC", EXECABORT_REPLY),
             ("EXISTS k", ":0\r\n"),
             ("MULTI", "+OK\r\n"),
             (command, error),
@@ -90,10 +90,10 @@ fn change_to_a_watched_key_aborts_exec() {
         let mut node = Node::standalone();
         node.expect(&[("SET k v", "+OK\r\n"), ("WATCH k", "+OK\r\n")]);
         node.run_as(2, change);
-        node.expect(&[("MULTI", "+OK\r\n"), ("PING", QUEUED)]);
+        node.expect(&[("MULTI", "+OK\r\n"), ("PING", QUEUED_REPLY)]);
         assert_eq!(node.run("EXEC"), if fails { "*-1\r\n" } else { "*1\r\n+PONG\r\n" }, "{change}");
-        node.expect(&[("MULTI", "+OK\r\n"), ("PING", QUEUED), ("EXEC", "*1\r\n+PONG\r\n")]);
-        assert!(node.core.server.watches.is_empty() && !node.core.server.changes.are_wanted());
+        node.expect(&[("MULTI", "+OK\r\n"), ("PING", QUEUED_REPLY), ("EXEC", "*1\r\n+PONG\r\n")]);
+        assert!(node.core.server.watches.is_empty() && !node.core.server.changes.has_consumers());
     }
 }
 
@@ -107,7 +107,7 @@ fn unwatch_discard_exec_and_reset_clear_watches() {
             node.run(command);
         }
         assert_eq!((node.core.server.watches.len(), node.core.server.watches.clients_count), (0, 0));
-        assert!(!node.core.server.changes.are_wanted());
+        assert!(!node.core.server.changes.has_consumers());
         node.run_as(2, "SET a 1");
         node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*0\r\n")]);
     }
@@ -148,7 +148,7 @@ fn aborted_exec_returns_null_in_resp3() {
     node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "_\r\n")]);
 }
 
-fn member(served: std::ops::Range<u16>) -> Node {
+fn node_serving_slots(served: std::ops::Range<u16>) -> Node {
     let mut node = Node::cluster_member();
     let owners: Vec<u8> =
         (0..16_384).flat_map(|slot| u16::to_le_bytes(u16::from(!served.contains(&slot)))).collect();
@@ -159,21 +159,21 @@ fn member(served: std::ops::Range<u16>) -> Node {
 
 #[test]
 fn cluster_transaction_keys_must_share_one_slot() {
-    const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
-    member(0..16_384).expect(&[
+    const CROSS_SLOT_REPLY: &str = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
+    node_serving_slots(0..16_384).expect(&[
         ("MULTI", "+OK\r\n"),
-        ("SET {a}1 1", QUEUED),
-        ("PING", QUEUED),
-        ("MSET {a}2 2 {a}3 3", QUEUED),
+        ("SET {a}1 1", QUEUED_REPLY),
+        ("PING", QUEUED_REPLY),
+        ("MSET {a}2 2 {a}3 3", QUEUED_REPLY),
         ("EXEC", "*3\r\n+OK\r\n+PONG\r\n+OK\r\n"),
         ("MULTI", "+OK\r\n"),
-        ("SET a 1", QUEUED),
-        ("SET b 1", QUEUED),
-        ("EXEC", CROSS_SLOT),
+        ("SET a 1", QUEUED_REPLY),
+        ("SET b 1", QUEUED_REPLY),
+        ("EXEC", CROSS_SLOT_REPLY),
         ("EXEC", "-ERR EXEC without MULTI\r\n"),
         ("MULTI", "+OK\r\n"),
-        ("MSET a 1 b 1", CROSS_SLOT),
-        ("EXEC", ABORTED),
+        ("MSET a 1 b 1", CROSS_SLOT_REPLY),
+        ("EXEC", EXECABORT_REPLY),
     ]);
 }
 
@@ -181,22 +181,22 @@ fn cluster_transaction_keys_must_share_one_slot() {
 fn moved_is_checked_both_when_queueing_and_at_exec() {
     // Slot 15495.
     let moved = "-MOVED 15495 there:2\r\n";
-    member(0..100).expect(&[("MULTI", "+OK\r\n"), ("SET a 1", moved), ("EXEC", ABORTED)]);
-    let mut node = member(0..16_384);
-    node.expect(&[("MULTI", "+OK\r\n"), ("SET a 1", QUEUED)]);
-    node.core.server.topology = member(0..100).core.server.topology;
+    node_serving_slots(0..100).expect(&[("MULTI", "+OK\r\n"), ("SET a 1", moved), ("EXEC", EXECABORT_REPLY)]);
+    let mut node = node_serving_slots(0..16_384);
+    node.expect(&[("MULTI", "+OK\r\n"), ("SET a 1", QUEUED_REPLY)]);
+    node.core.server.topology = node_serving_slots(0..100).core.server.topology;
     node.expect(&[("EXEC", moved), ("EXEC", "-ERR EXEC without MULTI\r\n")]);
 }
 
 #[test]
-fn client_reply_skip_before_multi_skips_only_that_reply() {
+fn client_reply_skip_suppresses_only_the_multi_reply() {
     Node::standalone().expect(&[
         ("MULTI", "+OK\r\n"),
-        ("PING", QUEUED),
+        ("PING", QUEUED_REPLY),
         ("EXEC", "*1\r\n+PONG\r\n"),
         ("CLIENT REPLY SKIP", ""),
         ("MULTI", ""),
-        ("PING", QUEUED),
+        ("PING", QUEUED_REPLY),
         ("EXEC", "*1\r\n+PONG\r\n"),
     ]);
 }
@@ -211,7 +211,7 @@ fn transaction_exceeding_the_query_buffer_limit_closes_the_client() {
     let mut received = String::new();
     for _ in 0..1_000 {
         received = host.run(&mut wire, "SET k v");
-        if received != QUEUED {
+        if received != QUEUED_REPLY {
             break;
         }
     }

@@ -1,6 +1,6 @@
 //! WATCH and UNWATCH.
 
-use super::{FAST, row};
+use super::{FAST_FLAGS, row};
 use crate::command_table::{Flags, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -35,9 +35,9 @@ fn unwatch(call: &mut Call<'_>) -> CommandResult {
 }
 
 pub(super) const TABLE: &[Command] = &[
-    row("watch", -2, watch, FAST.union(Flags::NO_MULTI))
+    row("watch", -2, watch, FAST_FLAGS.union(Flags::NO_MULTI))
         .usage("key [key ...]")
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO)])
-        .about("2.2.0", "Abort the next EXEC if any of these keys changes before then."),
-    row("unwatch", 1, unwatch, FAST).about("2.2.0", "Stop watching all keys."),
+        .with_docs("2.2.0", "Abort the next EXEC if any of these keys changes before then."),
+    row("unwatch", 1, unwatch, FAST_FLAGS).with_docs("2.2.0", "Stop watching all keys."),
 ];

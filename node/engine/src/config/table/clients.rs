@@ -1,6 +1,6 @@
 //! Settings of client connections and the protocol.
 
-use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
+use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Setting, noop_setting, row};
 use crate::config::kinds::parse_keyword;
 
 /// The smallest request size limit that Redis allows.
@@ -16,7 +16,7 @@ const PUBSUB_DEFAULTS: &[&str] = &["allchannels", "resetchannels"];
 pub(super) const TABLE: &[Setting] = &[
     integer!("port", port, 0, 65_535).accepts_current_value(),
     text!("bind", bind).accepts_current_value(),
-    inert("bind-source-addr", "", Allowed::Any).accepts_current_value(),
+    noop_setting("bind-source-addr", "", AllowedValues::Any).accepts_current_value(),
     text!("unixsocket", unixsocket).startup_only(),
     text!("unixsocketgroup", unixsocketgroup).startup_only(),
     row(
@@ -39,7 +39,7 @@ pub(super) const TABLE: &[Setting] = &[
     secret!("requirepass", requirepass),
     text!("aclfile", aclfile).startup_only(),
     secret!("user", users).unlisted(),
-    integer!("acllog-max-len", acllog_max_len, 0, LONG),
+    integer!("acllog-max-len", acllog_max_len, 0, LONG_MAX),
     row(
         "acl-pubsub-default",
         Kind::Custom {
@@ -51,38 +51,40 @@ pub(super) const TABLE: &[Setting] = &[
         },
     ),
     integer!("maxclients", maxclients, 1, u32::MAX as i64),
-    inert("max-new-connections-per-cycle", "10", Allowed::Range(1, 1_000)),
-    inert("max-new-tls-connections-per-cycle", "1", Allowed::Range(1, 1_000)),
-    integer!("timeout", timeout, 0, INT).with_unit("s"),
-    integer!("tcp-keepalive", tcp_keepalive, 0, INT).with_unit("s"),
-    integer!("tcp-backlog", tcp_backlog, 0, INT).startup_only(),
-    inert("mptcp", "no", Allowed::DefaultOnly("multipath TCP is not supported")).startup_only(),
-    inert("socket-mark-id", "0", Allowed::DefaultOnly("socket marks are not supported")).startup_only(),
-    memory!("client-query-buffer-limit", client_query_buffer_limit, REQUEST_BYTES_MIN, SIZE),
-    memory!("client-output-pause-bytes", client_output_pause_bytes, 0, SIZE),
-    integer!("client-stall-timeout", client_stall_timeout, 0, INT).with_unit("s"),
+    noop_setting("max-new-connections-per-cycle", "10", AllowedValues::Range(1, 1_000)),
+    noop_setting("max-new-tls-connections-per-cycle", "1", AllowedValues::Range(1, 1_000)),
+    integer!("timeout", timeout, 0, INT_MAX).with_unit("s"),
+    integer!("tcp-keepalive", tcp_keepalive, 0, INT_MAX).with_unit("s"),
+    integer!("tcp-backlog", tcp_backlog, 0, INT_MAX).startup_only(),
+    noop_setting("mptcp", "no", AllowedValues::DefaultOnly("multipath TCP is not supported")).startup_only(),
+    noop_setting("socket-mark-id", "0", AllowedValues::DefaultOnly("socket marks are not supported"))
+        .startup_only(),
+    memory!("client-query-buffer-limit", client_query_buffer_limit, REQUEST_BYTES_MIN, SIZE_MAX),
+    memory!("client-output-pause-bytes", client_output_pause_bytes, 0, SIZE_MAX),
+    integer!("client-stall-timeout", client_stall_timeout, 0, INT_MAX).with_unit("s"),
     row(
         "client-output-buffer-limit",
         Kind::Custom {
-            get: |config| config.output_limits.text(),
+            get: |config| config.output_limits.to_config_string(),
             set: |config, value| {
                 config.output_limits = config.output_limits.updated_from(value)?;
                 Ok(())
             },
         },
     ),
-    memory!("proto-max-bulk-len", proto_max_bulk_len, REQUEST_BYTES_MIN, SIZE),
+    memory!("proto-max-bulk-len", proto_max_bulk_len, REQUEST_BYTES_MIN, SIZE_MAX),
     memory!("item-size-max", item_size_max, ITEM_BYTES_MIN, ITEM_BYTES_MAX),
     flag!("memcached-shutdown", memcached_shutdown),
-    integer!("tracking-table-max-keys", tracking_table_max_keys, 0, LONG),
-    inert("io-threads", "1", Allowed::Range(1, 256)),
-    inert("io-threads-always-active", "no", Allowed::Flag).hidden(),
-    inert("io-threads-do-reads", "no", Allowed::Flag).hidden(),
-    inert("min-io-threads-avoid-copy-reply", "7", Allowed::Range(0, INT)).hidden(),
-    inert("min-string-size-avoid-copy-reply", "16384", Allowed::Range(0, INT)).hidden(),
-    inert("min-string-size-avoid-copy-reply-threaded", "65536", Allowed::Range(0, INT)).hidden(),
-    inert("prefetch-batch-max-size", "16", Allowed::Range(0, 128)),
-    inert("extended-redis-compatibility", "no", Allowed::Flag),
+    integer!("tracking-table-max-keys", tracking_table_max_keys, 0, LONG_MAX),
+    noop_setting("io-threads", "1", AllowedValues::Range(1, 256)),
+    noop_setting("io-threads-always-active", "no", AllowedValues::Flag).hidden(),
+    noop_setting("io-threads-do-reads", "no", AllowedValues::Flag).hidden(),
+    noop_setting("min-io-threads-avoid-copy-reply", "7", AllowedValues::Range(0, INT_MAX)).hidden(),
+    noop_setting("min-string-size-avoid-copy-reply", "16384", AllowedValues::Range(0, INT_MAX)).hidden(),
+    noop_setting("min-string-size-avoid-copy-reply-threaded", "65536", AllowedValues::Range(0, INT_MAX))
+        .hidden(),
+    noop_setting("prefetch-batch-max-size", "16", AllowedValues::Range(0, 128)),
+    noop_setting("extended-redis-compatibility", "no", AllowedValues::Flag),
     row(
         "redis-version",
         Kind::Custom {

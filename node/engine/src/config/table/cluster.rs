@@ -1,51 +1,61 @@
 //! Cluster settings. Most are inert, because a node learns the cluster's state from its host's bus.
 
-use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
+use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Setting, noop_setting, row};
 
-const PORT: Allowed = Allowed::Range(0, 65_535);
+const PORT_RANGE: AllowedValues = AllowedValues::Range(0, 65_535);
 
 pub(super) const TABLE: &[Setting] = &[
-    inert("cluster-enabled", "no", Allowed::DefaultOnly("cluster nodes are started by pycluster up"))
-        .startup_only(),
-    inert("cluster-node-timeout", "2000", Allowed::Range(0, LONG))
+    noop_setting(
+        "cluster-enabled",
+        "no",
+        AllowedValues::DefaultOnly("cluster nodes are started by pycluster up"),
+    )
+    .startup_only(),
+    noop_setting("cluster-node-timeout", "2000", AllowedValues::Range(0, LONG_MAX))
         .with_unit("ms")
         .read_elsewhere()
         .accepts_current_value(),
-    inert("cluster-require-full-coverage", "no", Allowed::Flag).read_elsewhere().accepts_current_value(),
-    inert("cluster-allow-reads-when-down", "no", Allowed::Flag),
-    inert("cluster-allow-pubsubshard-when-down", "yes", Allowed::Flag),
-    inert("cluster-allow-replica-migration", "yes", Allowed::Flag).read_elsewhere(),
-    inert("cluster-announce-bus-port", "0", PORT),
-    inert("cluster-announce-client-ipv4", "", Allowed::Any),
-    inert("cluster-announce-client-ipv6", "", Allowed::Any),
-    inert("cluster-announce-client-port", "0", PORT),
-    inert("cluster-announce-client-tls-port", "0", PORT),
-    inert("cluster-announce-hostname", "", Allowed::Host).read_elsewhere(),
-    inert("cluster-announce-human-nodename", "", Allowed::Any),
-    inert("cluster-announce-ip", "", Allowed::Host).read_elsewhere(),
-    inert("cluster-announce-port", "0", PORT).read_elsewhere(),
-    inert("cluster-announce-tls-port", "0", PORT),
-    inert("cluster-blacklist-ttl", "60", Allowed::Range(-INT - 1, INT)).with_unit("s"),
-    inert("cluster-config-file", "nodes.conf", Allowed::Any).startup_only(),
-    inert("cluster-config-save-behavior", "sync", Allowed::Keywords(&["sync", "best-effort"])),
-    inert("cluster-databases", "1", Allowed::DefaultOnly("cluster mode supports only one database"))
-        .startup_only(),
-    memory!("cluster-link-sendbuf-limit", cluster_link_sendbuf_limit, 0, SIZE),
-    inert("cluster-manual-failover-timeout", "5000", Allowed::Range(1, INT)).with_unit("ms"),
-    inert("cluster-migration-barrier", "1", Allowed::Range(0, INT)).read_elsewhere(),
-    inert("cluster-port", "0", PORT).startup_only(),
-    inert(
+    noop_setting("cluster-require-full-coverage", "no", AllowedValues::Flag)
+        .read_elsewhere()
+        .accepts_current_value(),
+    noop_setting("cluster-allow-reads-when-down", "no", AllowedValues::Flag),
+    noop_setting("cluster-allow-pubsubshard-when-down", "yes", AllowedValues::Flag),
+    noop_setting("cluster-allow-replica-migration", "yes", AllowedValues::Flag).read_elsewhere(),
+    noop_setting("cluster-announce-bus-port", "0", PORT_RANGE),
+    noop_setting("cluster-announce-client-ipv4", "", AllowedValues::Any),
+    noop_setting("cluster-announce-client-ipv6", "", AllowedValues::Any),
+    noop_setting("cluster-announce-client-port", "0", PORT_RANGE),
+    noop_setting("cluster-announce-client-tls-port", "0", PORT_RANGE),
+    noop_setting("cluster-announce-hostname", "", AllowedValues::Host).read_elsewhere(),
+    noop_setting("cluster-announce-human-nodename", "", AllowedValues::Any),
+    noop_setting("cluster-announce-ip", "", AllowedValues::Host).read_elsewhere(),
+    noop_setting("cluster-announce-port", "0", PORT_RANGE).read_elsewhere(),
+    noop_setting("cluster-announce-tls-port", "0", PORT_RANGE),
+    noop_setting("cluster-blacklist-ttl", "60", AllowedValues::Range(-INT_MAX - 1, INT_MAX)).with_unit("s"),
+    noop_setting("cluster-config-file", "nodes.conf", AllowedValues::Any).startup_only(),
+    noop_setting("cluster-config-save-behavior", "sync", AllowedValues::Keywords(&["sync", "best-effort"])),
+    noop_setting(
+        "cluster-databases",
+        "1",
+        AllowedValues::DefaultOnly("cluster mode supports only one database"),
+    )
+    .startup_only(),
+    memory!("cluster-link-sendbuf-limit", cluster_link_sendbuf_limit, 0, SIZE_MAX),
+    noop_setting("cluster-manual-failover-timeout", "5000", AllowedValues::Range(1, INT_MAX)).with_unit("ms"),
+    noop_setting("cluster-migration-barrier", "1", AllowedValues::Range(0, INT_MAX)).read_elsewhere(),
+    noop_setting("cluster-port", "0", PORT_RANGE).startup_only(),
+    noop_setting(
         "cluster-preferred-endpoint-type",
         "ip",
-        Allowed::Keywords(&["ip", "hostname", "unknown-endpoint"]),
+        AllowedValues::Keywords(&["ip", "hostname", "unknown-endpoint"]),
     )
     .read_elsewhere(),
-    inert("cluster-replica-no-failover", "no", Allowed::Flag)
+    noop_setting("cluster-replica-no-failover", "no", AllowedValues::Flag)
         .alias("cluster-slave-no-failover")
         .read_elsewhere(),
-    inert("cluster-replica-validity-factor", "10", Allowed::Range(0, INT))
+    noop_setting("cluster-replica-validity-factor", "10", AllowedValues::Range(0, INT_MAX))
         .alias("cluster-slave-validity-factor"),
-    inert("cluster-slot-migration-log-max-len", "1000", Allowed::Range(0, LONG)),
-    inert("cluster-slot-stats-enabled", "no", Allowed::Flag),
-    inert("slot-migration-max-failover-repl-bytes", "0", Allowed::Range(-1, LONG)),
+    noop_setting("cluster-slot-migration-log-max-len", "1000", AllowedValues::Range(0, LONG_MAX)),
+    noop_setting("cluster-slot-stats-enabled", "no", AllowedValues::Flag),
+    noop_setting("slot-migration-max-failover-repl-bytes", "0", AllowedValues::Range(-1, LONG_MAX)),
 ];

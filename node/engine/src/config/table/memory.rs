@@ -1,8 +1,8 @@
 //! Memory settings: limits, eviction, lazy freeing, expiry and defragmentation.
 
-use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
+use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Setting, noop_setting, row};
 use crate::config::MemoryShare;
-use crate::config::kinds::one_of;
+use crate::config::kinds::invalid_keyword_error;
 use crate::evict::{Policy, ProtectedPatterns};
 
 pub(super) const TABLE: &[Setting] = &[
@@ -12,7 +12,8 @@ pub(super) const TABLE: &[Setting] = &[
         Kind::Custom {
             get: |config| config.maxmemory_policy.name().to_owned(),
             set: |config, value| {
-                config.maxmemory_policy = Policy::from_name(value).ok_or_else(|| one_of(&Policy::NAMES))?;
+                config.maxmemory_policy =
+                    Policy::from_name(value).ok_or_else(|| invalid_keyword_error(&Policy::NAMES))?;
                 Ok(())
             },
         },
@@ -41,24 +42,24 @@ pub(super) const TABLE: &[Setting] = &[
         },
     )
     .with_unit("bytes"),
-    memory!("script-memory-max", script_memory_max, 0, SIZE),
-    integer!("lfu-log-factor", lfu_log_factor, 0, INT),
-    integer!("lfu-decay-time", lfu_decay_time, 0, INT).with_unit("min"),
+    memory!("script-memory-max", script_memory_max, 0, SIZE_MAX),
+    integer!("lfu-log-factor", lfu_log_factor, 0, INT_MAX),
+    integer!("lfu-decay-time", lfu_decay_time, 0, INT_MAX).with_unit("min"),
     integer!("active-expire-effort", active_expire_effort, 1, 10),
-    inert("activerehashing", "yes", Allowed::Flag),
+    noop_setting("activerehashing", "yes", AllowedValues::Flag),
     flag!("lazyfree-lazy-eviction", lazyfree_lazy_eviction),
     flag!("lazyfree-lazy-expire", lazyfree_lazy_expire),
     flag!("lazyfree-lazy-server-del", lazyfree_lazy_server_del),
-    inert("lazyfree-lazy-user-del", "yes", Allowed::Flag),
-    inert("lazyfree-lazy-user-flush", "yes", Allowed::Flag),
+    noop_setting("lazyfree-lazy-user-del", "yes", AllowedValues::Flag),
+    noop_setting("lazyfree-lazy-user-flush", "yes", AllowedValues::Flag),
     flag!("huge-pages", huge_pages),
     flag!("activedefrag", defragmentation.active),
     integer!("active-defrag-cycle-max", defragmentation.cycle_max, 1, 99),
     integer!("active-defrag-cycle-min", defragmentation.cycle_min, 1, 99),
     integer!("active-defrag-cycle-us", defragmentation.cycle_us, 0, 100_000).with_unit("µs"),
-    memory!("active-defrag-ignore-bytes", defragmentation.ignore_bytes, 1, SIZE),
-    inert("active-defrag-max-scan-fields", "1000", Allowed::Range(1, LONG)),
+    memory!("active-defrag-ignore-bytes", defragmentation.ignore_bytes, 1, SIZE_MAX),
+    noop_setting("active-defrag-max-scan-fields", "1000", AllowedValues::Range(1, LONG_MAX)),
     integer!("active-defrag-threshold-lower", defragmentation.threshold_lower, 0, 1_000),
     integer!("active-defrag-threshold-upper", defragmentation.threshold_upper, 0, 1_000),
-    inert("jemalloc-bg-thread", "yes", Allowed::Flag),
+    noop_setting("jemalloc-bg-thread", "yes", AllowedValues::Flag),
 ];

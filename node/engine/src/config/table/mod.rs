@@ -38,10 +38,10 @@ mod replication;
 mod tls;
 
 use super::Config;
-use super::kinds::{Allowed, Kind, Reason, parse_in_range};
+use super::kinds::{AllowedValues, Kind, Reason, parse_in_range};
 
 /// Settings that concern one node's identity, host, files or role in failover. They are never replicated.
-const NODE_LOCAL: &[&str] = &[
+const NODE_LOCAL_SETTINGS: &[&str] = &[
     "ack-replicas",
     "appendonly",
     "availability-zone",
@@ -91,7 +91,7 @@ impl Setting {
         let value = &*String::from_utf8_lossy(value);
         // Redis parses numbers over their full length, and truncates everything else at the first NUL.
         let is_numeric =
-            matches!(self.kind, Kind::Integer { .. } | Kind::Inert { allowed: Allowed::Range(..), .. });
+            matches!(self.kind, Kind::Integer { .. } | Kind::Inert { allowed: AllowedValues::Range(..), .. });
         let value = if is_numeric { value } else { value.split('\0').next().unwrap_or_default() };
         self.kind.set(self.name, config, value)
     }
@@ -120,7 +120,7 @@ impl Setting {
     /// Returns whether a non-default value is either honoured or rejected, as opposed to silently ignored.
     pub fn has_effect(&self) -> bool {
         self.read_elsewhere
-            || !matches!(self.kind, Kind::Inert { allowed, .. } if !matches!(allowed, Allowed::DefaultOnly(_)))
+            || !matches!(self.kind, Kind::Inert { allowed, .. } if !matches!(allowed, AllowedValues::DefaultOnly(_)))
     }
 
     /// Returns the unit of a numeric value, such as `ms`.
@@ -132,20 +132,20 @@ impl Setting {
     }
 
     /// Returns a human-readable description of the valid values, or an empty string for a custom format.
-    pub fn range(&self) -> String {
-        self.kind.range()
+    pub fn describe_values(&self) -> String {
+        self.kind.describe_values()
     }
 
     /// Returns whether the setting can be changed at run time.
-    pub const fn changes_live(&self) -> bool {
+    pub const fn is_mutable(&self) -> bool {
         !self.immutable && !self.protected && !self.unlisted
     }
 
     /// Returns whether CONFIG SET at a plain port also changes the setting on the port's replicas.
     pub fn is_replicated(&self) -> bool {
-        let is_node_local = NODE_LOCAL.contains(&self.name)
+        let is_node_local = NODE_LOCAL_SETTINGS.contains(&self.name)
             || NODE_LOCAL_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix));
-        self.changes_live() && self.has_effect() && !self.sensitive && !self.hidden && !is_node_local
+        self.is_mutable() && self.has_effect() && !self.sensitive && !self.hidden && !is_node_local
     }
 
     /// Returns the setting's name and its alias, if any.
@@ -223,11 +223,11 @@ const fn row(name: &'static str, kind: Kind) -> Setting {
     }
 }
 
-const fn inert(name: &'static str, default: &'static str, allowed: Allowed) -> Setting {
+const fn noop_setting(name: &'static str, default: &'static str, allowed: AllowedValues) -> Setting {
     row(name, Kind::Inert { default, allowed })
 }
 
 /// The maximum values of Redis's 32-bit and 64-bit integer settings.
-const INT: i64 = i32::MAX as i64;
-const LONG: i64 = i64::MAX;
-const SIZE: u64 = i64::MAX as u64;
+const INT_MAX: i64 = i32::MAX as i64;
+const LONG_MAX: i64 = i64::MAX;
+const SIZE_MAX: u64 = i64::MAX as u64;

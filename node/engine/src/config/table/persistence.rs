@@ -1,6 +1,6 @@
 //! Settings of RDB snapshots and the data directory.
 
-use super::{Allowed, INT, Kind, Setting, inert, row};
+use super::{AllowedValues, INT_MAX, Kind, Setting, noop_setting, row};
 use crate::config::kinds::parse_keyword;
 use crate::config::save_points::SavePoints;
 
@@ -36,11 +36,12 @@ pub(super) const TABLE: &[Setting] = &[
     flag!("rdbchecksum", rdb_checksum).startup_only(),
     flag!("rdbcompression", rdb_compression),
     integer!("image-cpu-share", snapshot_cpu_share, 1, 100).with_unit("%"),
-    integer!("rdb-key-save-delay", rdb_key_save_delay, i32::MIN as i64, INT).with_unit("µs").hidden(),
-    inert("key-load-delay", "0", Allowed::Range(i32::MIN as i64, INT)).hidden(),
-    inert("loading-process-events-interval-bytes", "2097152", Allowed::Range(1_024, INT)).hidden(),
-    inert("sanitize-dump-payload", "no", Allowed::Keywords(&["no", "yes", "clients"])).hidden(),
-    inert("rdb-del-sync-files", "no", Allowed::Flag),
+    integer!("rdb-key-save-delay", rdb_key_save_delay, i32::MIN as i64, INT_MAX).with_unit("µs").hidden(),
+    noop_setting("key-load-delay", "0", AllowedValues::Range(i32::MIN as i64, INT_MAX)).hidden(),
+    noop_setting("loading-process-events-interval-bytes", "2097152", AllowedValues::Range(1_024, INT_MAX))
+        .hidden(),
+    noop_setting("sanitize-dump-payload", "no", AllowedValues::Keywords(&["no", "yes", "clients"])).hidden(),
+    noop_setting("rdb-del-sync-files", "no", AllowedValues::Flag),
     flag!("rdb-save-incremental-fsync", rdb_save_incremental_fsync),
     row(
         "rdb-version-check",

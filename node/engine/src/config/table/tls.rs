@@ -1,8 +1,8 @@
 //! TLS settings: certificates, and which connections must be encrypted.
 
-use super::{Allowed, INT, Kind, Setting, inert, row};
+use super::{AllowedValues, INT_MAX, Kind, Setting, noop_setting, row};
 use crate::config::kinds::parse_keyword;
-use crate::tls::{AuthClients, ClientUser};
+use crate::tls::{AuthClients, UserNameField};
 
 /// A yes/no setting whose default is computed by `$meaning` until it is set explicitly.
 macro_rules! choice {
@@ -22,7 +22,7 @@ macro_rules! choice {
 
 pub(super) const TABLE: &[Setting] = &[
     integer!("tls-port", tls.port, 0, 65_535).accepts_current_value(),
-    choice!("tls-cluster", cluster, secures_links),
+    choice!("tls-cluster", cluster, links_use_tls),
     choice!("tls-required", required, requires_tls),
     flag!("tls-replication", tls.replication),
     row(
@@ -41,13 +41,13 @@ pub(super) const TABLE: &[Setting] = &[
         Kind::Custom {
             get: |c| c.tls.auth_clients_user.name().to_owned(),
             set: |c, value| {
-                let keyword = parse_keyword(value, ClientUser::NAMES)?;
-                c.tls.auth_clients_user = ClientUser::from_name(keyword).unwrap_or_default();
+                let keyword = parse_keyword(value, UserNameField::NAMES)?;
+                c.tls.auth_clients_user = UserNameField::from_name(keyword).unwrap_or_default();
                 Ok(())
             },
         },
     ),
-    integer!("tls-auto-reload-interval", tls.auto_reload_interval, 0, INT).with_unit("s"),
+    integer!("tls-auto-reload-interval", tls.auto_reload_interval, 0, INT_MAX).with_unit("s"),
     text!("tls-ca-cert-dir", tls.ca_cert_dir),
     text!("tls-ca-cert-file", tls.ca_cert_file),
     text!("tls-cert-file", tls.cert_file),
@@ -61,7 +61,7 @@ pub(super) const TABLE: &[Setting] = &[
     flag!("tls-prefer-server-ciphers", tls.prefer_server_ciphers),
     text!("tls-protocols", tls.protocols),
     flag!("tls-session-caching", tls.session_caching),
-    inert("tls-dh-params-file", "", Allowed::Any),
-    inert("tls-session-cache-size", "20480", Allowed::Range(0, INT)),
-    inert("tls-session-cache-timeout", "300", Allowed::Range(0, INT)).with_unit("s"),
+    noop_setting("tls-dh-params-file", "", AllowedValues::Any),
+    noop_setting("tls-session-cache-size", "20480", AllowedValues::Range(0, INT_MAX)),
+    noop_setting("tls-session-cache-timeout", "300", AllowedValues::Range(0, INT_MAX)).with_unit("s"),
 ];

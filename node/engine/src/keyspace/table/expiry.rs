@@ -7,7 +7,7 @@ use crate::keyspace::deadlines::NEVER_MS;
 use crate::keyspace::segment::Segment;
 
 /// The lower bound of a child that has to be scanned because its expiry times are unknown.
-const UNKNOWN_MS: i64 = i64::MIN;
+const UNKNOWN_EXPIRY_MS: i64 = i64::MIN;
 
 impl Node {
     /// Lowers the bounds on the path to `hash` to at most `expiry_ms`.
@@ -50,7 +50,7 @@ impl Node {
 
     /// Returns the initial lower bound for a segment created by a split.
     pub(super) fn initial_bound_ms(segment: &Segment) -> i64 {
-        if segment.volatile_len() == 0 { NEVER_MS } else { UNKNOWN_MS }
+        if segment.volatile_len() == 0 { NEVER_MS } else { UNKNOWN_EXPIRY_MS }
     }
 }
 
@@ -71,7 +71,7 @@ fn visit_expired_in_segment(
             *budget -= 1;
             visit(cell);
         } else {
-            return UNKNOWN_MS;
+            return UNKNOWN_EXPIRY_MS;
         }
     }
     earliest_ms

@@ -1,10 +1,10 @@
 //! The `bit` library: bitwise operations on the low 32 bits of numbers.
 
-use crate::lua::function::{NativeFunction, NativeResult, Raise};
+use crate::lua::function::{NativeFunction, NativeResult, RaisedError};
 use crate::lua::stack::Stack;
 
 /// Pushes the `bit` table.
-pub fn open(stack: &mut Stack<'_>) {
+pub fn push_library(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, NativeFunction)] = &[
         ("tobit", |stack| unary_op(stack, |value| value)),
         ("bnot", |stack| unary_op(stack, |value| !value)),
@@ -24,29 +24,29 @@ pub fn open(stack: &mut Stack<'_>) {
 }
 
 /// Rounds an argument to an integer and returns its low 32 bits.
-fn bits(stack: &Stack<'_>, index: i32) -> Result<i32, Raise> {
+fn int32_argument(stack: &Stack<'_>, index: i32) -> Result<i32, RaisedError> {
     /// 2^52 + 2^51. Adding it moves the integer part of a number into the low bits of the significand.
-    const SHIFT: f64 = 6_755_399_441_055_744.0;
-    Ok((stack.number_argument(index)? + SHIFT).to_bits() as i32)
+    const ROUNDING_BIAS: f64 = 6_755_399_441_055_744.0;
+    Ok((stack.number_argument(index)? + ROUNDING_BIAS).to_bits() as i32)
 }
 
 fn unary_op(stack: &mut Stack<'_>, operation: fn(i32) -> i32) -> NativeResult {
-    let value = operation(bits(stack, 1)?);
+    let value = operation(int32_argument(stack, 1)?);
     stack.push_number(f64::from(value));
     Ok(1)
 }
 
 fn fold_op(stack: &mut Stack<'_>, operation: fn(i32, i32) -> i32) -> NativeResult {
-    let mut value = bits(stack, 1)?;
+    let mut value = int32_argument(stack, 1)?;
     for index in 2..=stack.len() {
-        value = operation(value, bits(stack, index)?);
+        value = operation(value, int32_argument(stack, index)?);
     }
     stack.push_number(f64::from(value));
     Ok(1)
 }
 
 fn shift_op(stack: &mut Stack<'_>, operation: fn(i32, u32) -> i32) -> NativeResult {
-    let value = operation(bits(stack, 1)?, bits(stack, 2)? as u32);
+    let value = operation(int32_argument(stack, 1)?, int32_argument(stack, 2)? as u32);
     stack.push_number(f64::from(value));
     Ok(1)
 }
@@ -54,8 +54,8 @@ fn shift_op(stack: &mut Stack<'_>, operation: fn(i32, u32) -> i32) -> NativeResu
 /// `bit.tohex(value [, digits])`: returns the lowest `digits` hex digits, in upper case if `digits` is
 /// negative.
 fn tohex(stack: &mut Stack<'_>) -> NativeResult {
-    let value = bits(stack, 1)?;
-    let count = if stack.len() < 2 { 8 } else { bits(stack, 2)? };
+    let value = int32_argument(stack, 1)?;
+    let count = if stack.len() < 2 { 8 } else { int32_argument(stack, 2)? };
     let text = if count < 0 { format!("{value:08X}") } else { format!("{value:08x}") };
     let shown = count.unsigned_abs().min(8) as usize;
     stack.push_bytes(&text.as_bytes()[8 - shown..]);

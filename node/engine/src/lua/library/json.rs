@@ -2,12 +2,12 @@
 
 use super::json_decode::decode;
 use super::json_encode::encode;
-use crate::lua::function::{NativeFunction, NativeResult, Raise};
+use crate::lua::function::{NativeFunction, NativeResult, RaisedError};
 use crate::lua::stack::{LuaType, Stack};
 
 /// How to encode NaN and infinity, which JSON does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InvalidNumbers {
+pub enum InvalidNumberMode {
     Reject,
     Allow,
     Null,
@@ -25,7 +25,7 @@ pub struct Options {
     pub encode_depth_max: i32,
     pub decode_depth_max: i32,
     pub precision: i32,
-    pub encode_invalid: InvalidNumbers,
+    pub encode_invalid: InvalidNumberMode,
     pub decode_invalid: bool,
     /// Accepted for compatibility; has no effect.
     keep_buffer: bool,
@@ -40,7 +40,7 @@ impl Default for Options {
             encode_depth_max: 1_000,
             decode_depth_max: 1_000,
             precision: 14,
-            encode_invalid: InvalidNumbers::Reject,
+            encode_invalid: InvalidNumberMode::Reject,
             decode_invalid: true,
             keep_buffer: true,
         }
@@ -48,23 +48,27 @@ impl Default for Options {
 }
 
 /// Pushes the `cjson` table.
-pub fn open(stack: &mut Stack<'_>) {
+pub fn push_library(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, NativeFunction)] = &[
         ("encode", encode),
         ("decode", decode),
         ("encode_sparse_array", encode_sparse_array),
         ("encode_max_depth", |stack| {
-            integer_option(stack, i32::MAX, |options| &mut options.encode_depth_max)
+            configure_integer_option(stack, i32::MAX, |options| &mut options.encode_depth_max)
         }),
         ("decode_max_depth", |stack| {
-            integer_option(stack, i32::MAX, |options| &mut options.decode_depth_max)
+            configure_integer_option(stack, i32::MAX, |options| &mut options.decode_depth_max)
         }),
-        ("encode_number_precision", |stack| integer_option(stack, 14, |options| &mut options.precision)),
-        ("encode_keep_buffer", |stack| bool_option(stack, |options| &mut options.keep_buffer)),
+        ("encode_number_precision", |stack| {
+            configure_integer_option(stack, 14, |options| &mut options.precision)
+        }),
+        ("encode_keep_buffer", |stack| configure_bool_option(stack, |options| &mut options.keep_buffer)),
         ("encode_invalid_numbers", encode_invalid_numbers),
-        ("decode_invalid_numbers", |stack| bool_option(stack, |options| &mut options.decode_invalid)),
+        ("decode_invalid_numbers", |stack| {
+            configure_bool_option(stack, |options| &mut options.decode_invalid)
+        }),
         ("new", |stack| {
-            open(stack);
+            push_library(stack);
             Ok(1)
         }),
     ];
@@ -79,9 +83,9 @@ pub fn open(stack: &mut Stack<'_>) {
 }
 
 /// Rejects more than `count` arguments, and pads missing ones with nil.
-fn check_arg_count(stack: &mut Stack<'_>, count: i32) -> Result<(), Raise> {
+fn check_arg_count(stack: &mut Stack<'_>, count: i32) -> Result<(), RaisedError> {
     if stack.len() > count {
-        return Err(Raise::Argument(count + 1, "found too many arguments".to_owned()));
+        return Err(RaisedError::Argument(count + 1, "found too many arguments".to_owned()));
     }
     stack.set_len(count);
     Ok(())
@@ -94,11 +98,11 @@ fn update_integer(
     setting: &mut i32,
     min: i32,
     max: i32,
-) -> Result<(), Raise> {
+) -> Result<(), RaisedError> {
     if stack.type_of(index) != LuaType::Nil {
         let value = stack.integer_argument(index)?;
         if value < i64::from(min) || value > i64::from(max) {
-            return Err(Raise::Argument(1, format!("expected integer between {min} and {max}")));
+            return Err(RaisedError::Argument(1, format!("expected integer between {min} and {max}")));
         }
         *setting = value as i32;
     }
@@ -108,7 +112,7 @@ fn update_integer(
 
 /// Returns the index of the argument in `choices`, or `None` if the argument is nil. A boolean selects index 0
 /// or 1.
-fn enum_argument(stack: &Stack<'_>, index: i32, choices: &[&str]) -> Result<Option<usize>, Raise> {
+fn enum_argument(stack: &Stack<'_>, index: i32, choices: &[&str]) -> Result<Option<usize>, RaisedError> {
     match stack.type_of(index) {
         LuaType::Nil => Ok(None),
         LuaType::Boolean => Ok(Some(usize::from(stack.is_truthy(index)))),
@@ -118,14 +122,14 @@ fn enum_argument(stack: &Stack<'_>, index: i32, choices: &[&str]) -> Result<Opti
                 Some(found) => Ok(Some(found)),
                 None => {
                     let given = String::from_utf8_lossy(given);
-                    Err(Raise::Argument(index, format!("invalid option '{given}'")))
+                    Err(RaisedError::Argument(index, format!("invalid option '{given}'")))
                 }
             }
         }
     }
 }
 
-fn update_bool(stack: &mut Stack<'_>, index: i32, setting: &mut bool) -> Result<(), Raise> {
+fn update_bool(stack: &mut Stack<'_>, index: i32, setting: &mut bool) -> Result<(), RaisedError> {
     if let Some(chosen) = enum_argument(stack, index, &["off", "on"])? {
         *setting = chosen == 1;
     }
@@ -133,7 +137,11 @@ fn update_bool(stack: &mut Stack<'_>, index: i32, setting: &mut bool) -> Result<
     Ok(())
 }
 
-fn integer_option(stack: &mut Stack<'_>, max: i32, option: fn(&mut Options) -> &mut i32) -> NativeResult {
+fn configure_integer_option(
+    stack: &mut Stack<'_>,
+    max: i32,
+    option: fn(&mut Options) -> &mut i32,
+) -> NativeResult {
     check_arg_count(stack, 1)?;
     let mut options = stack.context().json.get();
     update_integer(stack, 1, option(&mut options), 1, max)?;
@@ -141,7 +149,7 @@ fn integer_option(stack: &mut Stack<'_>, max: i32, option: fn(&mut Options) -> &
     Ok(1)
 }
 
-fn bool_option(stack: &mut Stack<'_>, option: fn(&mut Options) -> &mut bool) -> NativeResult {
+fn configure_bool_option(stack: &mut Stack<'_>, option: fn(&mut Options) -> &mut bool) -> NativeResult {
     check_arg_count(stack, 1)?;
     let mut options = stack.context().json.get();
     update_bool(stack, 1, option(&mut options))?;
@@ -166,12 +174,12 @@ fn encode_invalid_numbers(stack: &mut Stack<'_>) -> NativeResult {
     let mut options = stack.context().json.get();
     if let Some(chosen) = enum_argument(stack, 1, &["off", "on", "null"])? {
         options.encode_invalid =
-            [InvalidNumbers::Reject, InvalidNumbers::Allow, InvalidNumbers::Null][chosen];
+            [InvalidNumberMode::Reject, InvalidNumberMode::Allow, InvalidNumberMode::Null][chosen];
     }
     stack.context().json.set(options);
     match options.encode_invalid {
-        InvalidNumbers::Null => stack.push_bytes(b"null"),
-        other => stack.push_boolean(other == InvalidNumbers::Allow),
+        InvalidNumberMode::Null => stack.push_bytes(b"null"),
+        other => stack.push_boolean(other == InvalidNumberMode::Allow),
     }
     Ok(1)
 }

@@ -3,17 +3,17 @@
 use super::json::Options;
 use super::number_format::read_number;
 use super::{DEPTH_MAX, PreemptionTicker};
-use crate::lua::function::{NativeResult, Raise};
+use crate::lua::function::{NativeResult, RaisedError};
 use crate::lua::stack::Stack;
 
 /// `cjson.decode(text)`
 pub fn decode(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
-        return Err(Raise::Argument(1, "expected 1 argument".to_owned()));
+        return Err(RaisedError::Argument(1, "expected 1 argument".to_owned()));
     }
     let text = stack.bytes_argument(1)?.to_vec();
     if text.len() >= 2 && text[..2].contains(&0) {
-        return Raise::text("JSON parser does not support UTF-16 or UTF-32");
+        return RaisedError::text("JSON parser does not support UTF-16 or UTF-32");
     }
     let mut decoder = Decoder {
         text: &text,
@@ -21,11 +21,11 @@ pub fn decode(stack: &mut Stack<'_>) -> NativeResult {
         options: stack.context().json.get(),
         ticker: PreemptionTicker::default(),
     };
-    let (token, at) = decoder.token();
-    decoder.value(stack, token, at, 0)?;
-    match decoder.token() {
+    let (token, at) = decoder.next_token();
+    decoder.parse_value(stack, token, at, 0)?;
+    match decoder.next_token() {
         (Token::End, _) => Ok(1),
-        (other, at) => other.unexpected(at, "the end"),
+        (other, at) => other.unexpected_error(at, "the end"),
     }
 }
 
@@ -46,7 +46,7 @@ enum Token {
 
 impl Token {
     /// Returns the error for finding this token instead of `expected`.
-    fn unexpected<T>(&self, at: usize, expected: &str) -> Result<T, Raise> {
+    fn unexpected_error<T>(&self, at: usize, expected: &str) -> Result<T, RaisedError> {
         let found = match self {
             Self::ObjectBegin => "T_OBJ_BEGIN",
             Self::ObjectEnd => "T_OBJ_END",
@@ -61,7 +61,7 @@ impl Token {
             Self::End => "T_END",
             Self::Error(reason) => reason,
         };
-        Raise::text(format!("Expected {expected} but found {found} at character {}", at + 1))
+        RaisedError::text(format!("Expected {expected} but found {found} at character {}", at + 1))
     }
 }
 
@@ -74,23 +74,29 @@ struct Decoder<'t> {
 
 impl Decoder<'_> {
     /// Parses the value that starts with `token` and pushes it.
-    fn value(&mut self, stack: &mut Stack<'_>, token: Token, at: usize, depth: i32) -> Result<(), Raise> {
+    fn parse_value(
+        &mut self,
+        stack: &mut Stack<'_>,
+        token: Token,
+        at: usize,
+        depth: i32,
+    ) -> Result<(), RaisedError> {
         self.ticker.tick(stack)?;
         match token {
             Token::String(text) => stack.push_bytes(&text),
             Token::Number(value) => stack.push_number(value),
             Token::Boolean(value) => stack.push_boolean(value),
             Token::Null => stack.push_pointer(std::ptr::null_mut()),
-            Token::ObjectBegin => self.object(stack, depth + 1)?,
-            Token::ArrayBegin => self.array(stack, depth + 1)?,
-            other => return other.unexpected(at, "value"),
+            Token::ObjectBegin => self.parse_object(stack, depth + 1)?,
+            Token::ArrayBegin => self.parse_array(stack, depth + 1)?,
+            other => return other.unexpected_error(at, "value"),
         }
         Ok(())
     }
 
-    fn begin_table(&self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
+    fn begin_table(&self, stack: &mut Stack<'_>, depth: i32) -> Result<(), RaisedError> {
         if depth > self.options.decode_depth_max.min(DEPTH_MAX) || !stack.reserve(4) {
-            return Raise::text(format!(
+            return RaisedError::text(format!(
                 "Found too many nested data structures ({depth}) at character {}",
                 self.at
             ));
@@ -99,63 +105,63 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    fn object(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
+    fn parse_object(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), RaisedError> {
         self.begin_table(stack, depth)?;
-        let (mut token, mut at) = self.token();
+        let (mut token, mut at) = self.next_token();
         if matches!(token, Token::ObjectEnd) {
             return Ok(());
         }
         loop {
-            let Token::String(key) = token else { return token.unexpected(at, "object key string") };
+            let Token::String(key) = token else { return token.unexpected_error(at, "object key string") };
             stack.push_bytes(&key);
-            match self.token() {
+            match self.next_token() {
                 (Token::Colon, _) => {}
-                (other, at) => return other.unexpected(at, "colon"),
+                (other, at) => return other.unexpected_error(at, "colon"),
             }
-            let (first, first_at) = self.token();
-            self.value(stack, first, first_at, depth)?;
+            let (first, first_at) = self.next_token();
+            self.parse_value(stack, first, first_at, depth)?;
             stack.set(-3);
-            match self.token() {
+            match self.next_token() {
                 (Token::ObjectEnd, _) => return Ok(()),
                 (Token::Comma, _) => {}
-                (other, at) => return other.unexpected(at, "comma or object end"),
+                (other, at) => return other.unexpected_error(at, "comma or object end"),
             }
-            (token, at) = self.token();
+            (token, at) = self.next_token();
         }
     }
 
-    fn array(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
+    fn parse_array(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), RaisedError> {
         self.begin_table(stack, depth)?;
-        let (mut token, mut at) = self.token();
+        let (mut token, mut at) = self.next_token();
         if matches!(token, Token::ArrayEnd) {
             return Ok(());
         }
         for index in 1.. {
-            self.value(stack, token, at, depth)?;
+            self.parse_value(stack, token, at, depth)?;
             stack.set_element(-2, index);
-            match self.token() {
+            match self.next_token() {
                 (Token::ArrayEnd, _) => break,
                 (Token::Comma, _) => {}
-                (other, at) => return other.unexpected(at, "comma or array end"),
+                (other, at) => return other.unexpected_error(at, "comma or array end"),
             }
-            (token, at) = self.token();
+            (token, at) = self.next_token();
         }
         Ok(())
     }
 
     /// Returns the byte at offset `at`, or 0 past the end, like the terminator of a C string.
-    fn byte(&self, at: usize) -> u8 {
+    fn byte_at(&self, at: usize) -> u8 {
         self.text.get(at).copied().unwrap_or(0)
     }
 
     /// Reads the next token and returns it with its offset. For an error token, the offset is that of the
     /// error.
-    fn token(&mut self) -> (Token, usize) {
-        while matches!(self.byte(self.at), b' ' | b'\t' | b'\n' | b'\r') {
+    fn next_token(&mut self) -> (Token, usize) {
+        while matches!(self.byte_at(self.at), b' ' | b'\t' | b'\n' | b'\r') {
             self.at += 1;
         }
         let at = self.at;
-        let single = match self.byte(at) {
+        let single = match self.byte_at(at) {
             b'{' => Token::ObjectBegin,
             b'}' => Token::ObjectEnd,
             b'[' => Token::ArrayBegin,
@@ -164,18 +170,18 @@ impl Decoder<'_> {
             b':' => Token::Colon,
             0 => return (Token::End, at),
             b'"' => {
-                let token = self.string();
+                let token = self.parse_string();
                 let offset = if matches!(token, Token::Error(_)) { self.at } else { at };
                 return (token, offset);
             }
-            b'-' | b'0'..=b'9' => return (self.number(), at),
-            _ => return (self.literal(), at),
+            b'-' | b'0'..=b'9' => return (self.parse_number(), at),
+            _ => return (self.parse_literal(), at),
         };
         self.at += 1;
         (single, at)
     }
 
-    fn literal(&mut self) -> Token {
+    fn parse_literal(&mut self) -> Token {
         for (word, token) in
             [("true", Token::Boolean(true)), ("false", Token::Boolean(false)), ("null", Token::Null)]
         {
@@ -184,9 +190,9 @@ impl Decoder<'_> {
                 return token;
             }
         }
-        let may_be_number = matches!(self.byte(self.at), b'+' | b'i' | b'I' | b'n' | b'N');
+        let may_be_number = matches!(self.byte_at(self.at), b'+' | b'i' | b'I' | b'n' | b'N');
         if self.options.decode_invalid && may_be_number && self.is_invalid_number() {
-            return self.number();
+            return self.parse_number();
         }
         Token::Error("invalid token")
     }
@@ -203,7 +209,7 @@ impl Decoder<'_> {
         }
     }
 
-    fn number(&mut self) -> Token {
+    fn parse_number(&mut self) -> Token {
         if !self.options.decode_invalid && self.is_invalid_number() {
             return Token::Error("invalid number");
         }
@@ -216,7 +222,7 @@ impl Decoder<'_> {
         }
     }
 
-    fn string(&mut self) -> Token {
+    fn parse_string(&mut self) -> Token {
         self.at += 1;
         let mut text = Vec::new();
         loop {
@@ -233,7 +239,7 @@ impl Decoder<'_> {
                     return Token::String(text);
                 }
                 b'\\' => {
-                    if let Err(reason) = self.escape(&mut text) {
+                    if let Err(reason) = self.parse_escape(&mut text) {
                         return Token::Error(reason);
                     }
                 }
@@ -242,8 +248,8 @@ impl Decoder<'_> {
         }
     }
 
-    fn escape(&mut self, text: &mut Vec<u8>) -> Result<(), &'static str> {
-        let letter = match self.byte(self.at + 1) {
+    fn parse_escape(&mut self, text: &mut Vec<u8>) -> Result<(), &'static str> {
+        let letter = match self.byte_at(self.at + 1) {
             letter @ (b'"' | b'\\' | b'/') => letter,
             b'b' => 0x08,
             b't' => b'\t',
@@ -251,7 +257,7 @@ impl Decoder<'_> {
             b'f' => 0x0C,
             b'r' => b'\r',
             b'u' => {
-                let (letter, length) = self.code_point().ok_or("invalid unicode escape code")?;
+                let (letter, length) = self.parse_unicode_escape().ok_or("invalid unicode escape code")?;
                 text.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
                 self.at += length;
                 return Ok(());
@@ -264,7 +270,7 @@ impl Decoder<'_> {
     }
 
     /// Decodes a `\uXXXX` escape or a surrogate pair. Returns the character and the length of the escape.
-    fn code_point(&self) -> Option<(char, usize)> {
+    fn parse_unicode_escape(&self) -> Option<(char, usize)> {
         let unit = |at: usize| {
             let digits = self.text.get(at + 2..at + 6)?;
             let is_escape =

@@ -1,19 +1,19 @@
 //! The JSON serializer behind `cjson.encode`.
 
-use super::json::{InvalidNumbers, Options};
-use super::number_format::push_general;
+use super::json::{InvalidNumberMode, Options};
+use super::number_format::push_g_format;
 use super::{DEPTH_MAX, PreemptionTicker};
-use crate::lua::function::{NativeResult, Raise};
+use crate::lua::function::{NativeResult, RaisedError};
 use crate::lua::stack::{LuaType, Stack};
 
-/// `cjson.encode(value)`
+/// `cjson.encode(encode_value)`
 pub fn encode(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
-        return Err(Raise::Argument(1, "expected 1 argument".to_owned()));
+        return Err(RaisedError::Argument(1, "expected 1 argument".to_owned()));
     }
     let mut encoder =
         Encoder { out: Vec::new(), options: stack.context().json.get(), ticker: PreemptionTicker::default() };
-    encoder.value(stack, 0)?;
+    encoder.encode_value(stack, 0)?;
     stack.push_bytes(&encoder.out);
     Ok(1)
 }
@@ -25,30 +25,30 @@ struct Encoder {
 }
 
 /// Returns the error for a value that cannot be serialized.
-fn serialize_error<T>(kind: LuaType, reason: &str) -> Result<T, Raise> {
-    Raise::text(format!("Cannot serialise {}: {reason}", kind.name()))
+fn serialization_error<T>(kind: LuaType, reason: &str) -> Result<T, RaisedError> {
+    RaisedError::text(format!("Cannot serialise {}: {reason}", kind.name()))
 }
 
 impl Encoder {
     /// Encodes the value on top of the stack.
-    fn value(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
+    fn encode_value(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), RaisedError> {
         self.ticker.tick(stack)?;
         match stack.type_of(-1) {
-            LuaType::String => self.string(stack.bytes(-1).unwrap_or_default()),
-            LuaType::Number => self.number(stack.number(-1))?,
+            LuaType::String => self.encode_string(stack.bytes(-1).unwrap_or_default()),
+            LuaType::Number => self.encode_number(stack.number(-1))?,
             LuaType::Boolean if stack.is_truthy(-1) => self.out.extend_from_slice(b"true"),
             LuaType::Boolean => self.out.extend_from_slice(b"false"),
             LuaType::Nil => self.out.extend_from_slice(b"null"),
             LuaType::LightUserdata if stack.pointer(-1).is_null() => self.out.extend_from_slice(b"null"),
-            LuaType::Table => self.table(stack, depth + 1)?,
-            kind => return serialize_error(kind, "type not supported"),
+            LuaType::Table => self.encode_table(stack, depth + 1)?,
+            kind => return serialization_error(kind, "type not supported"),
         }
         Ok(())
     }
 
-    fn table(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
+    fn encode_table(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), RaisedError> {
         if depth > self.options.encode_depth_max.min(DEPTH_MAX) || !stack.reserve(4) {
-            return Raise::text(format!("Cannot serialise, excessive nesting ({depth})"));
+            return RaisedError::text(format!("Cannot serialise, excessive nesting ({depth})"));
         }
         match self.array_length(stack)? {
             Some(length) if length > 0 => {
@@ -58,19 +58,19 @@ impl Encoder {
                         self.out.push(b',');
                     }
                     stack.get_element(-1, index);
-                    self.value(stack, depth)?;
+                    self.encode_value(stack, depth)?;
                     stack.pop(1);
                 }
                 self.out.push(b']');
             }
-            _ => self.object(stack, depth)?,
+            _ => self.encode_object(stack, depth)?,
         }
         Ok(())
     }
 
     /// Returns the length of the table on top of the stack if it is an array, meaning that all its keys are
     /// positive integers.
-    fn array_length(&mut self, stack: &mut Stack<'_>) -> Result<Option<i32>, Raise> {
+    fn array_length(&mut self, stack: &mut Stack<'_>) -> Result<Option<i32>, RaisedError> {
         let (mut max_index, mut count) = (0.0_f64, 0_i32);
         stack.push_nil();
         while stack.next(-2) {
@@ -92,13 +92,13 @@ impl Encoder {
             return if sparse_convert {
                 Ok(None)
             } else {
-                serialize_error(LuaType::Table, "excessively sparse array")
+                serialization_error(LuaType::Table, "excessively sparse array")
             };
         }
         Ok(Some(max_index.min(f64::from(i32::MAX)) as i32))
     }
 
-    fn object(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
+    fn encode_object(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), RaisedError> {
         self.out.push(b'{');
         let mut is_first = true;
         stack.push_nil();
@@ -107,31 +107,33 @@ impl Encoder {
                 self.out.push(b',');
             }
             match stack.type_of(-2) {
-                LuaType::String => self.string(stack.bytes(-2).unwrap_or_default()),
+                LuaType::String => self.encode_string(stack.bytes(-2).unwrap_or_default()),
                 LuaType::Number => {
                     self.out.push(b'"');
-                    self.number(stack.number(-2))?;
+                    self.encode_number(stack.number(-2))?;
                     self.out.push(b'"');
                 }
-                kind => return serialize_error(kind, "table key must be a number or string"),
+                kind => return serialization_error(kind, "table key must be a number or string"),
             }
             self.out.push(b':');
-            self.value(stack, depth)?;
+            self.encode_value(stack, depth)?;
             stack.pop(1);
         }
         self.out.push(b'}');
         Ok(())
     }
 
-    fn number(&mut self, value: f64) -> Result<(), Raise> {
+    fn encode_number(&mut self, value: f64) -> Result<(), RaisedError> {
         if !value.is_finite() {
             match self.options.encode_invalid {
-                InvalidNumbers::Reject => return serialize_error(LuaType::Number, "must not be NaN or Inf"),
-                InvalidNumbers::Null => {
+                InvalidNumberMode::Reject => {
+                    return serialization_error(LuaType::Number, "must not be NaN or Inf");
+                }
+                InvalidNumberMode::Null => {
                     self.out.extend_from_slice(b"null");
                     return Ok(());
                 }
-                InvalidNumbers::Allow => {}
+                InvalidNumberMode::Allow => {}
             }
         }
         let digits = self.options.precision;
@@ -139,12 +141,12 @@ impl Encoder {
         if value as i32 as f64 == value && digits >= 10 && value != 0.0 {
             self.out.extend_from_slice(itoa::Buffer::new().format(value as i32).as_bytes());
         } else {
-            push_general(&mut self.out, value, digits as usize);
+            push_g_format(&mut self.out, value, digits as usize);
         }
         Ok(())
     }
 
-    fn string(&mut self, text: &[u8]) {
+    fn encode_string(&mut self, text: &[u8]) {
         self.out.reserve(text.len() + 2);
         self.out.push(b'"');
         for byte in text {

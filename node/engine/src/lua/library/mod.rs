@@ -11,20 +11,20 @@ mod structs;
 
 pub use json::Options as JsonOptions;
 
-use super::function::Raise;
-use super::interrupt::checkpoint;
-use super::stack::{GLOBALS, Stack};
+use super::function::RaisedError;
+use super::interrupt::preemption_point;
+use super::stack::{GLOBALS_INDEX, Stack};
 
 /// Installs all four libraries as globals.
 pub fn install(stack: &mut Stack<'_>) {
     for (name, open) in [
-        ("bit", bits::open as fn(&mut Stack<'_>)),
-        ("cjson", json::open),
-        ("cmsgpack", msgpack::open),
-        ("struct", structs::open),
+        ("bit", bits::push_library as fn(&mut Stack<'_>)),
+        ("cjson", json::push_library),
+        ("cmsgpack", msgpack::push_library),
+        ("struct", structs::push_library),
     ] {
         open(stack);
-        stack.set_field(GLOBALS, name);
+        stack.set_field(GLOBALS_INDEX, name);
     }
 }
 
@@ -33,7 +33,7 @@ pub fn install(stack: &mut Stack<'_>) {
 const DEPTH_MAX: i32 = 2_000;
 
 /// Number of values processed between two checks of the time slice.
-const VALUES_PER_CHECK: u32 = 4_096;
+const VALUES_PER_TIME_CHECK: u32 = 4_096;
 
 /// Counts processed values, so that a long library call can be preempted like a loop in a script.
 #[derive(Debug, Default)]
@@ -45,8 +45,8 @@ impl PreemptionTicker {
     /// # Errors
     /// The script was killed.
     #[inline]
-    fn tick(&mut self, stack: &mut Stack<'_>) -> Result<(), Raise> {
+    fn tick(&mut self, stack: &mut Stack<'_>) -> Result<(), RaisedError> {
         self.0 += 1;
-        if self.0.is_multiple_of(VALUES_PER_CHECK) { checkpoint(stack) } else { Ok(()) }
+        if self.0.is_multiple_of(VALUES_PER_TIME_CHECK) { preemption_point(stack) } else { Ok(()) }
     }
 }

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 /// Appends `value` with at most `digits` significant digits, like `%.14g` for `digits == 14`.
-pub fn push_general(out: &mut Vec<u8>, value: f64, digits: usize) {
+pub fn push_g_format(out: &mut Vec<u8>, value: f64, digits: usize) {
     if !value.is_finite() {
         let text: &[u8] = if value.is_nan() {
             b"nan"
@@ -51,13 +51,13 @@ pub fn read_number(text: &[u8]) -> Option<(f64, usize)> {
     {
         return Some((sign * value, sign_bytes + 2 + length));
     }
-    let length = decimal_bytes(rest)?;
+    let length = decimal_prefix_len(rest)?;
     let value: f64 = std::str::from_utf8(&rest[..length]).ok()?.parse().ok()?;
     Some((sign * value, sign_bytes + length))
 }
 
 /// Returns the length of the unsigned decimal number at the start of `text`.
-fn decimal_bytes(text: &[u8]) -> Option<usize> {
+fn decimal_prefix_len(text: &[u8]) -> Option<usize> {
     let digits_from = |from: usize| text[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let integer_digits = digits_from(0);
     let mut end = integer_digits;
@@ -131,7 +131,7 @@ mod tests {
             (f64::NEG_INFINITY, "-inf"),
         ] {
             let mut written = Vec::new();
-            push_general(&mut written, value, 14);
+            push_g_format(&mut written, value, 14);
             assert_eq!(String::from_utf8(written).unwrap(), text);
         }
     }

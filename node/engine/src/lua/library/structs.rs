@@ -1,6 +1,6 @@
 //! The `struct` library: packs and unpacks numbers and strings in C struct layout.
 
-use crate::lua::function::{NativeFunction, NativeResult, Raise};
+use crate::lua::function::{NativeFunction, NativeResult, RaisedError};
 use crate::lua::stack::{LuaType, Stack, truncate_to_i64};
 
 /// Maximum size of an integer.
@@ -9,7 +9,7 @@ const INTEGER_BYTES_MAX: usize = 32;
 const ALIGN_BYTES_MAX: usize = 8;
 
 /// Pushes the `struct` table.
-pub fn open(stack: &mut Stack<'_>) {
+pub fn push_library(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, NativeFunction)] = &[("pack", pack), ("unpack", unpack), ("size", size)];
     stack.push_table(0, FUNCTIONS.len());
     stack.add_functions(FUNCTIONS);
@@ -49,7 +49,7 @@ impl<'f> Format<'f> {
     }
 
     /// Parses an optional decimal number.
-    fn number(&mut self) -> Result<Option<usize>, Raise> {
+    fn parse_number(&mut self) -> Result<Option<usize>, RaisedError> {
         let digits = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         if digits == 0 {
             return Ok(None);
@@ -61,23 +61,23 @@ impl<'f> Format<'f> {
             .try_fold(0_i32, |value, digit| value.checked_mul(10)?.checked_add(i32::from(digit - b'0')));
         match value {
             Some(value) => Ok(Some(value as usize)),
-            None => Raise::text("integral size overflow"),
+            None => RaisedError::text("integral size overflow"),
         }
     }
 
     /// Parses the next item. Returns it with its size and the alignment padding that it needs at offset `at`.
-    fn next(&mut self, at: usize) -> Result<Option<(Item, usize, usize)>, Raise> {
+    fn next(&mut self, at: usize) -> Result<Option<(Item, usize, usize)>, RaisedError> {
         let Some((letter, rest)) = self.rest.split_first() else { return Ok(None) };
         self.rest = rest;
         let (item, size) = match letter {
             b'b' | b'B' => (Item::Integer { signed: *letter == b'b' }, 1),
             b'h' | b'H' => (Item::Integer { signed: *letter == b'h' }, 2),
             b'l' | b'L' => (Item::Integer { signed: *letter == b'l' }, 8),
-            b'i' | b'I' => (Item::Integer { signed: *letter == b'i' }, self.integer_bytes()?),
+            b'i' | b'I' => (Item::Integer { signed: *letter == b'i' }, self.parse_integer_size()?),
             b'f' => (Item::Float, 4),
             b'd' => (Item::Double, 8),
             b'x' => (Item::Padding, 1),
-            b'c' => (Item::Bytes, self.number()?.unwrap_or(1)),
+            b'c' => (Item::Bytes, self.parse_number()?.unwrap_or(1)),
             b's' => (Item::CString, 0),
             b' ' => (Item::Control, 0),
             b'<' | b'>' => {
@@ -85,15 +85,15 @@ impl<'f> Format<'f> {
                 (Item::Control, 0)
             }
             b'!' => {
-                self.align_bytes = self.number()?.unwrap_or(ALIGN_BYTES_MAX);
+                self.align_bytes = self.parse_number()?.unwrap_or(ALIGN_BYTES_MAX);
                 if !self.align_bytes.is_power_of_two() {
-                    return Raise::text(format!("alignment {} is not a power of 2", self.align_bytes));
+                    return RaisedError::text(format!("alignment {} is not a power of 2", self.align_bytes));
                 }
                 (Item::Control, 0)
             }
             _ => {
                 let letter = char::from(*letter);
-                return Err(Raise::Argument(1, format!("invalid format option '{letter}'")));
+                return Err(RaisedError::Argument(1, format!("invalid format option '{letter}'")));
             }
         };
         let alignment = if item == Item::Bytes || size == 0 { 1 } else { size.min(self.align_bytes) };
@@ -101,10 +101,12 @@ impl<'f> Format<'f> {
         Ok(Some((item, size, padding)))
     }
 
-    fn integer_bytes(&mut self) -> Result<usize, Raise> {
-        let size = self.number()?.unwrap_or(4);
+    fn parse_integer_size(&mut self) -> Result<usize, RaisedError> {
+        let size = self.parse_number()?.unwrap_or(4);
         if size > INTEGER_BYTES_MAX {
-            return Raise::text(format!("integral size {size} is larger than limit of {INTEGER_BYTES_MAX}"));
+            return RaisedError::text(format!(
+                "integral size {size} is larger than limit of {INTEGER_BYTES_MAX}"
+            ));
         }
         Ok(size)
     }
@@ -155,7 +157,7 @@ fn pack(stack: &mut Stack<'_>) -> NativeResult {
                 let bytes = stack.bytes_argument(argument)?;
                 let size = if size == 0 { bytes.len() } else { size };
                 let Some(bytes) = bytes.get(..size) else {
-                    return Err(Raise::Argument(argument + 1, "string too short".to_owned()));
+                    return Err(RaisedError::Argument(argument + 1, "string too short".to_owned()));
                 };
                 out.extend_from_slice(bytes);
                 if item == Item::CString {
@@ -181,7 +183,7 @@ fn unpack(stack: &mut Stack<'_>) -> NativeResult {
         stack.integer_argument(3)?
     };
     if position == 0 {
-        return Err(Raise::Argument(3, "offset must be 1 or greater".to_owned()));
+        return Err(RaisedError::Argument(3, "offset must be 1 or greater".to_owned()));
     }
     // Map a negative position to an offset far past the end.
     let mut at = usize::try_from(position - 1).unwrap_or(usize::MAX / 2);
@@ -191,7 +193,7 @@ fn unpack(stack: &mut Stack<'_>) -> NativeResult {
         at += padding;
         let mut bytes = checked_slice(&data, at, size)?;
         if !stack.reserve(2) {
-            return Raise::text("stack overflow (too many results)");
+            return RaisedError::text("stack overflow (too many results)");
         }
         match item {
             Item::Integer { signed } => {
@@ -207,7 +209,7 @@ fn unpack(stack: &mut Stack<'_>) -> NativeResult {
             Item::Bytes => {
                 if size == 0 {
                     if !stack.is_number(-1) || stack.len() == 2 {
-                        return Raise::text("format 'c0' needs a previous size");
+                        return RaisedError::text("format 'c0' needs a previous size");
                     }
                     let length = usize::try_from(truncate_to_i64(stack.number(-1))).unwrap_or(usize::MAX / 2);
                     stack.pop(1);
@@ -218,7 +220,7 @@ fn unpack(stack: &mut Stack<'_>) -> NativeResult {
             Item::CString => {
                 let rest = &data[at..];
                 let Some(end) = memchr::memchr(0, rest) else {
-                    return Raise::text("unfinished string in data");
+                    return RaisedError::text("unfinished string in data");
                 };
                 stack.push_bytes(&rest[..end]);
                 at += end + 1;
@@ -231,9 +233,9 @@ fn unpack(stack: &mut Stack<'_>) -> NativeResult {
     Ok(stack.len() - 2)
 }
 
-fn checked_slice(data: &[u8], at: usize, size: usize) -> Result<&[u8], Raise> {
+fn checked_slice(data: &[u8], at: usize, size: usize) -> Result<&[u8], RaisedError> {
     data.get(at..at.saturating_add(size))
-        .ok_or_else(|| Raise::Argument(2, "data string too short".to_owned()))
+        .ok_or_else(|| RaisedError::Argument(2, "data string too short".to_owned()))
 }
 
 /// Decodes the low 64 bits of an integer in the format's byte order.
@@ -253,9 +255,9 @@ fn size(stack: &mut Stack<'_>) -> NativeResult {
     let mut at = 0;
     while let Some((item, size, padding)) = format.next(at)? {
         match item {
-            Item::CString => return Err(Raise::Argument(1, "option 's' has no fixed size".to_owned())),
+            Item::CString => return Err(RaisedError::Argument(1, "option 's' has no fixed size".to_owned())),
             Item::Bytes if size == 0 => {
-                return Err(Raise::Argument(1, "option 'c0' has no fixed size".to_owned()));
+                return Err(RaisedError::Argument(1, "option 'c0' has no fixed size".to_owned()));
             }
             _ => at += padding + size,
         }

@@ -109,7 +109,7 @@ pub fn check(mut file: impl Read, mut options: LoadOptions, now_ms: i64) -> io::
     Ok(Report {
         version,
         valkey,
-        aux: loader.aux().to_vec(),
+        aux: loader.aux_fields().to_vec(),
         counts: loader.counts(),
         total_bytes,
         valid_bytes: loader.offset(),

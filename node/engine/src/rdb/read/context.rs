@@ -29,7 +29,7 @@ pub struct BuildContext<'a> {
 
 impl<'a> BuildContext<'a> {
     /// Runs `build` with a context that borrows from `keyspace`.
-    pub fn with<T>(
+    pub fn with_keyspace<T>(
         keyspace: &mut Keyspace,
         limits: &LoadLimits,
         expired_before_ms: i64,

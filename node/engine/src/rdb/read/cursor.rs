@@ -6,20 +6,20 @@ use crate::rdb::{lzf, opcode};
 
 /// The reason why a parsing step did not complete.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopReason {
     /// The step needs at least this many bytes, counted from its start. It had no effect and must be retried.
     Incomplete(usize),
     Invalid(RdbErrorKind),
 }
 
-impl From<RdbErrorKind> for Stop {
+impl From<RdbErrorKind> for StopReason {
     fn from(reason: RdbErrorKind) -> Self {
         Self::Invalid(reason)
     }
 }
 
 /// The result of a parsing step, or of part of one.
-pub type Step<T> = Result<T, Stop>;
+pub type Step<T> = Result<T, StopReason>;
 
 /// A read position in the available bytes.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl<'a> Cursor<'a> {
                 self.position += count;
                 Ok(taken)
             }
-            None => Err(Stop::Incomplete(self.position.saturating_add(count))),
+            None => Err(StopReason::Incomplete(self.position.saturating_add(count))),
         }
     }
 
@@ -74,42 +74,42 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline]
-    fn array<const N: usize>(&mut self) -> Step<[u8; N]> {
+    fn read_array<const N: usize>(&mut self) -> Step<[u8; N]> {
         let taken = self.take(N)?;
         Ok(taken.try_into().expect("take returned exactly N bytes"))
     }
 
     #[inline]
-    pub fn byte(&mut self) -> Step<u8> {
+    pub fn read_byte(&mut self) -> Step<u8> {
         Ok(self.take(1)?[0])
     }
 
     /// Reads a little-endian 64-bit integer, such as a time in milliseconds.
-    pub fn i64(&mut self) -> Step<i64> {
-        Ok(i64::from_le_bytes(self.array()?))
+    pub fn read_i64(&mut self) -> Step<i64> {
+        Ok(i64::from_le_bytes(self.read_array()?))
     }
 
-    pub fn i32(&mut self) -> Step<i32> {
-        Ok(i32::from_le_bytes(self.array()?))
+    pub fn read_i32(&mut self) -> Step<i32> {
+        Ok(i32::from_le_bytes(self.read_array()?))
     }
 
-    pub fn f64(&mut self) -> Step<f64> {
-        Ok(f64::from_le_bytes(self.array()?))
+    pub fn read_f64(&mut self) -> Step<f64> {
+        Ok(f64::from_le_bytes(self.read_array()?))
     }
 
-    pub fn u64_big_endian(&mut self) -> Step<u64> {
-        Ok(u64::from_be_bytes(self.array()?))
+    pub fn read_u64_be(&mut self) -> Step<u64> {
+        Ok(u64::from_be_bytes(self.read_array()?))
     }
 
     #[inline]
-    fn length_or_encoding(&mut self) -> Step<Length> {
-        let first = self.byte()?;
+    fn read_length_or_encoding(&mut self) -> Step<Length> {
+        let first = self.read_byte()?;
         Ok(match first >> 6 {
             0 => Length::Bytes(u64::from(first)),
-            1 => Length::Bytes(u64::from(first & 0x3f) << 8 | u64::from(self.byte()?)),
+            1 => Length::Bytes(u64::from(first & 0x3f) << 8 | u64::from(self.read_byte()?)),
             2 => match first {
-                opcode::LENGTH_32_BITS => Length::Bytes(u64::from(u32::from_be_bytes(self.array()?))),
-                opcode::LENGTH_64_BITS => Length::Bytes(self.u64_big_endian()?),
+                opcode::LENGTH_32_BITS => Length::Bytes(u64::from(u32::from_be_bytes(self.read_array()?))),
+                opcode::LENGTH_64_BITS => Length::Bytes(self.read_u64_be()?),
                 _ => return Err(RdbErrorKind::Malformed("unknown length encoding").into()),
             },
             _ => Length::Encoded(first),
@@ -118,8 +118,8 @@ impl<'a> Cursor<'a> {
 
     /// Reads a number in the RDB length encoding.
     #[inline]
-    pub fn length(&mut self) -> Step<u64> {
-        match self.length_or_encoding()? {
+    pub fn read_length(&mut self) -> Step<u64> {
+        match self.read_length_or_encoding()? {
             Length::Bytes(length) => Ok(length),
             Length::Encoded(_) => {
                 Err(RdbErrorKind::Malformed("expected a length but found an encoded string").into())
@@ -129,21 +129,21 @@ impl<'a> Cursor<'a> {
 
     /// Reads a string. A compressed string is decompressed into `buffer`.
     #[inline]
-    pub fn text<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>>
+    pub fn read_string<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>>
     where
         'a: 'b,
     {
-        match self.length_or_encoding()? {
+        match self.read_length_or_encoding()? {
             Length::Bytes(length) => {
                 let length = self.checked_length(length)?;
                 Ok(RdbString::Bytes(self.take(length)?))
             }
-            Length::Encoded(opcode::STRING_INT8) => Ok(RdbString::Int(i64::from(self.byte()? as i8))),
+            Length::Encoded(opcode::STRING_INT8) => Ok(RdbString::Int(i64::from(self.read_byte()? as i8))),
             Length::Encoded(opcode::STRING_INT16) => {
-                Ok(RdbString::Int(i64::from(i16::from_le_bytes(self.array()?))))
+                Ok(RdbString::Int(i64::from(i16::from_le_bytes(self.read_array()?))))
             }
-            Length::Encoded(opcode::STRING_INT32) => Ok(RdbString::Int(i64::from(self.i32()?))),
-            Length::Encoded(opcode::STRING_LZF) => self.compressed_text(buffer),
+            Length::Encoded(opcode::STRING_INT32) => Ok(RdbString::Int(i64::from(self.read_i32()?))),
+            Length::Encoded(opcode::STRING_LZF) => self.read_compressed_string(buffer),
             Length::Encoded(_) => Err(RdbErrorKind::Malformed("unknown string encoding").into()),
         }
     }
@@ -157,10 +157,10 @@ impl<'a> Cursor<'a> {
         usize::try_from(bytes).map_err(|_| RdbErrorKind::StringTooLong { bytes, bytes_max })
     }
 
-    fn compressed_text<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>> {
-        let compressed_bytes = self.length()?;
+    fn read_compressed_string<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>> {
+        let compressed_bytes = self.read_length()?;
         let compressed_bytes = self.checked_length(compressed_bytes)?;
-        let bytes = self.length()?;
+        let bytes = self.read_length()?;
         let bytes = self.checked_length(bytes)?;
         let compressed = self.take(compressed_bytes)?;
         lzf::decompress_into(compressed, bytes, &mut buffer.decompressed)

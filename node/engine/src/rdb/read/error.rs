@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::keyspace::describe_database_limit;
-use crate::rdb::versions::KNOWN_VERSIONS;
+use crate::rdb::versions::SUPPORTED_VERSIONS_HINT;
 
 /// An RDB parse error and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,9 @@ impl fmt::Display for RdbErrorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoHeader => f.write_str("no RDB header"),
-            Self::Version(version) => write!(f, "RDB version {version} is not known: {KNOWN_VERSIONS}"),
+            Self::Version(version) => {
+                write!(f, "RDB version {version} is not known: {SUPPORTED_VERSIONS_HINT}")
+            }
             Self::Truncated => f.write_str("unexpected end of RDB data"),
             Self::Checksum { stored, computed } => {
                 write!(f, "checksum mismatch: computed {computed:016x}, stored {stored:016x}")

@@ -8,7 +8,7 @@ use crate::collections::{HashLimits, HashObject, Object, PACKED_BYTES_MAX, packe
 use crate::keyspace::{NewExpiry, NewValue, ValueType};
 use crate::memory::SlabAllocator;
 
-const DUPLICATE: RdbErrorKind = RdbErrorKind::Malformed("duplicate field in hash");
+const DUPLICATE_FIELD_ERROR: RdbErrorKind = RdbErrorKind::Malformed("duplicate field in hash");
 
 /// Limits that never trigger a change of the reported encoding.
 const NO_LIMITS: HashLimits = HashLimits { entries: usize::MAX, value_bytes: usize::MAX };
@@ -104,12 +104,12 @@ impl HashLoader {
         context: &mut BuildContext<'_>,
         mut elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
     ) -> Result<(), RdbErrorKind> {
-        const INCOMPLETE_FIELD: RdbErrorKind =
+        const INCOMPLETE_FIELD_ERROR: RdbErrorKind =
             RdbErrorKind::Malformed("hash field without a value or expiry");
         while let Some(name) = elements.next() {
             let name = name?;
-            let value = elements.next().ok_or(INCOMPLETE_FIELD)??;
-            let expiry_ms = elements.next().ok_or(INCOMPLETE_FIELD)??.integer();
+            let value = elements.next().ok_or(INCOMPLETE_FIELD_ERROR)??;
+            let expiry_ms = elements.next().ok_or(INCOMPLETE_FIELD_ERROR)??.integer();
             let expiry_ms = expiry_ms
                 .filter(|expiry_ms| *expiry_ms >= 0)
                 .ok_or(RdbErrorKind::Malformed("invalid hash field expiry"))?;
@@ -134,7 +134,7 @@ impl HashLoader {
                 let word_at =
                     |position| packed::element_at(bytes, position).map_or(&[][..], |element| element.bytes);
                 if !self.duplicates.add(context.hasher, name, at, word_at) {
-                    return Err(DUPLICATE);
+                    return Err(DUPLICATE_FIELD_ERROR);
                 }
                 packed::push(&mut self.packed, name);
                 packed::push(&mut self.packed, value);
@@ -145,7 +145,7 @@ impl HashLoader {
         let object = self.object.get_or_insert_with(|| packed_to_object(&self.packed, context));
         // With the time set to `i64::MIN`, no field counts as expired.
         let is_new = object.put(context.slabs, name, value, expiry, &NO_LIMITS, i64::MIN);
-        if is_new { Ok(()) } else { Err(DUPLICATE) }
+        if is_new { Ok(()) } else { Err(DUPLICATE_FIELD_ERROR) }
     }
 
     /// Returns the finished hash. It has the `hashtable` encoding if it exceeds the listpack limits.
@@ -157,7 +157,7 @@ impl HashLoader {
         match self.object.take() {
             Some(mut object) => {
                 if self.hashtable {
-                    object.mark_hashtable();
+                    object.set_hashtable_encoding();
                 }
                 BuiltValue::Value(NewValue::Object(Box::new(Object::Hash(object))))
             }

@@ -3,7 +3,7 @@
 use super::context::{BuildContext, BuiltValue};
 use super::error::RdbErrorKind;
 use super::string::RdbString;
-use crate::collections::list::{Encoded, End, LISTPACK_OVERHEAD_BYTES, List, packed::PackedList};
+use crate::collections::list::{EncodedElement, End, LISTPACK_OVERHEAD_BYTES, List, packed::PackedList};
 use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
@@ -55,7 +55,7 @@ impl ListLoader {
         list.push(context.slabs, End::Right, bytes);
     }
 
-    fn push_packed(&mut self, encoded: &Encoded<'_>) {
+    fn push_packed(&mut self, encoded: &EncodedElement<'_>) {
         encoded.pieces().iter().for_each(|piece| self.packed.extend_from_slice(piece));
         self.count += 1;
         self.listpack_bytes += encoded.listpack_bytes();
@@ -147,9 +147,9 @@ fn convert_to_quicklist<'l>(
 }
 
 #[inline]
-fn encode<'t>(text: RdbString<'t>) -> Encoded<'t> {
+fn encode<'t>(text: RdbString<'t>) -> EncodedElement<'t> {
     match text {
-        RdbString::Bytes(bytes) => Encoded::new(bytes),
-        RdbString::Int(value) => Encoded::from_integer(value),
+        RdbString::Bytes(bytes) => EncodedElement::new(bytes),
+        RdbString::Int(value) => EncodedElement::from_integer(value),
     }
 }

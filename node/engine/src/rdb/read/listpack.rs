@@ -8,10 +8,10 @@ use super::error::RdbErrorKind;
 use super::string::RdbString;
 
 const HEADER_BYTES: usize = 6;
-const END: u8 = 0xff;
+const END_MARKER: u8 = 0xff;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-const TRUNCATED: RdbErrorKind =
+const TRUNCATED_ERROR: RdbErrorKind =
     RdbErrorKind::Malformed("listpack element extends past the end of the listpack");
 
 /// An iterator over a listpack's elements. It yields an error where the listpack is malformed.
@@ -35,7 +35,7 @@ impl<'a> Listpack<'a> {
         if u32::from_le_bytes([a, b, c, d]) as usize != pack.len() {
             return Err(RdbErrorKind::Malformed("listpack size does not match its header"));
         }
-        if pack.len() <= HEADER_BYTES || pack[pack.len() - 1] != END {
+        if pack.len() <= HEADER_BYTES || pack[pack.len() - 1] != END_MARKER {
             return Err(RdbErrorKind::Malformed("listpack has no terminator"));
         }
         let count = u16::from_le_bytes([low, high]);
@@ -48,11 +48,11 @@ impl<'a> Listpack<'a> {
     }
 
     #[inline]
-    fn element(&mut self) -> Result<RdbString<'a>, RdbErrorKind> {
+    fn read_element(&mut self) -> Result<RdbString<'a>, RdbErrorKind> {
         let start = self.at;
         // Exclude the terminator byte.
         let body = &self.pack[start..self.pack.len() - 1];
-        let (text, size) = element(body).ok_or(TRUNCATED)?;
+        let (text, size) = element(body).ok_or(TRUNCATED_ERROR)?;
         let (back, back_bytes) = back_length(size);
         if body.get(size..size + back_bytes) != Some(&back[..back_bytes]) {
             return Err(RdbErrorKind::Malformed("listpack element has an invalid back-length"));
@@ -85,7 +85,7 @@ impl<'a> Iterator for Listpack<'a> {
                 }
             }
         }
-        Some(self.element())
+        Some(self.read_element())
     }
 }
 

@@ -3,17 +3,17 @@
 mod compressed;
 
 use super::context::{BuildContext, BuiltValue};
-use super::cursor::{Cursor, Step, Stop};
+use super::cursor::{Cursor, Step, StopReason};
 use super::error::{RdbError, RdbErrorKind};
 use super::module::{METADATA_CLASS_BYTES, skip_module_item};
 use super::records::{KeySink, LoadCounts, LoadOptions, LoadTarget};
 use super::string::StringBuffer;
 use super::value::{ValueReader, string_value};
 use crate::collections::Object;
-use crate::keyspace::{ITEM_FIELD, Item, Keyspace, NewValue};
+use crate::keyspace::{ITEM_AUX_FIELD, Item, Keyspace, NewValue};
 use crate::rdb::crc64::Crc64;
 use crate::rdb::modules::{SkippedModuleData, describe_unsupported, is_module_value};
-use crate::rdb::stream_extras::{self, STREAM_FIELD};
+use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
 use crate::rdb::{opcode, versions};
 use compressed::Envelope;
 
@@ -26,7 +26,7 @@ const AUX_BYTES_MAX: usize = 1 << 10;
 const PENDING_CAPACITY_MAX: usize = 1 << 20;
 
 /// The error message for invalid memcached metadata.
-pub(super) const INVALID_MEMCACHED_METADATA: &str = "invalid memcached metadata";
+pub(super) const MEMCACHED_METADATA_ERROR: &str = "invalid memcached metadata";
 
 /// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl Loader {
     /// # Errors
     /// Fails if the data is invalid. Earlier keys remain stored, and the loader must not be used again.
     pub fn feed<T: LoadTarget>(&mut self, input: &[u8], target: &mut T) -> Result<usize, RdbError> {
-        let result = self.consume_any(input, target);
+        let result = self.consume_maybe_compressed(input, target);
         if result.is_err() {
             self.abandon(target.keyspace());
         }
@@ -190,12 +190,13 @@ impl Loader {
     ) -> Result<Result<usize, usize>, RdbError> {
         let mut cursor = Cursor::new(bytes, self.records.options.limits.string_bytes);
         let result = match self.state {
-            State::Header => self.header(&mut cursor),
-            State::Record => self.record(&mut cursor, target),
-            State::Value(type_code) => self.value(&mut cursor, type_code, target),
-            State::StreamExtras(type_code) => self.stream_extras(&mut cursor, type_code, target),
+            State::Header => self.read_header(&mut cursor),
+            State::Record => self.read_record(&mut cursor, target),
+            State::Value(type_code) => self.read_value(&mut cursor, type_code, target),
+            State::StreamExtras(type_code) => self.read_stream_extras(&mut cursor, type_code, target),
             State::TemplateNames { remaining } => {
-                let named = self.reader.templates.name(&mut cursor, &mut self.buffers[0], remaining == 1);
+                let named =
+                    self.reader.templates.read_field_name(&mut cursor, &mut self.buffers[0], remaining == 1);
                 named.map(|()| {
                     self.state = if remaining > 1 {
                         State::TemplateNames { remaining: remaining - 1 }
@@ -212,7 +213,7 @@ impl Loader {
             State::KeyMetadata { remaining } => cursor
                 .take(METADATA_CLASS_BYTES)
                 .map(|_| self.state = State::ModuleData { remaining: remaining - 1 }),
-            State::ModuleData { remaining } => self.module_data(&mut cursor, remaining),
+            State::ModuleData { remaining } => self.skip_module_data(&mut cursor, remaining),
             State::Checksum => self.verify_checksum(&mut cursor),
             State::Compressed | State::Done => Ok(()),
         };
@@ -221,16 +222,16 @@ impl Loader {
                 self.offset += cursor.position() as u64;
                 Ok(Ok(cursor.position()))
             }
-            Err(Stop::Incomplete(needed_bytes)) => Ok(Err(needed_bytes)),
-            Err(Stop::Invalid(reason)) => {
+            Err(StopReason::Incomplete(needed_bytes)) => Ok(Err(needed_bytes)),
+            Err(StopReason::Invalid(reason)) => {
                 Err(RdbError { offset: self.offset + cursor.position() as u64, reason })
             }
         }
     }
 
-    fn header(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
+    fn read_header(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
         if cursor.take(opcode::COMPRESSED_MAGIC.len())? == opcode::COMPRESSED_MAGIC {
-            if cursor.take(opcode::COMPRESSED_LZ4.len())? != opcode::COMPRESSED_LZ4 {
+            if cursor.take(opcode::LZ4_ENVELOPE_HEADER.len())? != opcode::LZ4_ENVELOPE_HEADER {
                 return Err(RdbErrorKind::Unsupported("an RDB file with a compression other than LZ4").into());
             }
             self.state = State::Compressed;
@@ -255,48 +256,48 @@ impl Loader {
     }
 
     #[inline]
-    fn record<T: LoadTarget>(&mut self, cursor: &mut Cursor<'_>, target: &mut T) -> Step<()> {
+    fn read_record<T: LoadTarget>(&mut self, cursor: &mut Cursor<'_>, target: &mut T) -> Step<()> {
         let Self { records, buffers: [buffer, other_buffer], .. } = self;
         let attributes = &mut records.attributes;
-        match cursor.byte()? {
+        match cursor.read_byte()? {
             opcode::TYPE_STRING => {
                 let mut digits = itoa::Buffer::new();
-                let key = cursor.text(buffer)?;
-                let value = string_value(cursor.text(other_buffer)?);
+                let key = cursor.read_string(buffer)?;
+                let value = string_value(cursor.read_string(other_buffer)?);
                 let key = key.bytes(&mut digits);
                 records.store(target, key, opcode::TYPE_STRING, BuiltValue::Value(value))?;
                 self.buffers.iter_mut().for_each(StringBuffer::shrink);
             }
-            opcode::OP_EXPIRY_MS => attributes.expiry_ms = Some(cursor.i64()?),
-            opcode::OP_EXPIRY_S => attributes.expiry_ms = Some(i64::from(cursor.i32()?) * 1_000),
-            opcode::OP_IDLE => attributes.idle_s = Some(cursor.length()?),
-            opcode::OP_FREQUENCY => attributes.frequency = Some(cursor.byte()?),
+            opcode::OP_EXPIRY_MS => attributes.expiry_ms = Some(cursor.read_i64()?),
+            opcode::OP_EXPIRY_S => attributes.expiry_ms = Some(i64::from(cursor.read_i32()?) * 1_000),
+            opcode::OP_IDLE => attributes.idle_s = Some(cursor.read_length()?),
+            opcode::OP_FREQUENCY => attributes.frequency = Some(cursor.read_byte()?),
             opcode::OP_SELECT_DB => {
-                let index = cursor.length()?;
+                let index = cursor.read_length()?;
                 let count = target.keyspace().database_count();
                 records.db = target.database(index).ok_or(RdbErrorKind::Database { index, count })?;
             }
             opcode::OP_RESIZE_DB => {
-                cursor.length()?;
-                cursor.length()?;
+                cursor.read_length()?;
+                cursor.read_length()?;
             }
             opcode::OP_SLOT_INFO => {
                 for _ in 0..3 {
-                    cursor.length()?;
+                    cursor.read_length()?;
                 }
             }
             opcode::OP_AUX => {
                 let (mut digits, mut other_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
-                let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
+                let (name, value) = (cursor.read_string(buffer)?, cursor.read_string(other_buffer)?);
                 let (name, value) = (name.bytes(&mut digits), value.bytes(&mut other_digits));
                 if name == b"repl-offset" {
                     // Keep expired keys: replicas that resume from this offset still have them, so their
                     // deletion must be replicated.
                     records.options.expired_before_ms = i64::MIN;
                 }
-                if name == ITEM_FIELD.as_bytes() {
+                if name == ITEM_AUX_FIELD.as_bytes() {
                     let item =
-                        Item::parse_text(value).ok_or(RdbErrorKind::Malformed(INVALID_MEMCACHED_METADATA))?.0;
+                        Item::parse_text(value).ok_or(RdbErrorKind::Malformed(MEMCACHED_METADATA_ERROR))?.0;
                     records.attributes.item = item;
                 } else if !target.keyspace().apply_memcached_state_field(name, value)
                     && self.aux.len() < AUX_COUNT_MAX
@@ -307,25 +308,26 @@ impl Loader {
             }
             opcode::OP_FUNCTION => {
                 let mut digits = itoa::Buffer::new();
-                self.libraries.push(cursor.text(buffer)?.bytes(&mut digits).to_vec());
+                self.libraries.push(cursor.read_string(buffer)?.bytes(&mut digits).to_vec());
                 records.counts.functions += 1;
             }
             opcode::OP_MODULE_AUX => {
                 // The module type ID, and the phase in which the module loads this data.
-                let id = cursor.length()?;
-                cursor.length()?;
-                cursor.length()?;
+                let id = cursor.read_length()?;
+                cursor.read_length()?;
+                cursor.read_length()?;
                 self.skipped.add_aux(id);
                 records.counts.module_data += 1;
                 self.state = State::ModuleData { remaining: 0 };
             }
             opcode::OP_REDIS_KEY_META if !self.valkey => {
-                self.state = State::KeyMetadata { remaining: cursor.length()? };
+                self.state = State::KeyMetadata { remaining: cursor.read_length()? };
                 self.skipped.add_key_metadata();
                 records.counts.module_data += 1;
             }
             opcode::OP_REDIS_HASH_TEMPLATE if !self.valkey => {
-                self.state = State::TemplateNames { remaining: self.reader.templates.begin(cursor)? };
+                self.state =
+                    State::TemplateNames { remaining: self.reader.templates.begin_template(cursor)? };
             }
             // Ignored: this server has no per-key eviction exemption.
             opcode::OP_REDIS_NO_EVICTION if !self.valkey => {}
@@ -345,11 +347,11 @@ impl Loader {
                     started => started.map(|()| true)?,
                 };
                 let mut digits = itoa::Buffer::new();
-                let key = cursor.text(buffer)?;
+                let key = cursor.read_string(buffer)?;
                 self.key.clear();
                 self.key.extend_from_slice(key.bytes(&mut digits));
                 if !is_supported {
-                    let module_id = is_module_value(type_code).then(|| cursor.length()).transpose()?;
+                    let module_id = is_module_value(type_code).then(|| cursor.read_length()).transpose()?;
                     let description = describe_unsupported(&self.key, type_code, self.valkey, module_id);
                     return Err(RdbErrorKind::UnsupportedKey(description.into()).into());
                 }
@@ -359,15 +361,20 @@ impl Loader {
         Ok(())
     }
 
-    fn value<T: LoadTarget>(&mut self, cursor: &mut Cursor<'_>, type_code: u8, target: &mut T) -> Step<()> {
+    fn read_value<T: LoadTarget>(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        type_code: u8,
+        target: &mut T,
+    ) -> Step<()> {
         let Self { records, reader, .. } = self;
         let built = {
             let LoadOptions { limits, expired_before_ms, .. } = &records.options;
-            BuildContext::with(target.keyspace(), limits, *expired_before_ms, |context| {
+            BuildContext::with_keyspace(target.keyspace(), limits, *expired_before_ms, |context| {
                 if reader.step(cursor, context)? {
                     Ok(Some(reader.finish(context)?))
                 } else {
-                    Ok::<_, Stop>(None)
+                    Ok::<_, StopReason>(None)
                 }
             })?
         };
@@ -388,7 +395,7 @@ impl Loader {
 
     /// Reads one auxiliary field that extends the preceding stream. If the next record is anything else,
     /// stores the stream and leaves that record unread.
-    fn stream_extras<T: LoadTarget>(
+    fn read_stream_extras<T: LoadTarget>(
         &mut self,
         cursor: &mut Cursor<'_>,
         type_code: u8,
@@ -396,10 +403,10 @@ impl Loader {
     ) -> Step<()> {
         let [name_buffer, value_buffer] = &mut self.buffers;
         let (mut digits, mut other_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
-        if cursor.byte()? == opcode::OP_AUX
-            && cursor.text(name_buffer)?.bytes(&mut digits) == STREAM_FIELD.as_bytes()
+        if cursor.read_byte()? == opcode::OP_AUX
+            && cursor.read_string(name_buffer)?.bytes(&mut digits) == STREAM_AUX_FIELD.as_bytes()
         {
-            let field = cursor.text(value_buffer)?;
+            let field = cursor.read_string(value_buffer)?;
             if let Some(Object::Stream(stream)) = self.stream.as_deref_mut() {
                 stream_extras::apply(stream, field.bytes(&mut other_digits))
                     .ok_or(RdbErrorKind::Malformed("invalid extra fields for a stream"))?;
@@ -419,7 +426,7 @@ impl Loader {
         }
     }
 
-    fn module_data(&mut self, cursor: &mut Cursor<'_>, remaining: u64) -> Step<()> {
+    fn skip_module_data(&mut self, cursor: &mut Cursor<'_>, remaining: u64) -> Step<()> {
         if !skip_module_item(cursor, &mut self.buffers[0])? {
             self.state = State::KeyMetadata { remaining };
         }
@@ -427,7 +434,7 @@ impl Loader {
     }
 
     fn verify_checksum(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
-        let stored = cursor.i64()? as u64;
+        let stored = cursor.read_i64()? as u64;
         let computed = self.checksum.value();
         // A stored checksum of 0 means that checksums were disabled.
         if stored != 0 && stored != computed {
@@ -489,7 +496,7 @@ impl Loader {
     }
 
     /// Returns the auxiliary fields in file order, such as `redis-ver` and `repl-id`.
-    pub fn aux(&self) -> &[(Vec<u8>, Vec<u8>)] {
+    pub fn aux_fields(&self) -> &[(Vec<u8>, Vec<u8>)] {
         &self.aux
     }
 
@@ -504,7 +511,7 @@ impl Loader {
     }
 
     /// Logs the module data that was skipped. `source` names the file or the sender.
-    pub fn log_skipped(&self, source: impl std::fmt::Display) {
+    pub fn log_skipped_module_data(&self, source: impl std::fmt::Display) {
         for warning in self.skipped.warnings() {
             crate::log_lines::add(&format!("{source}: {warning}"));
         }
@@ -525,5 +532,5 @@ impl std::fmt::Debug for Loader {
 
 /// Returns true if this RDB version can be loaded. With `allow_newer`, unknown newer versions are accepted too.
 pub fn supports_version(version: u32, valkey: bool, allow_newer: bool) -> bool {
-    versions::is_known(version, valkey) || allow_newer && versions::is_newer(version, valkey)
+    versions::is_known(version, valkey) || allow_newer && versions::is_newer_than_known(version, valkey)
 }

@@ -9,10 +9,10 @@ use super::records::LoadOptions;
 use super::string::StringBuffer;
 use super::value::{ValueReader, string_value};
 use crate::collections::Object;
-use crate::keyspace::{ITEM_FIELD, Item, Keyspace, NewValue};
+use crate::keyspace::{ITEM_AUX_FIELD, Item, Keyspace, NewValue};
 use crate::rdb::crc64::Crc64;
 use crate::rdb::opcode;
-use crate::rdb::stream_extras::{self, STREAM_FIELD};
+use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
 use crate::rdb::versions::may_lack_checksum;
 
 /// Maximum size of a function library. It bounds the allocation for a compressed library's declared length.
@@ -42,28 +42,29 @@ pub fn read_payload<R>(
     let mut buffer = StringBuffer::default();
     let type_code = read_type(&mut cursor, &mut buffer, valkey).map_err(|_| PayloadError::Format)?;
     if type_code == opcode::TYPE_STRING {
-        let text = cursor.text(&mut buffer).map_err(|_| PayloadError::Format)?;
+        let text = cursor.read_string(&mut buffer).map_err(|_| PayloadError::Format)?;
         let item = read_memcached_metadata(&mut cursor).ok_or(PayloadError::Format)?;
         return Ok(store(keyspace, BuiltValue::Value(string_value(text)), item));
     }
     let (mut reader, mut extras) = (ValueReader::default(), Vec::new());
     let built: Step<()> =
-        BuildContext::with(keyspace, &options.limits, options.expired_before_ms, |context| {
+        BuildContext::with_keyspace(keyspace, &options.limits, options.expired_before_ms, |context| {
             reader.start(type_code, valkey)?;
             while !reader.step(&mut cursor, context)? {}
-            extras = read_extras(&mut cursor, &mut buffer)?;
+            extras = read_stream_extras(&mut cursor, &mut buffer)?;
             Ok(())
         });
     if built.is_err() {
         reader.abandon(keyspace.database_mut(0).allocator_and_hasher().0);
         return Err(PayloadError::Format);
     }
-    let finished = BuildContext::with(keyspace, &options.limits, options.expired_before_ms, |context| {
-        reader.finish(context)
-    });
+    let finished =
+        BuildContext::with_keyspace(keyspace, &options.limits, options.expired_before_ms, |context| {
+            reader.finish(context)
+        });
     match finished {
         Ok(mut built) => {
-            let is_valid = extras.iter().all(|field| add_extras(&mut built, field).is_some());
+            let is_valid = extras.iter().all(|field| apply_stream_extras(&mut built, field).is_some());
             match built {
                 BuiltValue::Value(value) if !is_valid => {
                     value.dispose(keyspace);
@@ -83,31 +84,31 @@ fn read_memcached_metadata(cursor: &mut Cursor<'_>) -> Option<Item> {
     }
     let (mut name, mut text, mut digits) =
         (StringBuffer::default(), StringBuffer::default(), itoa::Buffer::new());
-    if cursor.byte().ok()? != opcode::OP_AUX
-        || cursor.text(&mut name).ok()?.bytes(&mut digits) != ITEM_FIELD.as_bytes()
+    if cursor.read_byte().ok()? != opcode::OP_AUX
+        || cursor.read_string(&mut name).ok()?.bytes(&mut digits) != ITEM_AUX_FIELD.as_bytes()
     {
         return None;
     }
-    let item = Item::parse_text(cursor.text(&mut text).ok()?.bytes(&mut digits))?.0;
+    let item = Item::parse_text(cursor.read_string(&mut text).ok()?.bytes(&mut digits))?.0;
     cursor.is_at_end().then_some(item)
 }
 
 /// Reads the optional extra stream fields that follow a non-string value.
-fn read_extras(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<Vec<Vec<u8>>> {
+fn read_stream_extras(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<Vec<Vec<u8>>> {
     let mut extras = Vec::new();
     while !cursor.is_at_end() {
         let mut digits = itoa::Buffer::new();
-        let is_known = cursor.byte()? == opcode::OP_AUX
-            && cursor.text(buffer)?.bytes(&mut digits) == STREAM_FIELD.as_bytes();
+        let is_known = cursor.read_byte()? == opcode::OP_AUX
+            && cursor.read_string(buffer)?.bytes(&mut digits) == STREAM_AUX_FIELD.as_bytes();
         if !is_known {
             return Err(RdbErrorKind::Malformed("unexpected data after the value").into());
         }
-        extras.push(cursor.text(buffer)?.bytes(&mut digits).to_vec());
+        extras.push(cursor.read_string(buffer)?.bytes(&mut digits).to_vec());
     }
     Ok(extras)
 }
 
-fn add_extras(built: &mut BuiltValue<'_>, field: &[u8]) -> Option<()> {
+fn apply_stream_extras(built: &mut BuiltValue<'_>, field: &[u8]) -> Option<()> {
     let BuiltValue::Value(NewValue::Object(object)) = built else { return None };
     let Object::Stream(stream) = &mut **object else { return None };
     stream_extras::apply(stream, field)
@@ -115,15 +116,15 @@ fn add_extras(built: &mut BuiltValue<'_>, field: &[u8]) -> Option<()> {
 
 /// Reads the type of a payload's value, skipping any module metadata before it.
 fn read_type(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer, valkey: bool) -> Step<u8> {
-    let type_code = cursor.byte()?;
+    let type_code = cursor.read_byte()?;
     if valkey || type_code != opcode::OP_REDIS_KEY_META {
         return Ok(type_code);
     }
-    for _ in 0..cursor.length()? {
+    for _ in 0..cursor.read_length()? {
         cursor.take(METADATA_CLASS_BYTES)?;
         while skip_module_item(cursor, buffer)? {}
     }
-    cursor.byte()
+    cursor.read_byte()
 }
 
 /// Parses consecutive function library records and returns their source code. Returns `None` on any other
@@ -133,8 +134,8 @@ pub fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut buffer = StringBuffer::default();
     let mut libraries = Vec::new();
     while !cursor.is_at_end() {
-        let opcode = cursor.byte().ok()?;
-        let text = (opcode == opcode::OP_FUNCTION).then(|| cursor.text(&mut buffer).ok()).flatten()?;
+        let opcode = cursor.read_byte().ok()?;
+        let text = (opcode == opcode::OP_FUNCTION).then(|| cursor.read_string(&mut buffer).ok()).flatten()?;
         libraries.push(text.bytes(&mut itoa::Buffer::new()).to_vec());
     }
     Some(libraries)

@@ -10,7 +10,7 @@ use crate::collections::{
 use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
 
-const DUPLICATE: RdbErrorKind = RdbErrorKind::Malformed("duplicate member in set");
+const DUPLICATE_MEMBER_ERROR: RdbErrorKind = RdbErrorKind::Malformed("duplicate member in set");
 
 /// A set that is being built.
 #[derive(Debug)]
@@ -73,19 +73,19 @@ impl SetLoader {
                 return Ok(());
             }
             self.count = self.integers.len();
-            self.encoding = self.text_encoding(&context.limits.set);
+            self.encoding = self.non_integer_encoding(&context.limits.set);
             self.count = 0;
             for value in std::mem::take(&mut self.integers) {
                 self.push(context, itoa::Buffer::new().format(value).as_bytes())?;
             }
         } else if self.encoding == SetEncoding::ListPack {
-            self.encoding = self.text_encoding(&context.limits.set);
+            self.encoding = self.non_integer_encoding(&context.limits.set);
         }
         self.push(context, bytes)
     }
 
     /// Returns the non-integer encoding for a set of `count + 1` members.
-    fn text_encoding(&self, limits: &SetLimits) -> SetEncoding {
+    fn non_integer_encoding(&self, limits: &SetLimits) -> SetEncoding {
         let fits = self.count < limits.listpack_entries && self.longest <= limits.listpack_value_bytes;
         if fits { SetEncoding::ListPack } else { SetEncoding::HashTable }
     }
@@ -103,14 +103,18 @@ impl SetLoader {
                 let word_at =
                     |position| packed::element_at(bytes, position).map_or(&[][..], |element| element.bytes);
                 if !self.duplicates.add(context.hasher, member, at, word_at) {
-                    return Err(DUPLICATE);
+                    return Err(DUPLICATE_MEMBER_ERROR);
                 }
                 packed::push(&mut self.packed, member);
                 return Ok(());
             }
         }
         let object = self.object.get_or_insert_with(|| packed_to_object(&self.packed, context));
-        if object.add(context.slabs, member, &context.limits.set) { Ok(()) } else { Err(DUPLICATE) }
+        if object.add(context.slabs, member, &context.limits.set) {
+            Ok(())
+        } else {
+            Err(DUPLICATE_MEMBER_ERROR)
+        }
     }
 
     /// Adds the members of an intset: the integer width and the count (4 bytes each), then the integers in
@@ -152,7 +156,7 @@ impl SetLoader {
             }
             self.integers.sort_unstable();
             if !self.integers.is_sorted_by(|one, next| one < next) {
-                return Err(DUPLICATE);
+                return Err(DUPLICATE_MEMBER_ERROR);
             }
             if self.integers.len() <= context.limits.set.intset_entries {
                 return Ok(self.finish_integers(context));

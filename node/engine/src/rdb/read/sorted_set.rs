@@ -10,7 +10,7 @@ use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
 use crate::resp::parse_double;
 
-const DUPLICATE: RdbErrorKind = RdbErrorKind::Malformed("duplicate member in sorted set");
+const DUPLICATE_MEMBER_ERROR: RdbErrorKind = RdbErrorKind::Malformed("duplicate member in sorted set");
 
 /// A buffered member: its score and its range in the `members` buffer.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +85,7 @@ impl SortedSetLoader {
             is_new = old.is_none();
             is_new.then_some(score)
         });
-        if is_new { Ok(()) } else { Err(DUPLICATE) }
+        if is_new { Ok(()) } else { Err(DUPLICATE_MEMBER_ERROR) }
     }
 
     fn buffer_member(
@@ -97,7 +97,7 @@ impl SortedSetLoader {
         let (buffered, members) = (&self.buffered, &self.members);
         let element_at = |index: usize| buffered[index].resolve(members).member;
         if !self.duplicates.add(context.hasher, member, buffered.len(), element_at) {
-            return Err(DUPLICATE);
+            return Err(DUPLICATE_MEMBER_ERROR);
         }
         let start = self.members.len() as u32;
         self.members.extend_from_slice(member);

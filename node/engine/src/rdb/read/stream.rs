@@ -116,31 +116,31 @@ impl StreamLoader {
         let state = match self.state {
             State::Blocks { remaining: 0 } => State::Counters,
             State::Blocks { remaining } => {
-                self.block(cursor, buffers)?;
+                self.read_node(cursor, buffers)?;
                 State::Blocks { remaining: remaining - 1 }
             }
-            State::Counters => State::Group { remaining: self.counters(cursor)? },
+            State::Counters => State::Group { remaining: self.read_metadata(cursor)? },
             State::Group { remaining: 0 } if self.version >= StreamVersion::WithProducers => {
                 State::ProducerCount
             }
             State::Group { remaining: 0 } => State::Done,
             State::Group { remaining } => {
-                let pending = self.group_header(cursor, &mut buffers[0])?;
+                let pending = self.read_group_header(cursor, &mut buffers[0])?;
                 self.groups_left = remaining - 1;
                 State::Pending { remaining: pending }
             }
             State::Pending { remaining: 0 } => State::ConsumerCount,
             State::Pending { remaining } => {
-                self.pending_entry(cursor)?;
+                self.read_pending_entry(cursor)?;
                 State::Pending { remaining: remaining - 1 }
             }
-            State::ConsumerCount => State::Consumer { remaining: cursor.length()? },
+            State::ConsumerCount => State::Consumer { remaining: cursor.read_length()? },
             State::Consumer { remaining: 0 } if self.version >= StreamVersion::WithReleased => {
                 State::ReleasedCount
             }
-            State::ReleasedCount => State::Released { remaining: cursor.length()? },
+            State::ReleasedCount => State::Released { remaining: cursor.read_length()? },
             State::Released { remaining } if remaining > 0 => {
-                self.released(cursor)?;
+                self.read_released_entry(cursor)?;
                 State::Released { remaining: remaining - 1 }
             }
             State::Consumer { remaining: 0 } | State::Released { .. } => {
@@ -148,18 +148,19 @@ impl StreamLoader {
                 State::Group { remaining: self.groups_left }
             }
             State::Consumer { remaining } => {
-                let (consumer, pending) = self.consumer(cursor, &mut buffers[0])?;
+                let (consumer, pending) = self.read_consumer(cursor, &mut buffers[0])?;
                 self.consumers_left = remaining - 1;
                 State::ConsumerPending { remaining: pending, consumer }
             }
             State::ConsumerPending { remaining: 0, .. } => State::Consumer { remaining: self.consumers_left },
             State::ConsumerPending { remaining, consumer } => {
-                self.claim(cursor, consumer)?;
+                self.read_consumer_pending_id(cursor, consumer)?;
                 State::ConsumerPending { remaining: remaining - 1, consumer }
             }
             State::ProducerCount => {
-                let memory = Retention { duration_s: cursor.length()?, ids_max: cursor.length()? as usize };
-                let remaining = cursor.length()?;
+                let memory =
+                    Retention { duration_s: cursor.read_length()?, ids_max: cursor.read_length()? as usize };
+                let remaining = cursor.read_length()?;
                 if remaining > 0 || memory != Retention::default() {
                     self.stream.producers = Some(Box::new(Producers::new(memory)));
                 }
@@ -167,23 +168,23 @@ impl StreamLoader {
             }
             State::Producer { remaining: 0 } => State::ProducerTotals,
             State::Producer { remaining } => {
-                let name = cursor.text(&mut buffers[0])?.bytes(&mut itoa::Buffer::new()).to_vec();
-                let entries = cursor.length()?;
+                let name = cursor.read_string(&mut buffers[0])?.bytes(&mut itoa::Buffer::new()).to_vec();
+                let entries = cursor.read_length()?;
                 (self.producer, self.producers_left) = (name, remaining - 1);
                 State::ProducerEntry { remaining: entries }
             }
             State::ProducerEntry { remaining: 0 } => State::Producer { remaining: self.producers_left },
             State::ProducerEntry { remaining } => {
                 let mut digits = itoa::Buffer::new();
-                let idempotent_id = cursor.text(&mut buffers[0])?;
-                let id = length_encoded_id(cursor)?;
+                let idempotent_id = cursor.read_string(&mut buffers[0])?;
+                let id = read_length_encoded_id(cursor)?;
                 if let Some(producers) = &mut self.stream.producers {
                     producers.add(&self.producer, idempotent_id.bytes(&mut digits), id);
                 }
                 State::ProducerEntry { remaining: remaining - 1 }
             }
             State::ProducerTotals => {
-                let (added, duplicates) = (cursor.length()?, cursor.length()?);
+                let (added, duplicates) = (cursor.read_length()?, cursor.read_length()?);
                 if added > 0 || duplicates > 0 {
                     let producers = self.stream.producers.get_or_insert_default();
                     (producers.added, producers.duplicates) = (added, duplicates);
@@ -196,9 +197,9 @@ impl StreamLoader {
         Ok(state == State::Done)
     }
 
-    fn block(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [StringBuffer; 2]) -> Step<()> {
+    fn read_node(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [StringBuffer; 2]) -> Step<()> {
         let [id_buffer, pack_buffer] = buffers;
-        let RdbString::Bytes(id) = cursor.text(id_buffer)? else {
+        let RdbString::Bytes(id) = cursor.read_string(id_buffer)? else {
             return Err(RdbErrorKind::Malformed("stream node ID is encoded as an integer").into());
         };
         let Ok(&id) = <&[u8; 16]>::try_from(id) else {
@@ -206,7 +207,7 @@ impl StreamLoader {
         };
         let bits = u128::from_be_bytes(id);
         let master_id = StreamId::new((bits >> 64) as u64, bits as u64);
-        let RdbString::Bytes(pack) = cursor.text(pack_buffer)? else {
+        let RdbString::Bytes(pack) = cursor.read_string(pack_buffer)? else {
             return Err(RdbErrorKind::Malformed("stream node is encoded as an integer").into());
         };
         let BlockSummary { live, deleted: dead, last_id } = verify(pack, master_id)?;
@@ -219,17 +220,17 @@ impl StreamLoader {
     }
 
     /// Reads the stream's metadata and returns the number of groups.
-    fn counters(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
-        let len = cursor.length()?;
-        let last_id = length_encoded_id(cursor)?;
+    fn read_metadata(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
+        let len = cursor.read_length()?;
+        let last_id = read_length_encoded_id(cursor)?;
         let (mut max_deleted_id, mut entries_added) = (StreamId::MIN, len);
         if self.version >= StreamVersion::WithCounters {
             // Skip the first ID, which is derived from the entries.
-            length_encoded_id(cursor)?;
-            max_deleted_id = length_encoded_id(cursor)?;
-            entries_added = cursor.length()?;
+            read_length_encoded_id(cursor)?;
+            max_deleted_id = read_length_encoded_id(cursor)?;
+            entries_added = cursor.read_length()?;
         }
-        let groups = cursor.length()?;
+        let groups = cursor.read_length()?;
         let log = &mut self.stream.log;
         if len != log.len() {
             return Err(RdbErrorKind::Malformed("stream length does not match its entries").into());
@@ -242,17 +243,17 @@ impl StreamLoader {
     }
 
     /// Reads a group's header and returns its number of pending entries.
-    fn group_header(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<u64> {
-        let name = cursor.text(buffer)?.bytes(&mut itoa::Buffer::new()).to_vec();
-        let last_id = length_encoded_id(cursor)?;
+    fn read_group_header(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<u64> {
+        let name = cursor.read_string(buffer)?.bytes(&mut itoa::Buffer::new()).to_vec();
+        let last_id = read_length_encoded_id(cursor)?;
         let log = &self.stream.log;
         let entries_read = if self.version >= StreamVersion::WithCounters {
             // -1 means unknown.
-            Some(cursor.length()?).filter(|read| *read != u64::MAX)
+            Some(cursor.read_length()?).filter(|read| *read != u64::MAX)
         } else {
             log.position_of(last_id)
         };
-        let pending = cursor.length()?;
+        let pending = cursor.read_length()?;
         if self.stream.groups.get(&name).is_some() {
             return Err(RdbErrorKind::Malformed("duplicate consumer group name in stream").into());
         }
@@ -262,10 +263,10 @@ impl StreamLoader {
         Ok(pending)
     }
 
-    fn pending_entry(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
-        let id = raw_id(cursor)?;
-        let delivered_ms = cursor.i64()?;
-        let deliveries = cursor.length()?;
+    fn read_pending_entry(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
+        let id = read_raw_id(cursor)?;
+        let delivered_ms = cursor.read_i64()?;
+        let deliveries = cursor.read_length()?;
         if self.pending.last().is_some_and(|last| last.id >= id) {
             return Err(
                 RdbErrorKind::Malformed("pending entries of a consumer group are out of order").into()
@@ -276,13 +277,18 @@ impl StreamLoader {
     }
 
     /// Reads a consumer's header. Returns the consumer and its number of pending entries.
-    fn consumer(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<(ConsumerKey, u64)> {
+    fn read_consumer(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        buffer: &mut StringBuffer,
+    ) -> Step<(ConsumerKey, u64)> {
         let mut digits = itoa::Buffer::new();
-        let name = cursor.text(buffer)?;
+        let name = cursor.read_string(buffer)?;
         let name = name.bytes(&mut digits);
-        let seen_ms = cursor.i64()?;
-        let active_ms = if self.version >= StreamVersion::WithActiveTimes { cursor.i64()? } else { seen_ms };
-        let pending = cursor.length()?;
+        let seen_ms = cursor.read_i64()?;
+        let active_ms =
+            if self.version >= StreamVersion::WithActiveTimes { cursor.read_i64()? } else { seen_ms };
+        let pending = cursor.read_length()?;
         let group = current_group(&mut self.group);
         if group.find_consumer(name).is_some() {
             return Err(RdbErrorKind::Malformed("duplicate consumer name in consumer group").into());
@@ -293,17 +299,17 @@ impl StreamLoader {
     }
 
     /// Reads a pending entry that was released with `XNACK`.
-    fn released(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
-        let id = raw_id(cursor)?;
-        let deliveries = self.unclaimed(id)?.deliveries;
+    fn read_released_entry(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
+        let id = read_raw_id(cursor)?;
+        let deliveries = self.unclaimed_entry(id)?.deliveries;
         current_group(&mut self.group).release(id, deliveries);
         self.claimed += 1;
         Ok(())
     }
 
-    fn claim(&mut self, cursor: &mut Cursor<'_>, consumer: ConsumerKey) -> Step<()> {
-        let id = raw_id(cursor)?;
-        let PendingEntry { delivered_ms, deliveries, .. } = self.unclaimed(id)?;
+    fn read_consumer_pending_id(&mut self, cursor: &mut Cursor<'_>, consumer: ConsumerKey) -> Step<()> {
+        let id = read_raw_id(cursor)?;
+        let PendingEntry { delivered_ms, deliveries, .. } = self.unclaimed_entry(id)?;
         let deliveries = Some(deliveries);
         current_group(&mut self.group)
             .claim(id, Claim { consumer, delivered_ms, deliveries, keep_delivery_count: true });
@@ -312,7 +318,7 @@ impl StreamLoader {
     }
 
     /// Returns the group's pending entry `id`, which must not have been assigned yet.
-    fn unclaimed(&mut self, id: StreamId) -> Result<PendingEntry, RdbErrorKind> {
+    fn unclaimed_entry(&mut self, id: StreamId) -> Result<PendingEntry, RdbErrorKind> {
         let group = current_group(&mut self.group);
         let Ok(index) = self.pending.binary_search_by_key(&id, |entry| entry.id) else {
             return Err(RdbErrorKind::Malformed(
@@ -347,11 +353,11 @@ fn current_group(group: &mut Option<(Vec<u8>, Group)>) -> &mut Group {
 }
 
 /// Reads an ID as two length-encoded numbers.
-fn length_encoded_id(cursor: &mut Cursor<'_>) -> Step<StreamId> {
-    Ok(StreamId::new(cursor.length()?, cursor.length()?))
+fn read_length_encoded_id(cursor: &mut Cursor<'_>) -> Step<StreamId> {
+    Ok(StreamId::new(cursor.read_length()?, cursor.read_length()?))
 }
 
 /// Reads an ID as two big-endian 64-bit numbers.
-fn raw_id(cursor: &mut Cursor<'_>) -> Step<StreamId> {
-    Ok(StreamId::new(cursor.u64_big_endian()?, cursor.u64_big_endian()?))
+fn read_raw_id(cursor: &mut Cursor<'_>) -> Step<StreamId> {
+    Ok(StreamId::new(cursor.read_u64_be()?, cursor.read_u64_be()?))
 }

@@ -14,10 +14,10 @@ const FLAG_DELETED: i64 = 1;
 const FLAG_SAME_FIELDS: i64 = 2;
 const FLAGS_ALL: i64 = FLAG_DELETED | FLAG_SAME_FIELDS;
 
-const TRUNCATED: RdbErrorKind = RdbErrorKind::Malformed("stream node ends in the middle of an entry");
-const NOT_AN_INTEGER: RdbErrorKind =
+const TRUNCATED_ERROR: RdbErrorKind = RdbErrorKind::Malformed("stream node ends in the middle of an entry");
+const NOT_AN_INTEGER_ERROR: RdbErrorKind =
     RdbErrorKind::Malformed("stream node has a string where an integer is expected");
-const WRONG_COUNT: RdbErrorKind =
+const WRONG_COUNT_ERROR: RdbErrorKind =
     RdbErrorKind::Malformed("stream node's entry count does not match its entries");
 
 /// The entry counts and last ID of a validated node.
@@ -47,11 +47,11 @@ pub fn verify(listpack: &[u8], master_id: StreamId) -> Result<BlockSummary, RdbE
         let start = elements.position();
         let Some(flags) = elements.next() else { break };
         // The flags are later updated in place, which requires them to be encoded in one byte.
-        let RdbString::Int(flags @ 0..=FLAGS_ALL) = flags? else { return Err(NOT_AN_INTEGER) };
+        let RdbString::Int(flags @ 0..=FLAGS_ALL) = flags? else { return Err(NOT_AN_INTEGER_ERROR) };
         if i64::from(listpack[start]) != flags {
             return Err(RdbErrorKind::Malformed("stream entry flags are encoded in more than one byte"));
         }
-        let (ms, seq) = (integer(&mut elements)?, integer(&mut elements)?);
+        let (ms, seq) = (read_integer(&mut elements)?, read_integer(&mut elements)?);
         let id = StreamId::new(master_id.ms.wrapping_add(ms as u64), master_id.seq.wrapping_add(seq as u64));
         let is_first = summary.live + summary.deleted == 0;
         if if is_first { id < master_id } else { id <= summary.last_id } {
@@ -62,7 +62,7 @@ pub fn verify(listpack: &[u8], master_id: StreamId) -> Result<BlockSummary, RdbE
             3 + master_fields
         } else {
             let pairs = read_count(&mut elements)?;
-            let element_count = pairs.checked_mul(2).ok_or(TRUNCATED)?;
+            let element_count = pairs.checked_mul(2).ok_or(TRUNCATED_ERROR)?;
             skip(&mut elements, element_count)?;
             element_count + 4
         };
@@ -77,7 +77,7 @@ pub fn verify(listpack: &[u8], master_id: StreamId) -> Result<BlockSummary, RdbE
         }
     }
     if (summary.live, summary.deleted) != (live as u64, deleted as u64) {
-        return Err(WRONG_COUNT);
+        return Err(WRONG_COUNT_ERROR);
     }
     if live == 0 {
         return Err(RdbErrorKind::Malformed("stream node has no live entries"));
@@ -85,22 +85,22 @@ pub fn verify(listpack: &[u8], master_id: StreamId) -> Result<BlockSummary, RdbE
     Ok(summary)
 }
 
-fn integer(elements: &mut Listpack<'_>) -> Result<i64, RdbErrorKind> {
-    match elements.next().ok_or(TRUNCATED)?? {
+fn read_integer(elements: &mut Listpack<'_>) -> Result<i64, RdbErrorKind> {
+    match elements.next().ok_or(TRUNCATED_ERROR)?? {
         RdbString::Int(value) => Ok(value),
-        RdbString::Bytes(_) => Err(NOT_AN_INTEGER),
+        RdbString::Bytes(_) => Err(NOT_AN_INTEGER_ERROR),
     }
 }
 
 /// Reads a count, which must be below 2^32.
 fn read_count(elements: &mut Listpack<'_>) -> Result<usize, RdbErrorKind> {
-    let value = integer(elements)?;
-    u32::try_from(value).map(|value| value as usize).map_err(|_| WRONG_COUNT)
+    let value = read_integer(elements)?;
+    u32::try_from(value).map(|value| value as usize).map_err(|_| WRONG_COUNT_ERROR)
 }
 
 fn skip(elements: &mut Listpack<'_>, count: usize) -> Result<(), RdbErrorKind> {
     for _ in 0..count {
-        elements.next().ok_or(TRUNCATED)??;
+        elements.next().ok_or(TRUNCATED_ERROR)??;
     }
     Ok(())
 }

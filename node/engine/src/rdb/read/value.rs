@@ -17,7 +17,7 @@ use crate::collections::SetEncoding;
 use crate::keyspace::NewValue;
 use crate::memory::SlabAllocator;
 use crate::rdb::opcode;
-use crate::rdb::versions::unsupported_type;
+use crate::rdb::versions::describe_unsupported_type;
 use template::{FieldNames, Templates};
 
 /// In the oldest sorted set format, these length bytes stand for NaN and the infinities.
@@ -68,7 +68,7 @@ enum Layout {
 }
 
 impl Layout {
-    fn of(type_code: u8, valkey: bool) -> Result<Self, RdbErrorKind> {
+    fn from_type_code(type_code: u8, valkey: bool) -> Result<Self, RdbErrorKind> {
         Ok(match type_code {
             opcode::TYPE_LIST => Self::List,
             opcode::TYPE_SET => Self::Set,
@@ -87,7 +87,7 @@ impl Layout {
             opcode::TYPE_STREAM => Self::Stream(StreamVersion::First),
             opcode::TYPE_HASH_LISTPACK => Self::HashListpack,
             opcode::TYPE_SORTED_SET_LISTPACK => Self::SortedSetListpack,
-            opcode::TYPE_LIST_NODES => Self::ListOfNodes,
+            opcode::TYPE_LIST_QUICKLIST_2 => Self::ListOfNodes,
             opcode::TYPE_STREAM_2 => Self::Stream(StreamVersion::WithCounters),
             opcode::TYPE_SET_LISTPACK => Self::SetListpack,
             opcode::TYPE_STREAM_3 => Self::Stream(StreamVersion::WithActiveTimes),
@@ -117,7 +117,7 @@ impl Layout {
                 Self::TemplateHash { packed: false, inline: false }
             }
             type_code => {
-                return Err(match unsupported_type(type_code, valkey) {
+                return Err(match describe_unsupported_type(type_code, valkey) {
                     Some(description) => RdbErrorKind::Unsupported(description),
                     None => RdbErrorKind::Type(type_code),
                 });
@@ -180,7 +180,7 @@ impl ValueReader {
     /// # Errors
     /// Fails if the type is unknown or unsupported.
     pub fn start(&mut self, type_code: u8, valkey: bool) -> Result<(), RdbErrorKind> {
-        self.layout = Layout::of(type_code, valkey)?;
+        self.layout = Layout::from_type_code(type_code, valkey)?;
         self.state = State::Header;
         Ok(())
     }
@@ -189,14 +189,14 @@ impl ValueReader {
     /// effect.
     pub fn step(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<bool> {
         match self.state {
-            State::Header => self.header(cursor, context)?,
+            State::Header => self.read_header(cursor, context)?,
             State::Elements { .. } if matches!(self.layout, Layout::Stream(_)) => {
                 if self.stream.step(cursor, &mut self.buffers)? {
                     self.state = State::Done;
                 }
             }
             State::Elements { remaining } => {
-                self.element(cursor, context, remaining)?;
+                self.read_element(cursor, context, remaining)?;
                 self.state =
                     if remaining > 1 { State::Elements { remaining: remaining - 1 } } else { State::Done };
             }
@@ -206,13 +206,13 @@ impl ValueReader {
     }
 
     /// Reads the element count, or the blob.
-    fn header(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<()> {
+    fn read_header(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<()> {
         if let Layout::TemplateHash { packed, inline } = self.layout {
-            return self.template_header(cursor, context, packed, inline);
+            return self.read_template_header(cursor, context, packed, inline);
         }
         let min_expiry_ms = match self.layout {
             Layout::HashWithRelativeExpiries { has_min_expiry: true }
-            | Layout::HashListpackWithExpiries { has_min_expiry: true } => cursor.i64()?,
+            | Layout::HashListpackWithExpiries { has_min_expiry: true } => cursor.read_i64()?,
             _ => 0,
         };
         let has_count = !matches!(
@@ -228,11 +228,11 @@ impl ValueReader {
                 | Layout::HashListpackWithExpiries { .. }
         );
         if !has_count {
-            self.blob(cursor, context)?;
+            self.read_blob(cursor, context)?;
             self.state = State::Done;
             return Ok(());
         }
-        let remaining = cursor.length()?;
+        let remaining = cursor.read_length()?;
         self.min_expiry_ms = min_expiry_ms;
         match self.layout {
             Layout::Set => self.set.start_with_count(remaining, &context.limits.set),
@@ -248,8 +248,8 @@ impl ValueReader {
         Ok(())
     }
 
-    fn blob(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<()> {
-        let RdbString::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
+    fn read_blob(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<()> {
+        let RdbString::Bytes(blob) = cursor.read_string(&mut self.buffers[0])? else {
             return Err(RdbErrorKind::Malformed("packed collection is encoded as an integer").into());
         };
         match self.layout {
@@ -290,7 +290,7 @@ impl ValueReader {
     }
 
     /// Reads one element. `remaining` is the number of remaining elements, including this one.
-    fn element(
+    fn read_element(
         &mut self,
         cursor: &mut Cursor<'_>,
         context: &mut BuildContext<'_>,
@@ -298,15 +298,15 @@ impl ValueReader {
     ) -> Step<()> {
         let [buffer, other_buffer] = &mut self.buffers;
         match self.layout {
-            Layout::ListOfZiplists => match cursor.text(buffer)? {
+            Layout::ListOfZiplists => match cursor.read_string(buffer)? {
                 RdbString::Bytes(blob) => self.list.push_node(context, Ziplist::new(blob)?)?,
                 RdbString::Int(_) => {
                     return Err(RdbErrorKind::Malformed("quicklist node is encoded as an integer").into());
                 }
             },
             Layout::ListOfNodes => {
-                let container = cursor.length()?;
-                let text = cursor.text(buffer)?;
+                let container = cursor.read_length()?;
+                let text = cursor.read_string(buffer)?;
                 match (container, text) {
                     (opcode::NODE_PLAIN, text) => self.list.push_plain_node(context, text),
                     (opcode::NODE_PACKED, RdbString::Bytes(blob)) => {
@@ -315,24 +315,24 @@ impl ValueReader {
                     _ => return Err(RdbErrorKind::Malformed("unknown quicklist node container").into()),
                 }
             }
-            Layout::Set => self.set.add(context, cursor.text(buffer)?)?,
+            Layout::Set => self.set.add(context, cursor.read_string(buffer)?)?,
             Layout::SortedSet => {
-                let member = cursor.text(buffer)?;
-                let score = cursor.f64()?;
+                let member = cursor.read_string(buffer)?;
+                let score = cursor.read_f64()?;
                 self.sorted_set.add(context, member, score, true)?;
             }
             Layout::SortedSetText => {
-                let member = cursor.text(buffer)?;
-                let score = text_score(cursor)?;
+                let member = cursor.read_string(buffer)?;
+                let score = read_text_score(cursor)?;
                 self.sorted_set.add(context, member, score, true)?;
             }
             Layout::Hash => {
-                let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
+                let (name, value) = (cursor.read_string(buffer)?, cursor.read_string(other_buffer)?);
                 self.hash.add(context, name, value)?;
             }
             Layout::HashWithExpiries => {
-                let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
-                let expiry_ms = cursor.i64()?;
+                let (name, value) = (cursor.read_string(buffer)?, cursor.read_string(other_buffer)?);
+                let expiry_ms = cursor.read_i64()?;
                 self.hash.add_expiring(
                     context,
                     name,
@@ -341,8 +341,8 @@ impl ValueReader {
                 )?;
             }
             Layout::HashWithRelativeExpiries { has_min_expiry } => {
-                let time = cursor.length()?;
-                let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
+                let time = cursor.read_length()?;
+                let (name, value) = (cursor.read_string(buffer)?, cursor.read_string(other_buffer)?);
                 let time =
                     i64::try_from(time).map_err(|_| RdbErrorKind::Malformed("invalid hash field expiry"))?;
                 let expiry_ms =
@@ -351,9 +351,9 @@ impl ValueReader {
             }
             Layout::TemplateHash { .. } => {
                 let name = &self.names[self.names.len() - remaining as usize];
-                self.hash.add(context, RdbString::Bytes(name), cursor.text(buffer)?)?;
+                self.hash.add(context, RdbString::Bytes(name), cursor.read_string(buffer)?)?;
             }
-            _ => self.list.push(context, cursor.text(buffer)?),
+            _ => self.list.push(context, cursor.read_string(buffer)?),
         }
         Ok(())
     }
@@ -405,8 +405,8 @@ pub fn string_value<'t>(text: RdbString<'t>) -> NewValue<'t> {
 
 /// Reads a score in the oldest format: a length byte and digits. Special length bytes stand for NaN and the
 /// infinities.
-fn text_score(cursor: &mut Cursor<'_>) -> Step<f64> {
-    match cursor.byte()? {
+fn read_text_score(cursor: &mut Cursor<'_>) -> Step<f64> {
+    match cursor.read_byte()? {
         SCORE_NAN => Ok(f64::NAN),
         SCORE_INFINITY => Ok(f64::INFINITY),
         SCORE_NEGATIVE_INFINITY => Ok(f64::NEG_INFINITY),

@@ -13,12 +13,13 @@ use super::error::RdbErrorKind;
 use super::string::RdbString;
 
 const HEADER_BYTES: usize = 10;
-const END: u8 = 0xff;
-const LONG_LENGTH: u8 = 0xfe;
+const END_MARKER: u8 = 0xff;
+const LONG_LENGTH_MARKER: u8 = 0xfe;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-const TRUNCATED: RdbErrorKind = RdbErrorKind::Malformed("ziplist entry extends past the end of the ziplist");
-const ZIPMAP_TRUNCATED: RdbErrorKind =
+const ZIPLIST_TRUNCATED_ERROR: RdbErrorKind =
+    RdbErrorKind::Malformed("ziplist entry extends past the end of the ziplist");
+const ZIPMAP_TRUNCATED_ERROR: RdbErrorKind =
     RdbErrorKind::Malformed("zipmap entry extends past the end of the zipmap");
 
 /// An iterator over a ziplist's entries. It yields an error where the ziplist is malformed.
@@ -45,7 +46,7 @@ impl<'a> Ziplist<'a> {
         if u32::from_le_bytes([a, b, c, d]) as usize != list.len() {
             return Err(RdbErrorKind::Malformed("ziplist size does not match its header"));
         }
-        if list.len() <= HEADER_BYTES || list[list.len() - 1] != END {
+        if list.len() <= HEADER_BYTES || list[list.len() - 1] != END_MARKER {
             return Err(RdbErrorKind::Malformed("ziplist has no terminator"));
         }
         let count = u16::from_le_bytes([low, high]);
@@ -53,13 +54,13 @@ impl<'a> Ziplist<'a> {
         Ok(Self { list, at: HEADER_BYTES, previous_bytes: 0, previous_at: HEADER_BYTES, remaining })
     }
 
-    fn entry(&mut self) -> Result<RdbString<'a>, RdbErrorKind> {
+    fn read_entry(&mut self) -> Result<RdbString<'a>, RdbErrorKind> {
         let body = &self.list[self.at..self.list.len() - 1];
-        let (previous_bytes, prefix) = read_length(body).ok_or(TRUNCATED)?;
+        let (previous_bytes, prefix) = read_length(body).ok_or(ZIPLIST_TRUNCATED_ERROR)?;
         if previous_bytes != self.previous_bytes {
             return Err(RdbErrorKind::Malformed("ziplist entry has an invalid previous-entry length"));
         }
-        let (text, size) = decode_entry(&body[prefix..]).ok_or(TRUNCATED)?;
+        let (text, size) = decode_entry(&body[prefix..]).ok_or(ZIPLIST_TRUNCATED_ERROR)?;
         self.previous_at = self.at;
         self.previous_bytes = prefix + size;
         self.at += prefix + size;
@@ -95,15 +96,15 @@ impl<'a> Iterator for Ziplist<'a> {
                 }
             }
         }
-        Some(self.entry())
+        Some(self.read_entry())
     }
 }
 
 /// Decodes a 1- or 5-byte length. Returns the length and its encoded size.
 fn read_length(body: &[u8]) -> Option<(usize, usize)> {
     match *body.first()? {
-        END => None,
-        LONG_LENGTH => Some((u32::from_le_bytes(body.get(1..5)?.try_into().ok()?) as usize, 5)),
+        END_MARKER => None,
+        LONG_LENGTH_MARKER => Some((u32::from_le_bytes(body.get(1..5)?.try_into().ok()?) as usize, 5)),
         length => Some((usize::from(length), 1)),
     }
 }
@@ -143,12 +144,12 @@ impl<'a> Zipmap<'a> {
     /// Fails if the terminator is missing.
     pub fn new(map: &'a [u8]) -> Result<Self, RdbErrorKind> {
         match map {
-            [_, rest @ .., END] => Ok(Self { rest, is_value: false }),
+            [_, rest @ .., END_MARKER] => Ok(Self { rest, is_value: false }),
             _ => Err(RdbErrorKind::Malformed("zipmap has no terminator")),
         }
     }
 
-    fn element(&mut self) -> Option<&'a [u8]> {
+    fn read_element(&mut self) -> Option<&'a [u8]> {
         let (length, mut start) = read_length(self.rest)?;
         let mut unused = 0;
         if self.is_value {
@@ -168,8 +169,8 @@ impl<'a> Iterator for Zipmap<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
-            return self.is_value.then_some(Err(ZIPMAP_TRUNCATED));
+            return self.is_value.then_some(Err(ZIPMAP_TRUNCATED_ERROR));
         }
-        Some(self.element().map(RdbString::Bytes).ok_or(ZIPMAP_TRUNCATED))
+        Some(self.read_element().map(RdbString::Bytes).ok_or(ZIPMAP_TRUNCATED_ERROR))
     }
 }

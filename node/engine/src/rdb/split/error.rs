@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::rdb::versions::KNOWN_VERSIONS;
+use crate::rdb::versions::SUPPORTED_VERSIONS_HINT;
 
 /// The reason why a snapshot cannot be split into keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,9 @@ impl fmt::Display for SplitError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoHeader => f.write_str("the data is not an RDB snapshot"),
-            Self::Version(version) => write!(f, "RDB version {version} is not known: {KNOWN_VERSIONS}"),
+            Self::Version(version) => {
+                write!(f, "RDB version {version} is not known: {SUPPORTED_VERSIONS_HINT}")
+            }
             Self::Type(type_code) => write!(f, "unknown value type {type_code}"),
             Self::Unsupported(description) => write!(f, "{description} and can't be imported"),
             Self::Malformed(description) => write!(f, "malformed: {description}"),

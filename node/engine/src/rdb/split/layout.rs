@@ -1,11 +1,11 @@
 //! The serialized layout of each RDB type, in just enough detail to find where a value ends.
 
 use crate::rdb::opcode;
-use crate::rdb::versions::unsupported_type;
+use crate::rdb::versions::describe_unsupported_type;
 
 /// One element of a serialized layout.
 #[derive(Debug)]
-pub enum Item {
+pub enum LayoutItem {
     /// A string in any encoding.
     Text,
     /// A number in the RDB length encoding.
@@ -15,71 +15,89 @@ pub enum Item {
     /// A score as a length byte and digits. Special length bytes stand for NaN and the infinities.
     ScoreText,
     /// A count, followed by that many repetitions of these items.
-    Counted(&'static [Item]),
+    Counted(&'static [LayoutItem]),
     /// These items, once.
-    Sequence(&'static [Item]),
+    Sequence(&'static [LayoutItem]),
     /// Module data: a sequence of items that each start with an opcode, terminated by opcode 0.
     ModuleParts,
 }
 
-use Item::{Bytes, Counted, Length, ModuleParts, ScoreText, Sequence, Text};
+use LayoutItem::{Bytes, Counted, Length, ModuleParts, ScoreText, Sequence, Text};
 
-pub static AUX: &[Item] = &[Text, Text];
-pub static MODULE_AUX: &[Item] = &[Length, ModuleParts];
-pub static RESIZE_DB: &[Item] = &[Length, Length];
-pub static SLOT_INFO: &[Item] = &[Length, Length, Length];
-pub static SLOT_IMPORT: &[Item] = &[Text, Text, Counted(&[Length, Length])];
-pub static FUNCTION: &[Item] = &[Text];
-pub static IDLE: &[Item] = &[Length];
-pub static FREQUENCY: &[Item] = &[Bytes(1)];
+pub static AUX: &[LayoutItem] = &[Text, Text];
+pub static MODULE_AUX: &[LayoutItem] = &[Length, ModuleParts];
+pub static RESIZE_DB: &[LayoutItem] = &[Length, Length];
+pub static SLOT_INFO: &[LayoutItem] = &[Length, Length, Length];
+pub static SLOT_IMPORT: &[LayoutItem] = &[Text, Text, Counted(&[Length, Length])];
+pub static FUNCTION: &[LayoutItem] = &[Text];
+pub static IDLE: &[LayoutItem] = &[Length];
+pub static FREQUENCY: &[LayoutItem] = &[Bytes(1)];
 
-pub static KEY_META: &[Item] = &[Counted(&[Bytes(4), ModuleParts])];
-pub static HASH_TEMPLATE: &[Item] = &[Length, Counted(&[Text])];
-pub static NOTHING: &[Item] = &[];
+pub static KEY_META: &[LayoutItem] = &[Counted(&[Bytes(4), ModuleParts])];
+pub static HASH_TEMPLATE: &[LayoutItem] = &[Length, Counted(&[Text])];
+pub static NOTHING: &[LayoutItem] = &[];
 
-pub static TEXT: &[Item] = &[Text];
-static TEXTS: &[Item] = &[Counted(&[Text])];
-static PAIRS: &[Item] = &[Counted(&[Text, Text])];
-static SORTED_SET_TEXT: &[Item] = &[Counted(&[Text, ScoreText])];
-static SORTED_SET: &[Item] = &[Counted(&[Text, Bytes(8)])];
-static LIST_NODES: &[Item] = &[Counted(&[Length, Text])];
-static HASH_WITH_EXPIRIES: &[Item] = &[Counted(&[Text, Text, Bytes(8)])];
-static HASH_WITH_LEADING_EXPIRIES: &[Item] = &[Counted(&[Length, Text, Text])];
-static HASH_WITH_RELATIVE_EXPIRIES: &[Item] = &[Bytes(8), Counted(&[Length, Text, Text])];
-static HASH_LISTPACK_WITH_EXPIRIES: &[Item] = &[Bytes(8), Text];
+pub static TEXT: &[LayoutItem] = &[Text];
+static TEXTS: &[LayoutItem] = &[Counted(&[Text])];
+static PAIRS: &[LayoutItem] = &[Counted(&[Text, Text])];
+static SORTED_SET_TEXT: &[LayoutItem] = &[Counted(&[Text, ScoreText])];
+static SORTED_SET: &[LayoutItem] = &[Counted(&[Text, Bytes(8)])];
+static LIST_NODES: &[LayoutItem] = &[Counted(&[Length, Text])];
+static HASH_WITH_EXPIRIES: &[LayoutItem] = &[Counted(&[Text, Text, Bytes(8)])];
+static HASH_WITH_LEADING_EXPIRIES: &[LayoutItem] = &[Counted(&[Length, Text, Text])];
+static HASH_WITH_RELATIVE_EXPIRIES: &[LayoutItem] = &[Bytes(8), Counted(&[Length, Text, Text])];
+static HASH_LISTPACK_WITH_EXPIRIES: &[LayoutItem] = &[Bytes(8), Text];
 
 /// Pending entries, each with its ID, delivery time and delivery count.
-const PENDING: Item = Counted(&[Bytes(16), Bytes(8), Length]);
+const PEL_LAYOUT: LayoutItem = Counted(&[Bytes(16), Bytes(8), Length]);
 /// The IDs of pending entries.
-const PENDING_IDS: Item = Counted(&[Bytes(16)]);
+const PENDING_IDS_LAYOUT: LayoutItem = Counted(&[Bytes(16)]);
 /// Consumers, each with its name, seen time and pending IDs.
-const CONSUMER: Item = Counted(&[Text, Bytes(8), PENDING_IDS]);
-/// Like `CONSUMER`, with the active time too.
-const CONSUMER_2: Item = Counted(&[Text, Bytes(16), PENDING_IDS]);
+const CONSUMERS_LAYOUT: LayoutItem = Counted(&[Text, Bytes(8), PENDING_IDS_LAYOUT]);
+/// Like `CONSUMERS_LAYOUT`, with the active time too.
+const CONSUMERS_V2_LAYOUT: LayoutItem = Counted(&[Text, Bytes(16), PENDING_IDS_LAYOUT]);
 /// A group's name, last delivered ID and entries-read counter.
-const GROUP_HEADER: Item = Sequence(&[Text, Length, Length, Length]);
+const GROUP_HEADER_LAYOUT: LayoutItem = Sequence(&[Text, Length, Length, Length]);
 /// The nodes with their master IDs, the entry count and the last ID.
-const ENTRIES: Item = Sequence(&[Counted(&[Text, Text]), Length, Length, Length]);
+const STREAM_ENTRIES_LAYOUT: LayoutItem = Sequence(&[Counted(&[Text, Text]), Length, Length, Length]);
 /// The first ID, the max deleted ID and the entries-added counter.
-const COUNTERS: Item = Sequence(&[Length, Length, Length, Length, Length]);
+const STREAM_COUNTERS_LAYOUT: LayoutItem = Sequence(&[Length, Length, Length, Length, Length]);
 /// Idempotent-producer state: the retention duration and size, each producer with its entries, and two
 /// counters.
-const PRODUCERS: Item =
+const PRODUCERS_LAYOUT: LayoutItem =
     Sequence(&[Length, Length, Counted(&[Text, Counted(&[Text, Length, Length])]), Length, Length]);
 
-static STREAM: &[Item] = &[ENTRIES, Counted(&[Text, Length, Length, PENDING, CONSUMER])];
-static STREAM_2: &[Item] = &[ENTRIES, COUNTERS, Counted(&[GROUP_HEADER, PENDING, CONSUMER])];
-static STREAM_3: &[Item] = &[ENTRIES, COUNTERS, Counted(&[GROUP_HEADER, PENDING, CONSUMER_2])];
-static STREAM_4: &[Item] = &[ENTRIES, COUNTERS, Counted(&[GROUP_HEADER, PENDING, CONSUMER_2]), PRODUCERS];
+static STREAM: &[LayoutItem] =
+    &[STREAM_ENTRIES_LAYOUT, Counted(&[Text, Length, Length, PEL_LAYOUT, CONSUMERS_LAYOUT])];
+static STREAM_2: &[LayoutItem] = &[
+    STREAM_ENTRIES_LAYOUT,
+    STREAM_COUNTERS_LAYOUT,
+    Counted(&[GROUP_HEADER_LAYOUT, PEL_LAYOUT, CONSUMERS_LAYOUT]),
+];
+static STREAM_3: &[LayoutItem] = &[
+    STREAM_ENTRIES_LAYOUT,
+    STREAM_COUNTERS_LAYOUT,
+    Counted(&[GROUP_HEADER_LAYOUT, PEL_LAYOUT, CONSUMERS_V2_LAYOUT]),
+];
+static STREAM_4: &[LayoutItem] = &[
+    STREAM_ENTRIES_LAYOUT,
+    STREAM_COUNTERS_LAYOUT,
+    Counted(&[GROUP_HEADER_LAYOUT, PEL_LAYOUT, CONSUMERS_V2_LAYOUT]),
+    PRODUCERS_LAYOUT,
+];
 /// Adds the entries that consumers have released with `XNACK`.
-static STREAM_5: &[Item] =
-    &[ENTRIES, COUNTERS, Counted(&[GROUP_HEADER, PENDING, CONSUMER_2, PENDING_IDS]), PRODUCERS];
+static STREAM_5: &[LayoutItem] = &[
+    STREAM_ENTRIES_LAYOUT,
+    STREAM_COUNTERS_LAYOUT,
+    Counted(&[GROUP_HEADER_LAYOUT, PEL_LAYOUT, CONSUMERS_V2_LAYOUT, PENDING_IDS_LAYOUT]),
+    PRODUCERS_LAYOUT,
+];
 
 /// The layout of a known type.
 #[derive(Clone, Copy, Debug)]
 pub enum Layout {
     /// Values consist of these items.
-    Items(&'static [Item]),
+    Items(&'static [LayoutItem]),
     /// The type exists in other servers but is not supported here.
     Unsupported,
 }
@@ -101,7 +119,7 @@ pub fn layout_of(type_code: u8, valkey: bool) -> Option<Layout> {
         opcode::TYPE_SORTED_SET_TEXT => SORTED_SET_TEXT,
         opcode::TYPE_SORTED_SET => SORTED_SET,
         opcode::TYPE_HASH => PAIRS,
-        opcode::TYPE_LIST_NODES => LIST_NODES,
+        opcode::TYPE_LIST_QUICKLIST_2 => LIST_NODES,
         opcode::TYPE_STREAM => STREAM,
         opcode::TYPE_STREAM_2 => STREAM_2,
         opcode::TYPE_STREAM_3 => STREAM_3,
@@ -116,6 +134,6 @@ pub fn layout_of(type_code: u8, valkey: bool) -> Option<Layout> {
         // The splitter reads the template ID itself, because the template determines the number of values.
         opcode::TYPE_REDIS_HASH_TEMPLATE_REF if !valkey => NOTHING,
         opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE => return Some(Layout::Unsupported),
-        type_code => return unsupported_type(type_code, valkey).map(|_| Layout::Unsupported),
+        type_code => return describe_unsupported_type(type_code, valkey).map(|_| Layout::Unsupported),
     }))
 }

@@ -14,9 +14,9 @@ pub use error::SplitError;
 use super::crc64::Crc64;
 use super::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use super::{lzf, opcode, versions};
-use crate::keyspace::ITEM_FIELD;
+use crate::keyspace::ITEM_AUX_FIELD;
 use layout::{Layout, layout_of};
-use skipper::{ValueSkipper, length, string_header};
+use skipper::{ValueSkipper, decode_length, decode_string_header};
 use template::Templates;
 
 /// Maximum payload size, which is the longest argument that `RESTORE` accepts.
@@ -28,7 +28,7 @@ const CHECKSUM_VERSION_MIN: u16 = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub db: u64,
-    pub key: Vec<u8>,
+    pub read_key: Vec<u8>,
     /// Unix time in milliseconds.
     pub expiry_ms: Option<i64>,
     /// The payload for `RESTORE`.
@@ -132,12 +132,12 @@ impl Splitter {
     }
 
     /// Takes the bytes that were fed after the end of the snapshot.
-    pub fn take_rest(&mut self) -> Vec<u8> {
+    pub fn take_trailing_bytes(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.pending)
     }
 
     /// Returns the number of function libraries so far.
-    pub fn functions(&self) -> u64 {
+    pub fn library_count(&self) -> u64 {
         self.functions
     }
 
@@ -154,8 +154,8 @@ impl Splitter {
     /// Consumes the next item. Returns false if more input is needed.
     fn step(&mut self, records: &mut Vec<Record>) -> Result<bool, SplitError> {
         match self.state {
-            State::Header => self.header(),
-            State::Opcode => self.opcode(),
+            State::Header => self.read_header(),
+            State::Opcode => self.read_opcode(),
             State::Skip => {
                 let (consumed, done) = self.skipper.advance(&self.pending[self.at..])?;
                 self.at += consumed;
@@ -164,17 +164,17 @@ impl Splitter {
                 }
                 Ok(done)
             }
-            State::Template => self.template(),
-            State::Library => self.library(),
-            State::Key { number } => self.key(number),
-            State::TemplateId => self.template_id(),
-            State::Value => self.value(records),
-            State::Checksum => self.checksum(),
+            State::Template => self.read_template(),
+            State::Library => self.read_library(),
+            State::Key { number } => self.read_key(number),
+            State::TemplateId => self.read_template_id(),
+            State::Value => self.read_value(records),
+            State::Checksum => self.read_checksum(),
             State::Done => Ok(false),
         }
     }
 
-    fn header(&mut self) -> Result<bool, SplitError> {
+    fn read_header(&mut self) -> Result<bool, SplitError> {
         let Some(header) = self.take(opcode::HEADER_BYTES) else {
             return Ok(false);
         };
@@ -191,20 +191,20 @@ impl Splitter {
         Ok(true)
     }
 
-    fn opcode(&mut self) -> Result<bool, SplitError> {
+    fn read_opcode(&mut self) -> Result<bool, SplitError> {
         let Some(&number) = self.pending.get(self.at) else {
             return Ok(false);
         };
         let skipped_items = match number {
             opcode::OP_SELECT_DB => {
-                let Some((bytes, db)) = length(&self.pending[self.at + 1..])? else {
+                let Some((bytes, db)) = decode_length(&self.pending[self.at + 1..])? else {
                     return Ok(false);
                 };
                 self.at += 1 + bytes;
                 self.db = db;
                 return Ok(true);
             }
-            opcode::OP_EXPIRY_MS | opcode::OP_EXPIRY_S => return Ok(self.expiry(number)),
+            opcode::OP_EXPIRY_MS | opcode::OP_EXPIRY_S => return Ok(self.read_expiry(number)),
             opcode::OP_EOF => {
                 self.at += 1;
                 self.add_to_checksum();
@@ -235,7 +235,7 @@ impl Splitter {
                 return Ok(true);
             }
             opcode::OP_MODULE_AUX => {
-                let Some((_, id)) = length(&self.pending[self.at + 1..])? else {
+                let Some((_, id)) = decode_length(&self.pending[self.at + 1..])? else {
                     return Ok(false);
                 };
                 self.skipped.add_aux(id);
@@ -270,11 +270,11 @@ impl Splitter {
     /// or `None` if more input is needed.
     fn memcached_metadata_length(&self) -> Option<usize> {
         // The opcode, the name's length, the name and the value's length. Both lengths fit in one byte.
-        const HEAD_BYTES: usize = 2 + ITEM_FIELD.len() + 1;
+        const HEAD_BYTES: usize = 2 + ITEM_AUX_FIELD.len() + 1;
         let bytes = &self.pending[self.at..];
         let name = &bytes[bytes.len().min(2)..bytes.len().min(HEAD_BYTES - 1)];
-        let is_other = bytes.get(1).is_some_and(|length| usize::from(*length) != ITEM_FIELD.len())
-            || !ITEM_FIELD.as_bytes().starts_with(name);
+        let is_other = bytes.get(1).is_some_and(|length| usize::from(*length) != ITEM_AUX_FIELD.len())
+            || !ITEM_AUX_FIELD.as_bytes().starts_with(name);
         if is_other {
             return Some(0);
         }
@@ -282,7 +282,7 @@ impl Splitter {
         (bytes.len() >= total).then_some(total)
     }
 
-    fn expiry(&mut self, number: u8) -> bool {
+    fn read_expiry(&mut self, number: u8) -> bool {
         let bytes = &self.pending[self.at + 1..];
         let (width, expiry_ms) = if number == opcode::OP_EXPIRY_MS {
             (8, bytes.first_chunk().map(|bytes| i64::from_le_bytes(*bytes)))
@@ -296,9 +296,9 @@ impl Splitter {
         expiry_ms.is_some()
     }
 
-    fn key(&mut self, number: u8) -> Result<bool, SplitError> {
+    fn read_key(&mut self, number: u8) -> Result<bool, SplitError> {
         let bytes = &self.pending[self.at..];
-        let Some((head, length)) = string_header(bytes)? else {
+        let Some((head, length)) = decode_string_header(bytes)? else {
             return Ok(false);
         };
         let length =
@@ -310,7 +310,7 @@ impl Splitter {
             return Ok(false);
         };
         let module_id = if is_module_value(number) {
-            let Some((_, id)) = skipper::length(&bytes[head + length..])? else {
+            let Some((_, id)) = skipper::decode_length(&bytes[head + length..])? else {
                 return Ok(false);
             };
             Some(id)
@@ -337,19 +337,19 @@ impl Splitter {
         Ok(true)
     }
 
-    fn library(&mut self) -> Result<bool, SplitError> {
+    fn read_library(&mut self) -> Result<bool, SplitError> {
         let done = self.copy_to_payload()?;
         if done {
             let encoded = std::mem::take(&mut self.payload);
             let (head, _) =
-                string_header(&encoded)?.ok_or(SplitError::Malformed("function library is empty"))?;
+                decode_string_header(&encoded)?.ok_or(SplitError::Malformed("function library is empty"))?;
             self.libraries.push(decode_string(&encoded[..head], &encoded[head..])?);
             self.state = State::Opcode;
         }
         Ok(done)
     }
 
-    fn template(&mut self) -> Result<bool, SplitError> {
+    fn read_template(&mut self) -> Result<bool, SplitError> {
         let done = self.copy_to_payload()?;
         if done {
             self.templates.add(&std::mem::take(&mut self.payload))?;
@@ -358,8 +358,8 @@ impl Splitter {
         Ok(done)
     }
 
-    fn template_id(&mut self) -> Result<bool, SplitError> {
-        let Some((bytes, number)) = length(&self.pending[self.at..])? else {
+    fn read_template_id(&mut self) -> Result<bool, SplitError> {
+        let Some((bytes, number)) = decode_length(&self.pending[self.at..])? else {
             return Ok(false);
         };
         self.at += bytes;
@@ -382,7 +382,7 @@ impl Splitter {
         Ok(done)
     }
 
-    fn value(&mut self, records: &mut Vec<Record>) -> Result<bool, SplitError> {
+    fn read_value(&mut self, records: &mut Vec<Record>) -> Result<bool, SplitError> {
         let done = self.copy_to_payload()?;
         if done {
             if self.payload[0] == opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF && !self.valkey {
@@ -393,7 +393,7 @@ impl Splitter {
             self.payload.extend_from_slice(&Crc64::of(&self.payload).to_le_bytes());
             records.push(Record {
                 db: self.db,
-                key: std::mem::take(&mut self.key),
+                read_key: std::mem::take(&mut self.key),
                 expiry_ms: self.expiry_ms.take(),
                 payload: std::mem::take(&mut self.payload),
             });
@@ -402,7 +402,7 @@ impl Splitter {
         Ok(done)
     }
 
-    fn checksum(&mut self) -> Result<bool, SplitError> {
+    fn read_checksum(&mut self) -> Result<bool, SplitError> {
         let sum = self.crc.sum.value();
         let Some(stored) = self.take(opcode::CHECKSUM_BYTES) else {
             return Ok(false);
@@ -434,7 +434,8 @@ fn decode_string(head: &[u8], body: &[u8]) -> Result<Vec<u8>, SplitError> {
         (opcode::STRING_INT16, &[low, high]) => i32::from(i16::from_le_bytes([low, high])),
         (opcode::STRING_INT32, &[a, b, c, d]) => i32::from_le_bytes([a, b, c, d]),
         (opcode::STRING_LZF, compressed) => {
-            let bytes = length(&head[1..])?.and_then(|(first, _)| length(&head[1 + first..]).ok().flatten());
+            let bytes = decode_length(&head[1..])?
+                .and_then(|(first, _)| decode_length(&head[1 + first..]).ok().flatten());
             let bytes = bytes.and_then(|(_, bytes)| usize::try_from(bytes).ok());
             let bytes = bytes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX);
             let bytes = bytes.ok_or(SplitError::Malformed("invalid length of a compressed string"))?;

@@ -1,12 +1,12 @@
 //! Finds the end of a serialized value incrementally, without decoding it.
 
 use super::error::SplitError;
-use super::layout::Item;
+use super::layout::LayoutItem;
 use crate::rdb::opcode;
 
 /// In the oldest sorted set format, a length byte of this value or more stands for NaN or an infinity, and no
 /// digits follow.
-const SCORE_WITHOUT_DIGITS: u8 = 253;
+const SPECIAL_SCORE_MARKER_MIN: u8 = 253;
 
 /// The opcodes within module data.
 const MODULE_OP_EOF: u64 = 0;
@@ -19,7 +19,7 @@ const MODULE_OP_STRING: u64 = 5;
 /// A stack frame: a sequence of items, the index of the next one, and the number of remaining repetitions.
 #[derive(Debug)]
 struct Frame {
-    items: &'static [Item],
+    items: &'static [LayoutItem],
     next: usize,
     repetitions: u64,
 }
@@ -38,12 +38,12 @@ type Decoded = Result<Option<(usize, u64)>, SplitError>;
 
 impl ValueSkipper {
     /// Starts skipping a value that consists of `items`.
-    pub fn start(&mut self, items: &'static [Item]) {
+    pub fn start(&mut self, items: &'static [LayoutItem]) {
         self.start_repeated(items, 1);
     }
 
     /// Starts skipping `repetitions` repetitions of `items`. There must be at least one.
-    pub fn start_repeated(&mut self, items: &'static [Item], repetitions: u64) {
+    pub fn start_repeated(&mut self, items: &'static [LayoutItem], repetitions: u64) {
         self.frames.clear();
         self.frames.push(Frame { items, next: 0, repetitions });
         self.skip = 0;
@@ -77,13 +77,13 @@ impl ValueSkipper {
             };
             let rest = &bytes[at..];
             let found = match item {
-                Item::Text => string_header(rest)?,
-                Item::Length | Item::Counted(_) | Item::ModuleParts => length(rest)?,
-                Item::Bytes(count) => Some((0, *count)),
-                Item::Sequence(_) => Some((0, 1)),
-                Item::ScoreText => rest
+                LayoutItem::Text => decode_string_header(rest)?,
+                LayoutItem::Length | LayoutItem::Counted(_) | LayoutItem::ModuleParts => decode_length(rest)?,
+                LayoutItem::Bytes(count) => Some((0, *count)),
+                LayoutItem::Sequence(_) => Some((0, 1)),
+                LayoutItem::ScoreText => rest
                     .first()
-                    .map(|&count| (1, if count >= SCORE_WITHOUT_DIGITS { 0 } else { u64::from(count) })),
+                    .map(|&count| (1, if count >= SPECIAL_SCORE_MARKER_MIN { 0 } else { u64::from(count) })),
             };
             let Some((head, number)) = found else {
                 return Ok((at, false));
@@ -91,32 +91,32 @@ impl ValueSkipper {
             at += head;
             frame.next += 1;
             match item {
-                Item::Length => {}
-                Item::Counted(items) | Item::Sequence(items) => {
+                LayoutItem::Length => {}
+                LayoutItem::Counted(items) | LayoutItem::Sequence(items) => {
                     if number > 0 {
                         self.frames.push(Frame { items, next: 0, repetitions: number });
                     }
                 }
-                Item::ModuleParts => {
-                    if let Some(part) = module_part(number)? {
+                LayoutItem::ModuleParts => {
+                    if let Some(part) = module_opcode_layout(number)? {
                         // Repeat this item: the next module opcode, or the end marker, follows.
                         frame.next -= 1;
                         self.frames.push(Frame { items: part, next: 0, repetitions: 1 });
                     }
                 }
-                Item::Text | Item::Bytes(_) | Item::ScoreText => self.skip = number,
+                LayoutItem::Text | LayoutItem::Bytes(_) | LayoutItem::ScoreText => self.skip = number,
             }
         }
     }
 }
 
-fn module_part(kind: u64) -> Result<Option<&'static [Item]>, SplitError> {
+fn module_opcode_layout(kind: u64) -> Result<Option<&'static [LayoutItem]>, SplitError> {
     Ok(Some(match kind {
         MODULE_OP_EOF => return Ok(None),
-        MODULE_OP_SIGNED | MODULE_OP_UNSIGNED => &[Item::Length],
-        MODULE_OP_FLOAT => &[Item::Bytes(4)],
-        MODULE_OP_DOUBLE => &[Item::Bytes(8)],
-        MODULE_OP_STRING => &[Item::Text],
+        MODULE_OP_SIGNED | MODULE_OP_UNSIGNED => &[LayoutItem::Length],
+        MODULE_OP_FLOAT => &[LayoutItem::Bytes(4)],
+        MODULE_OP_DOUBLE => &[LayoutItem::Bytes(8)],
+        MODULE_OP_STRING => &[LayoutItem::Text],
         _ => return Err(SplitError::Malformed("unknown opcode in module data")),
     }))
 }
@@ -125,7 +125,7 @@ fn module_part(kind: u64) -> Result<Option<&'static [Item]>, SplitError> {
 ///
 /// # Errors
 /// Fails if the encoding is invalid.
-pub fn length(bytes: &[u8]) -> Decoded {
+pub fn decode_length(bytes: &[u8]) -> Decoded {
     let Some(&first) = bytes.first() else {
         return Ok(None);
     };
@@ -133,8 +133,8 @@ pub fn length(bytes: &[u8]) -> Decoded {
         0 => Ok(Some((1, u64::from(first)))),
         1 => Ok(bytes.get(1).map(|&second| (2, u64::from(first & 0x3f) << 8 | u64::from(second)))),
         2 => match first {
-            opcode::LENGTH_32_BITS => Ok(bytes.get(1..5).map(|bytes| (5, big_endian(bytes)))),
-            opcode::LENGTH_64_BITS => Ok(bytes.get(1..9).map(|bytes| (9, big_endian(bytes)))),
+            opcode::LENGTH_32_BITS => Ok(bytes.get(1..5).map(|bytes| (5, decode_big_endian(bytes)))),
+            opcode::LENGTH_64_BITS => Ok(bytes.get(1..9).map(|bytes| (9, decode_big_endian(bytes)))),
             _ => Err(SplitError::Malformed("unknown length encoding")),
         },
         _ => Err(SplitError::Malformed("expected a length but found an encoded string")),
@@ -145,21 +145,21 @@ pub fn length(bytes: &[u8]) -> Decoded {
 ///
 /// # Errors
 /// Fails if the encoding is invalid.
-pub fn string_header(bytes: &[u8]) -> Decoded {
+pub fn decode_string_header(bytes: &[u8]) -> Decoded {
     match bytes.first() {
         Some(&opcode::STRING_INT8) => Ok(Some((1, 1))),
         Some(&opcode::STRING_INT16) => Ok(Some((1, 2))),
         Some(&opcode::STRING_INT32) => Ok(Some((1, 4))),
         Some(&opcode::STRING_LZF) => {
-            let Some((first, compressed_bytes)) = length(&bytes[1..])? else {
+            let Some((first, compressed_bytes)) = decode_length(&bytes[1..])? else {
                 return Ok(None);
             };
-            Ok(length(&bytes[1 + first..])?.map(|(second, _)| (1 + first + second, compressed_bytes)))
+            Ok(decode_length(&bytes[1 + first..])?.map(|(second, _)| (1 + first + second, compressed_bytes)))
         }
-        _ => length(bytes),
+        _ => decode_length(bytes),
     }
 }
 
-fn big_endian(bytes: &[u8]) -> u64 {
+fn decode_big_endian(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, &byte| number << 8 | u64::from(byte))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::decode_string;
 use super::error::SplitError;
-use super::skipper::{length, string_header};
+use super::skipper::{decode_length, decode_string_header};
 use crate::rdb::opcode;
 use crate::rdb::read::Listpack;
 
@@ -16,7 +16,7 @@ pub struct Templates {
     names: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
-const TRUNCATED: SplitError = SplitError::Malformed("hash template is incomplete");
+const TRUNCATED_ERROR: SplitError = SplitError::Malformed("hash template is incomplete");
 
 impl Templates {
     /// Adds a template from its serialized bytes.
@@ -24,9 +24,9 @@ impl Templates {
     /// # Errors
     /// Fails if the template is truncated or has no fields.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), SplitError> {
-        let (id_bytes, id) = length(bytes)?.ok_or(TRUNCATED)?;
+        let (id_bytes, id) = decode_length(bytes)?.ok_or(TRUNCATED_ERROR)?;
         let names = &bytes[id_bytes..];
-        let (_, count) = length(names)?.ok_or(TRUNCATED)?;
+        let (_, count) = decode_length(names)?.ok_or(TRUNCATED_ERROR)?;
         if count == 0 {
             return Err(SplitError::Malformed("hash template has no fields"));
         }
@@ -49,10 +49,10 @@ impl Templates {
     /// # Errors
     /// Fails if the listpack does not start with a known template ID.
     pub fn inline_template(&self, string: &[u8]) -> Result<Vec<u8>, SplitError> {
-        let (head_bytes, _) = string_header(string)?.ok_or(TRUNCATED)?;
+        let (head_bytes, _) = decode_string_header(string)?.ok_or(TRUNCATED_ERROR)?;
         let pack = decode_string(&string[..head_bytes], &string[head_bytes..])?;
         let first = Listpack::new(&pack).ok().and_then(|mut elements| elements.next()?.ok()?.integer());
-        let id = first.and_then(|id| u64::try_from(id).ok()).ok_or(TRUNCATED)?;
+        let id = first.and_then(|id| u64::try_from(id).ok()).ok_or(TRUNCATED_ERROR)?;
         let mut payload = inline_header(opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK, &self.get(id)?.1);
         payload.extend_from_slice(string);
         Ok(payload)
@@ -64,5 +64,5 @@ impl Templates {
 }
 
 fn inline_header(type_code: u8, names: &[u8]) -> Vec<u8> {
-    [&[type_code, opcode::FIELDS_PLAIN as u8], names].concat()
+    [&[type_code, opcode::TEMPLATE_FIELDS_PLAIN as u8], names].concat()
 }

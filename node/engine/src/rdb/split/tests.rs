@@ -16,15 +16,15 @@ fn split(snapshot: &[u8], chunk_bytes: usize) -> Result<(Vec<Record>, Vec<u8>), 
         done = splitter.feed(chunk, &mut records)?;
     }
     assert!(done);
-    Ok((records, splitter.take_rest()))
+    Ok((records, splitter.take_trailing_bytes()))
 }
 
-fn key(type_code: u8, key: &str, value: &[u8]) -> Vec<u8> {
+fn key_record(type_code: u8, key: &str, value: &[u8]) -> Vec<u8> {
     [&[type_code, key.len() as u8], key.as_bytes(), value].concat()
 }
 
 /// Returns the type code and serialized bytes of one value of each layout.
-fn values() -> Vec<(u8, Vec<u8>)> {
+fn sample_values() -> Vec<(u8, Vec<u8>)> {
     let score = 1.5_f64.to_le_bytes();
     let id = [7; 16];
     let time = [9; 8];
@@ -39,7 +39,7 @@ fn values() -> Vec<(u8, Vec<u8>)> {
         (TYPE_STRING, b"\x02hi".to_vec()),
         (TYPE_STRING, vec![STRING_INT16, 1, 2]),
         (TYPE_STRING, vec![STRING_LZF, 3, 0x40, 100, 1, 2, 3]),
-        (TYPE_LIST_NODES, [&[2, 1, 1, b'a', 2, 0x40, 70][..], &[b'x'; 70]].concat()),
+        (TYPE_LIST_QUICKLIST_2, [&[2, 1, 1, b'a', 2, 0x40, 70][..], &[b'x'; 70]].concat()),
         (TYPE_SET, vec![2, 1, b'a', STRING_INT8, 9]),
         (TYPE_SET, vec![0]),
         (TYPE_SORTED_SET, [&[1, 1, b'a'][..], &score].concat()),
@@ -63,19 +63,19 @@ fn every_value_becomes_a_dump_payload_for_any_chunk_size() {
     let mut records = vec![OP_AUX, 3, b'v', b'e', b'r', STRING_INT8, 1, OP_SELECT_DB, 2, OP_RESIZE_DB, 16, 0];
     records.extend_from_slice(&[OP_FUNCTION, 2, b'f', b'n']);
     records.extend_from_slice(&[OP_MODULE_AUX, 5, 2, 1, 5, 1, b'm', 3, 0, 0, 0, 0, 0]);
-    for (index, (type_code, value)) in values().into_iter().enumerate() {
-        records.extend(key(type_code, &index.to_string(), &value));
+    for (index, (type_code, value)) in sample_values().into_iter().enumerate() {
+        records.extend(key_record(type_code, &index.to_string(), &value));
     }
     let snapshot = [&snapshot("REDIS0014", &records)[..], b"mark"].concat();
     for chunk_bytes in [1, 2, 3, 7, 64, snapshot.len()] {
         let (records, rest) = split(&snapshot, chunk_bytes).unwrap();
         assert_eq!(rest, b"mark");
-        assert_eq!(records.len(), values().len());
-        for (index, (record, (type_code, value))) in records.iter().zip(values()).enumerate() {
+        assert_eq!(records.len(), sample_values().len());
+        for (index, (record, (type_code, value))) in records.iter().zip(sample_values()).enumerate() {
             let mut payload = [&[type_code], &value[..], &14_u16.to_le_bytes()].concat();
             payload.extend_from_slice(&Crc64::of(&payload).to_le_bytes());
             assert_eq!(record.payload, payload);
-            assert_eq!((record.db, &record.key), (2, &index.to_string().into_bytes()));
+            assert_eq!((record.db, &record.read_key), (2, &index.to_string().into_bytes()));
         }
     }
 }
@@ -87,8 +87,8 @@ fn template_field_names_are_inlined_into_hash_payloads() {
     let names = [2, 1, b'a', 1, b'b'];
     let mut records = [&[OP_REDIS_HASH_TEMPLATE, 7][..], &names].concat();
     records.extend_from_slice(&[OP_REDIS_NO_EVICTION, OP_REDIS_KEY_META, 1, 1, 2, 3, 4, 2, 9, 0]);
-    records.extend(key(TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF, "k", &[&[14], &pack[..]].concat()));
-    records.extend(key(TYPE_REDIS_HASH_TEMPLATE_REF, "l", &[7, 1, b'x', STRING_INT8, 5]));
+    records.extend(key_record(TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF, "k", &[&[14], &pack[..]].concat()));
+    records.extend(key_record(TYPE_REDIS_HASH_TEMPLATE_REF, "l", &[7, 1, b'x', STRING_INT8, 5]));
     let snapshot = snapshot("REDIS0017", &records);
     for chunk_bytes in [1, 5, snapshot.len()] {
         let (records, _) = split(&snapshot, chunk_bytes).unwrap();
@@ -108,10 +108,12 @@ fn expiries_and_integer_or_compressed_keys_are_decoded() {
     // Three literal bytes, then a six-byte back-reference to them.
     records.extend_from_slice(&[STRING_LZF, 6, 9, 2, b'a', b'b', b'c', 4 << 5, 2]);
     records.extend_from_slice(b"\x01y");
-    records.extend(key(TYPE_STRING, "plain", b"\x01z"));
+    records.extend(key_record(TYPE_STRING, "plain", b"\x01z"));
     let (records, _) = split(&snapshot("VALKEY080", &records), 5).unwrap();
-    let found: Vec<_> =
-        records.iter().map(|record| (record.key.as_slice(), record.expiry_ms, record.payload[2])).collect();
+    let found: Vec<_> = records
+        .iter()
+        .map(|record| (record.read_key.as_slice(), record.expiry_ms, record.payload[2]))
+        .collect();
     assert_eq!(
         found,
         [(&b"-1"[..], Some(513), b'x'), (b"abcabcabc", Some(2_000), b'y'), (b"plain", None, b'z')]
@@ -121,19 +123,19 @@ fn expiries_and_integer_or_compressed_keys_are_decoded() {
 #[test]
 fn header_selects_redis_or_valkey_type_codes() {
     let value = [&[1, 1, b'f', 1, b'v'][..], &NO_EXPIRY.to_le_bytes()].concat();
-    let records = key(TYPE_HASH_FIELD_EXPIRY, "k", &value);
+    let records = key_record(TYPE_HASH_FIELD_EXPIRY, "k", &value);
     assert_eq!(split(&snapshot("VALKEY080", &records), 4).unwrap().0.len(), 1);
-    let records = key(TYPE_REDIS_HASH_FIELD_EXPIRY_PRERELEASE, "k", &[1, 0, 1, b'f', 1, b'v']);
+    let records = key_record(TYPE_REDIS_HASH_FIELD_EXPIRY_PRERELEASE, "k", &[1, 0, 1, b'f', 1, b'v']);
     assert_eq!(split(&snapshot("REDIS0012", &records), 4).unwrap().0.len(), 1);
     assert_eq!(
-        split(&snapshot("VALKEY080", &key(TYPE_REDIS_HASH_LISTPACK_EXPIRY, "k", b"")), 4),
+        split(&snapshot("VALKEY080", &key_record(TYPE_REDIS_HASH_LISTPACK_EXPIRY, "k", b"")), 4),
         Err(SplitError::Type(25))
     );
 }
 
 #[test]
 fn invalid_or_unsupported_snapshots_are_rejected() {
-    let mut corrupt = snapshot("REDIS0011", &key(TYPE_STRING, "k", b"\x01x"));
+    let mut corrupt = snapshot("REDIS0011", &key_record(TYPE_STRING, "k", b"\x01x"));
     corrupt[13] ^= 1;
     assert_eq!(split(&corrupt, 8), Err(SplitError::Checksum));
     assert_eq!(split(b"HTTP/1.1 ", 8), Err(SplitError::NoHeader));

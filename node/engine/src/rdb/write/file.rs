@@ -3,7 +3,7 @@
 
 use super::{Content, ValueWriter};
 use crate::evict::{AccessClock, Policy};
-use crate::keyspace::{Database, EntryRef, ITEM_FIELD, Item};
+use crate::keyspace::{Database, EntryRef, ITEM_AUX_FIELD, Item};
 use crate::rdb::{Encoder, Format, opcode as op};
 use crate::version::RDB_REDIS_VERSION;
 
@@ -73,12 +73,12 @@ impl ReplicationInfo {
 pub fn write_header(info: &FileInfo, out: &mut Encoder) {
     match out.format() {
         format @ (Format::Redis10 | Format::Redis12) => {
-            out.raw(op::MAGIC);
-            out.raw(format!("{:04}", format.version()).as_bytes());
+            out.write_raw(op::MAGIC);
+            out.write_raw(format!("{:04}", format.version()).as_bytes());
         }
         Format::Valkey80 => {
-            out.raw(op::VALKEY_MAGIC);
-            out.raw(format!("{:03}", op::VALKEY_VERSION).as_bytes());
+            out.write_raw(op::VALKEY_MAGIC);
+            out.write_raw(format!("{:03}", op::VALKEY_VERSION).as_bytes());
         }
     }
     write_aux("redis-ver", RDB_REDIS_VERSION.as_bytes(), out);
@@ -98,9 +98,9 @@ pub fn write_header(info: &FileInfo, out: &mut Encoder) {
 
 /// Writes an auxiliary field. Readers ignore fields that they do not know.
 pub fn write_aux(name: &str, value: &[u8], out: &mut Encoder) {
-    out.byte(op::OP_AUX);
-    out.string(name.as_bytes());
-    out.string(value);
+    out.write_byte(op::OP_AUX);
+    out.write_string(name.as_bytes());
+    out.write_string(value);
 }
 
 fn write_aux_number(name: &str, value: i64, out: &mut Encoder) {
@@ -109,43 +109,43 @@ fn write_aux_number(name: &str, value: i64, out: &mut Encoder) {
 
 /// Writes a function library.
 pub fn write_library(code: &[u8], out: &mut Encoder) {
-    out.byte(op::OP_FUNCTION);
-    out.string(code);
+    out.write_byte(op::OP_FUNCTION);
+    out.write_string(code);
 }
 
 /// Writes the selector and size hints for `database`.
 pub fn write_select_db(index: usize, database: &Database, out: &mut Encoder) {
-    write_database(index, database.len(), database.volatile_len(), out);
+    write_db_header(index, database.len(), database.volatile_len(), out);
 }
 
 /// Writes a database selector, with the approximate numbers of keys and of keys with an expiry.
-pub fn write_database(index: usize, keys: u64, volatile: u64, out: &mut Encoder) {
-    out.byte(op::OP_SELECT_DB);
-    out.length(index as u64);
-    out.byte(op::OP_RESIZE_DB);
-    out.length(keys);
-    out.length(volatile);
+pub fn write_db_header(index: usize, keys: u64, volatile: u64, out: &mut Encoder) {
+    out.write_byte(op::OP_SELECT_DB);
+    out.write_length(index as u64);
+    out.write_byte(op::OP_RESIZE_DB);
+    out.write_length(keys);
+    out.write_length(volatile);
 }
 
 /// Writes an entry's attributes, type and key. Returns the writer for its value.
 ///
 /// The idle time or LFU counter is included if the eviction policy uses it.
 pub fn write_key(entry: EntryRef<'_>, policy: Policy, clock: &AccessClock, out: &mut Encoder) -> ValueWriter {
-    write_memcached_metadata(entry.item(), out);
+    write_memcached_metadata(entry.memcached_item(), out);
     if let Some(expiry_ms) = entry.expiry_ms() {
-        out.byte(op::OP_EXPIRY_MS);
-        out.i64(expiry_ms);
+        out.write_byte(op::OP_EXPIRY_MS);
+        out.write_i64(expiry_ms);
     }
     if policy.tracks_frequency() {
-        out.byte(op::OP_FREQUENCY);
-        out.byte(clock.frequency(entry.access_bits()));
+        out.write_byte(op::OP_FREQUENCY);
+        out.write_byte(clock.frequency(entry.access_bits()));
     } else if policy.is_recency_based() {
-        out.byte(op::OP_IDLE);
-        out.length(clock.idle_ms(entry.access_bits()) / 1_000);
+        out.write_byte(op::OP_IDLE);
+        out.write_length(clock.idle_ms(entry.access_bits()) / 1_000);
     }
-    let writer = ValueWriter::new(Content::of(entry), out.format());
-    out.byte(writer.type_code());
-    out.string(entry.key());
+    let writer = ValueWriter::new(Content::from_entry(entry), out.format());
+    out.write_byte(writer.type_code());
+    out.write_string(entry.key());
     writer
 }
 
@@ -155,11 +155,11 @@ pub fn write_memcached_metadata(item: Item, out: &mut Encoder) {
     if !item.is_default() {
         let mut text = Vec::new();
         item.write_text(&mut text);
-        write_aux(ITEM_FIELD, &text, out);
+        write_aux(ITEM_AUX_FIELD, &text, out);
     }
 }
 
-/// Writes the EOF opcode. [`Finisher::checksum_bytes`](crate::rdb::Finisher::checksum_bytes) must follow it.
+/// Writes the EOF opcode. [`OutputFinisher::checksum_bytes`](crate::rdb::Finisher::checksum_bytes) must follow it.
 pub fn write_eof(out: &mut Encoder) {
-    out.byte(op::OP_EOF);
+    out.write_byte(op::OP_EOF);
 }

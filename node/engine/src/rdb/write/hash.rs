@@ -37,7 +37,7 @@ impl HashWriter {
             Collection::Object(Object::Hash(hash)) => {
                 let small = hash.memory_bytes() <= PACKED_MEMORY_BYTES_MAX;
                 let expires = hash.volatile_len() > 0;
-                (hash.reports_listpack() && small, expires.then(|| hash.earliest_ms()))
+                (hash.has_listpack_encoding() && small, expires.then(|| hash.earliest_expiry_ms()))
             }
             Collection::Object(_) => (false, None),
             Collection::Packed { flag: hashtable, .. } => (!hashtable, None),
@@ -66,41 +66,41 @@ impl HashWriter {
 
     /// Writes until `out` holds `until` bytes. Returns true when the hash is complete.
     pub fn step(&mut self, hash: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
-        // With the time set to `i64::MIN`, no field counts as expired.
+        // With the time set to `write_i64::MIN`, no field counts as expired.
         let view = HashView::new(hash, i64::MIN);
         let Self::Fields { walk, expiries } = self else {
-            out.listpack(|pack| {
+            out.write_listpack(|pack| {
                 for field in view.fields() {
-                    pack.string(field.name);
-                    pack.string(field.value);
+                    pack.push_string(field.name);
+                    pack.push_string(field.value);
                 }
             });
             return true;
         };
         if walk.take_first_step() {
             if let ExpiryEncoding::Redis(earliest_ms) = *expiries {
-                out.i64(earliest_ms);
+                out.write_i64(earliest_ms);
             }
-            out.length(view.len() as u64);
+            out.write_length(view.len() as u64);
         }
         let write = |field: Field<'_>, out: &mut Encoder| {
             if let ExpiryEncoding::Redis(earliest_ms) = *expiries {
                 let expiry_ms = field.expiry_ms.map(|expiry_ms| expiry_ms.min(REDIS_EXPIRY_MS_MAX));
                 // Zero means no expiry.
-                out.length(
+                out.write_length(
                     expiry_ms.map_or(0, |expiry_ms| (expiry_ms.max(earliest_ms) - earliest_ms) as u64 + 1),
                 );
             }
-            out.string(field.name);
-            out.string(field.value);
+            out.write_string(field.name);
+            out.write_string(field.value);
             if matches!(expiries, ExpiryEncoding::Valkey) {
-                out.i64(field.expiry_ms.unwrap_or(NO_EXPIRY));
+                out.write_i64(field.expiry_ms.unwrap_or(NO_EXPIRY));
             }
         };
         let Collection::Object(Object::Hash(hash)) = hash else {
             view.fields().for_each(|field| write(field, out));
             return true;
         };
-        walk.step(out, until, |cursor, out| hash.batch(cursor, |field| write(field, out)))
+        walk.step(out, until, |cursor, out| hash.visit_batch(cursor, |field| write(field, out)))
     }
 }

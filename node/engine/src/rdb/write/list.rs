@@ -2,13 +2,13 @@
 
 use crate::collections::Object;
 use crate::collections::list::packed::PackedList;
-use crate::collections::list::{Element, End, elements};
+use crate::collections::list::{Element, End, iter_encoded};
 use crate::keyspace::Collection;
 use crate::rdb::Encoder;
-use crate::rdb::opcode::{NODE_PACKED, NODE_PLAIN, TYPE_LIST_NODES};
+use crate::rdb::opcode::{NODE_PACKED, NODE_PLAIN, TYPE_LIST_QUICKLIST_2};
 
 /// The RDB type code for lists.
-pub const TYPE_CODE: u8 = TYPE_LIST_NODES;
+pub const LIST_TYPE_CODE: u8 = TYPE_LIST_QUICKLIST_2;
 
 /// An incremental writer for a list.
 #[derive(Debug, Default)]
@@ -28,13 +28,13 @@ impl ListWriter {
             Collection::Object(Object::List(list)) => list,
             Collection::Object(_) => panic!("ListWriter was given a value that is not a list"),
             Collection::Packed { bytes, .. } => {
-                out.length(1);
+                out.write_length(1);
                 write_node(PackedList::new(bytes).elements(), false, out);
                 return true;
             }
         };
         if self.written == 0 {
-            out.length(list.node_count() as u64);
+            out.write_length(list.node_count() as u64);
         }
         for node in list.nodes_from(self.written) {
             write_node(node.elements, node.plain, out);
@@ -48,17 +48,17 @@ impl ListWriter {
 }
 
 fn write_node(bytes: &[u8], plain: bool, out: &mut Encoder) {
-    let mut elements = elements(bytes, 0, End::Right);
+    let mut elements = iter_encoded(bytes, 0, End::Right);
     if plain {
-        out.length(NODE_PLAIN);
-        elements.for_each(|element| element.with_bytes(|bytes| out.string(bytes)));
+        out.write_length(NODE_PLAIN);
+        elements.for_each(|element| element.with_bytes(|bytes| out.write_string(bytes)));
         return;
     }
-    out.length(NODE_PACKED);
-    out.listpack(|pack| {
+    out.write_length(NODE_PACKED);
+    out.write_listpack(|pack| {
         elements.by_ref().for_each(|element| match element {
-            Element::Bytes(bytes) => pack.string(bytes),
-            Element::Int(value) => pack.int(value),
+            Element::Bytes(bytes) => pack.push_string(bytes),
+            Element::Int(value) => pack.push_int(value),
         });
     });
 }

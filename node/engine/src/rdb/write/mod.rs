@@ -17,7 +17,7 @@ mod round_trip_tests;
 mod tests;
 
 pub use file::{
-    FileInfo, POSITION_FIELD, ReplicationInfo, is_replication_id, write_aux, write_database, write_eof,
+    FileInfo, POSITION_FIELD, ReplicationInfo, is_replication_id, write_aux, write_db_header, write_eof,
     write_header, write_key, write_library, write_memcached_metadata, write_select_db,
 };
 
@@ -40,7 +40,7 @@ pub enum Content<'a> {
 
 impl<'a> Content<'a> {
     /// Returns the value of an entry.
-    pub fn of(entry: EntryRef<'a>) -> Self {
+    pub fn from_entry(entry: EntryRef<'a>) -> Self {
         match entry.value_type() {
             ValueType::String => Self::String(entry.value()),
             value_type => Self::Collection(value_type, entry.collection()),
@@ -48,7 +48,7 @@ impl<'a> Content<'a> {
     }
 
     /// Wraps an object that has been detached from its entry.
-    pub fn of_object(object: &'a Object) -> Self {
+    pub fn from_object(object: &'a Object) -> Self {
         Self::Collection(object.value_type(), Collection::Object(object))
     }
 }
@@ -82,7 +82,7 @@ impl ValueWriter {
         };
         let (type_code, type_writer) = match value_type {
             ValueType::String => (TYPE_STRING, TypeWriter::String),
-            ValueType::List => (list::TYPE_CODE, TypeWriter::List(list::ListWriter::new())),
+            ValueType::List => (list::LIST_TYPE_CODE, TypeWriter::List(list::ListWriter::new())),
             ValueType::Set => {
                 let writer = set::SetWriter::new(collection, format);
                 (writer.type_code(), TypeWriter::Set(writer))
@@ -134,8 +134,8 @@ impl ValueWriter {
 
 fn write_string(value: Value<'_>, out: &mut Encoder) {
     match value {
-        Value::Int(value) => out.integer(value),
-        Value::Bytes { bytes, .. } => out.string(bytes),
-        Value::Large(string) => out.shared(string),
+        Value::Int(value) => out.write_integer(value),
+        Value::Bytes { bytes, .. } => out.write_string(bytes),
+        Value::Large(string) => out.write_shared_string(string),
     }
 }

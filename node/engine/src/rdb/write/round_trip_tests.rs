@@ -1,21 +1,21 @@
 //! Round-trip tests: written RDB data is loaded again and compared.
 
-use super::tests::large_values;
+use super::tests::node_with_large_values;
 use super::{Content, FileInfo, write_eof, write_header, write_key, write_select_db};
 use crate::evict::Policy;
 use crate::keyspace::{EntryRef, Item, ItemState, Keyspace};
 use crate::observe::Digest;
 use crate::rdb::read::{LoadLimits, LoadOptions, Loader};
 use crate::rdb::split::Splitter;
-use crate::rdb::{Encoder, Finisher, Format, dump_payload};
+use crate::rdb::{Encoder, Format, OutputFinisher, dump_payload};
 use crate::testing::Node;
 
 /// Serializes all of a node's data to an RDB file, in steps of `step_bytes`.
-fn file(node: &Node, format: Format, compress: bool, step_bytes: usize) -> Vec<u8> {
+fn serialize_to_rdb(node: &Node, format: Format, compress: bool, step_bytes: usize) -> Vec<u8> {
     let keyspace = &node.core.keyspace;
     let mut out = Vec::new();
     let mut encoder = Encoder::new(format);
-    let mut finisher = Finisher::new(compress, true);
+    let mut finisher = OutputFinisher::new(compress, true);
     let mut flush = |encoder: &mut Encoder| {
         encoder.take_pieces().iter().for_each(|chunk| finisher.write_piece(chunk, &mut out).unwrap());
     };
@@ -28,7 +28,7 @@ fn file(node: &Node, format: Format, compress: bool, step_bytes: usize) -> Vec<u
         write_select_db(index, database, &mut encoder);
         for_each_key(keyspace, index, |entry| {
             let mut writer = write_key(entry, Policy::NoEviction, &keyspace.access_clock, &mut encoder);
-            while !writer.step(Content::of(entry), &mut encoder, step_bytes) {
+            while !writer.step(Content::from_entry(entry), &mut encoder, step_bytes) {
                 flush(&mut encoder);
             }
         });
@@ -50,7 +50,7 @@ fn for_each_key(keyspace: &Keyspace, db: usize, mut visit: impl FnMut(EntryRef<'
     }
 }
 
-fn load(file: &[u8], settings: &Node) -> Node {
+fn load_rdb(file: &[u8], settings: &Node) -> Node {
     let mut node = Node::standalone();
     let limits = LoadLimits::from_config(&settings.core.server.config);
     let options = LoadOptions { limits, expired_before_ms: i64::MIN, allow_newer_versions: false };
@@ -61,8 +61,8 @@ fn load(file: &[u8], settings: &Node) -> Node {
 }
 
 /// Returns a node with small and large values of all types, in two databases.
-fn values() -> Node {
-    let mut node = large_values();
+fn node_with_all_types() -> Node {
+    let mut node = node_with_large_values();
     for command in [
         "SET k v PX 100000",
         "SET i 12345",
@@ -83,7 +83,7 @@ fn values() -> Node {
 
 #[test]
 fn rdb_file_round_trips_in_every_format() {
-    let node = values();
+    let node = node_with_all_types();
     let digest = Digest::of_keyspace(&node.core.keyspace);
     for (format, compress, step_bytes) in [
         (Format::Redis10, true, 700),
@@ -91,7 +91,7 @@ fn rdb_file_round_trips_in_every_format() {
         (Format::Valkey80, false, usize::MAX),
         (Format::Valkey80, true, 1),
     ] {
-        let loaded = load(&file(&node, format, compress, step_bytes), &node);
+        let loaded = load_rdb(&serialize_to_rdb(&node, format, compress, step_bytes), &node);
         assert_eq!(Digest::of_keyspace(&loaded.core.keyspace), digest);
         for db in [0, 5] {
             for_each_key(&node.core.keyspace, db, |entry| {
@@ -109,16 +109,16 @@ fn rdb_file_round_trips_in_every_format() {
         let fields = if format == Format::Redis10 { 0 } else { 2 };
         let key = loaded.core.keyspace.hash_key(b"he");
         let Content::Collection(_, crate::keyspace::Collection::Object(hash)) =
-            Content::of(loaded.core.keyspace.database(0).find(&key).unwrap())
+            Content::from_entry(loaded.core.keyspace.database(0).find(&key).unwrap())
         else {
             panic!("a hash of a thousand fields is an object");
         };
-        assert_eq!(hash.volatile_fields(), fields);
+        assert_eq!(hash.volatile_field_count(), fields);
     }
 }
 
 #[test]
-fn stream_extras_survive_save_and_restore() {
+fn extended_stream_metadata_survives_save_and_restore() {
     let mut node = Node::standalone();
     for line in [
         "XADD s 1-0 a b",
@@ -147,19 +147,22 @@ fn stream_extras_survive_save_and_restore() {
         "XADD s IDMP you 1 * c d",
         "XREADGROUP GROUP all d CLAIM 100000 COUNT 2 STREAMS s >",
     ];
-    let reloaded = load(&file(&node, Format::Redis10, true, 1), &node);
+    let reloaded = load_rdb(&serialize_to_rdb(&node, Format::Redis10, true, 1), &node);
     let key = node.core.keyspace.hash_key(b"s");
     let payload = dump_payload(node.core.keyspace.database(0).find(&key).unwrap(), true);
     let mut restored = Node::standalone();
     restored.run_binary(&[b"RESTORE", b"s", b"0", &payload]);
     for mut copy in [reloaded, restored] {
-        let mut original = load(&file(&node, Format::Valkey80, false, usize::MAX), &node);
+        let mut original = load_rdb(&serialize_to_rdb(&node, Format::Valkey80, false, usize::MAX), &node);
         for query in queries {
             assert_eq!(copy.run(query), original.run(query), "{query}");
         }
     }
     for query in &queries[..2] {
-        assert_eq!(load(&file(&node, Format::Redis10, false, 9), &node).run(query), node.run(query));
+        assert_eq!(
+            load_rdb(&serialize_to_rdb(&node, Format::Redis10, false, 9), &node).run(query),
+            node.run(query)
+        );
     }
 }
 
@@ -173,10 +176,10 @@ fn memcached_metadata_survives_save_and_restore() {
     node.core.keyspace.database_mut(0).set_item(&key, item);
     let item_of = |node: &Node, name: &[u8]| {
         let key = node.core.keyspace.hash_key(name);
-        node.core.keyspace.database(0).find(&key).expect("the key was stored").item()
+        node.core.keyspace.database(0).find(&key).expect("the key was stored").memcached_item()
     };
-    let snapshot = file(&node, Format::Redis10, true, 1);
-    let reloaded = load(&snapshot, &node);
+    let snapshot = serialize_to_rdb(&node, Format::Redis10, true, 1);
+    let reloaded = load_rdb(&snapshot, &node);
     assert_eq!((item_of(&reloaded, b"k"), item_of(&reloaded, b"plain")), (item, Item::default()));
     // `RESTORE` keeps the flags and state but drops the CAS token.
     let (mut splitter, mut records, mut restored) = (Splitter::default(), Vec::new(), Node::standalone());
@@ -184,7 +187,7 @@ fn memcached_metadata_survives_save_and_restore() {
         splitter.feed(chunk, &mut records).unwrap();
     }
     for record in records {
-        let args: [&[u8]; 4] = [b"RESTORE", &record.key, b"0", &record.payload];
+        let args: [&[u8]; 4] = [b"RESTORE", &record.read_key, b"0", &record.payload];
         assert_eq!(restored.run_binary(&args), b"+OK\r\n");
     }
     assert_eq!(

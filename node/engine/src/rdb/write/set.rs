@@ -8,7 +8,7 @@ use crate::rdb::opcode::{TYPE_SET, TYPE_SET_INTSET, TYPE_SET_LISTPACK};
 use crate::rdb::{Encoder, Format};
 
 /// The possible widths of intset members, in bytes.
-const WIDTHS: [usize; 3] = [2, 4, 8];
+const INTSET_WIDTHS: [usize; 3] = [2, 4, 8];
 
 /// An incremental writer for a set.
 #[derive(Debug)]
@@ -45,20 +45,22 @@ impl SetWriter {
         let view = SetView::new(set);
         match self {
             Self::Intset => write_intset(view, out),
-            Self::Listpack => out.listpack(|pack| {
+            Self::Listpack => out.write_listpack(|pack| {
                 let mut digits = itoa::Buffer::new();
-                view.members().for_each(|member| pack.string(member.text(&mut digits)));
+                view.members().for_each(|member| pack.push_string(member.text(&mut digits)));
             }),
             Self::Members(walk) => {
                 if walk.take_first_step() {
-                    out.length(view.len() as u64);
+                    out.write_length(view.len() as u64);
                 }
                 let SetView::Object(set) = view else {
                     let mut digits = itoa::Buffer::new();
-                    view.members().for_each(|member| out.string(member.text(&mut digits)));
+                    view.members().for_each(|member| out.write_string(member.text(&mut digits)));
                     return true;
                 };
-                return walk.step(out, until, |cursor, out| set.batch(cursor, |member| out.string(member)));
+                return walk.step(out, until, |cursor, out| {
+                    set.scan_batch(cursor, |member| out.write_string(member))
+                });
             }
         }
         true
@@ -71,7 +73,7 @@ impl SetWriter {
 /// width: u32, count: u32, integers of that width in ascending order
 /// ```
 fn write_intset(set: SetView<'_>, out: &mut Encoder) {
-    let mut integers: Vec<i64> = set.members().filter_map(|member| member.integer()).collect();
+    let mut integers: Vec<i64> = set.members().filter_map(|member| member.as_integer()).collect();
     integers.sort_unstable();
     let fits = |width: usize| {
         let unused_bits = 64 - 8 * width as u32;
@@ -80,7 +82,7 @@ fn write_intset(set: SetView<'_>, out: &mut Encoder) {
     let width = match set {
         // Keep the stored width, which is that of the widest member that the set has ever had.
         SetView::Ints(bytes) => usize::from(bytes[0]),
-        _ => WIDTHS.into_iter().find(|width| fits(*width)).unwrap_or(8),
+        _ => INTSET_WIDTHS.into_iter().find(|width| fits(*width)).unwrap_or(8),
     };
     let mut bytes = Vec::with_capacity(8 + width * integers.len());
     bytes.extend_from_slice(&(width as u32).to_le_bytes());
@@ -88,5 +90,5 @@ fn write_intset(set: SetView<'_>, out: &mut Encoder) {
     for value in integers {
         bytes.extend_from_slice(&value.to_le_bytes()[..width]);
     }
-    out.string(&bytes);
+    out.write_string(&bytes);
 }

@@ -44,16 +44,16 @@ impl SortedSetWriter {
         match (self, set) {
             (Self::Members { remaining }, Collection::Object(Object::SortedSet(set))) => {
                 let remaining = remaining.get_or_insert_with(|| {
-                    out.length(set.len() as u64);
+                    out.write_length(set.len() as u64);
                     set.len()
                 });
                 return write_members(set, remaining, out, until);
             }
-            (_, Collection::Object(Object::SortedSet(set))) => out.listpack(|pack| {
-                set.iter(0, Direction::Ascending).for_each(|member| append(pack, member));
+            (_, Collection::Object(Object::SortedSet(set))) => out.write_listpack(|pack| {
+                set.iter(0, Direction::Ascending).for_each(|member| append_scored_member(pack, member));
             }),
-            (_, Collection::Packed { bytes, .. }) => out.listpack(|pack| {
-                packed::members(bytes).for_each(|member| append(pack, member.scored));
+            (_, Collection::Packed { bytes, .. }) => out.write_listpack(|pack| {
+                packed::members(bytes).for_each(|member| append_scored_member(pack, member.scored));
             }),
             (_, Collection::Object(_)) => {
                 panic!("SortedSetWriter was given a value that is not a sorted set")
@@ -68,8 +68,8 @@ impl SortedSetWriter {
 fn write_members(set: &SortedSet, remaining: &mut usize, out: &mut Encoder, until: usize) -> bool {
     let Some(rank) = remaining.checked_sub(1) else { return true };
     for ScoredMember { score, member } in set.iter(rank, Direction::Descending) {
-        out.string(member);
-        out.raw(&score.to_le_bytes());
+        out.write_string(member);
+        out.write_raw(&score.to_le_bytes());
         *remaining -= 1;
         if out.bytes_pending() >= until {
             break;
@@ -78,14 +78,14 @@ fn write_members(set: &SortedSet, remaining: &mut usize, out: &mut Encoder, unti
     *remaining == 0
 }
 
-fn append(pack: &mut Appender<'_>, ScoredMember { score, member }: ScoredMember<'_>) {
-    pack.string(member);
+fn append_scored_member(pack: &mut Appender<'_>, ScoredMember { score, member }: ScoredMember<'_>) {
+    pack.push_string(member);
     match as_integer(score) {
-        Some(integer) => pack.int(integer),
+        Some(integer) => pack.push_int(integer),
         None => {
             let mut text = Vec::new();
             push_double(&mut text, score);
-            pack.string(&text);
+            pack.push_string(&text);
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::collections::Object;
 use crate::collections::stream::{Consumer, Group, Log, Stream, StreamId};
 use crate::keyspace::Collection;
 use crate::rdb::opcode::{TYPE_STREAM_2, TYPE_STREAM_3};
-use crate::rdb::stream_extras::{self, STREAM_FIELD};
+use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
 use crate::rdb::{Encoder, Format};
 
 use super::file::write_aux;
@@ -27,7 +27,7 @@ use super::file::write_aux;
 /// The value of a group's entries-read counter if it is unknown.
 const ENTRIES_READ_UNKNOWN: u64 = u64::MAX;
 /// The active time of a consumer that has never been active.
-const NEVER: i64 = -1;
+const ACTIVE_TIME_NEVER: i64 = -1;
 
 /// An incremental writer for a stream.
 #[derive(Debug)]
@@ -90,31 +90,31 @@ impl StreamWriter {
                 Some(last) => Stage::Blocks(Some(last)),
                 None => {
                     write_metadata(&stream.log, out);
-                    out.length(stream.groups.len() as u64);
+                    out.write_length(stream.groups.len() as u64);
                     Stage::Group(0)
                 }
             },
             Stage::Group(group) => match stream.groups.iter().nth(group) {
                 Some((name, found)) => {
-                    out.string(name);
+                    out.write_string(name);
                     write_id(found.last_id, out);
-                    out.length(found.entries_read.unwrap_or(ENTRIES_READ_UNKNOWN));
-                    out.length(found.pending_count() as u64);
+                    out.write_length(found.entries_read.unwrap_or(ENTRIES_READ_UNKNOWN));
+                    out.write_length(found.pending_count() as u64);
                     Stage::Pending(group, None)
                 }
                 None => Stage::Extras(0),
             },
             Stage::Pending(group, after) => {
                 let found = nth_group(stream, group);
-                match write_pending(found, after, out, until) {
+                match write_pending_entries(found, after, out, until) {
                     Some(last) => Stage::Pending(group, Some(last)),
                     None => {
                         let unnamed = usize::from(found.find_consumer(b"").is_some());
                         if found.released_count() == 0 {
-                            out.length(found.consumers().len() as u64);
+                            out.write_length(found.consumers().len() as u64);
                             return Stage::Consumer(group, 0);
                         }
-                        out.length((found.consumers().len() + 1 - unnamed) as u64);
+                        out.write_length((found.consumers().len() + 1 - unnamed) as u64);
                         self.write_unnamed_consumer(found, out);
                         Stage::Consumer(group, unnamed)
                     }
@@ -140,13 +140,17 @@ impl StreamWriter {
             Stage::Extras(group) => match stream.groups.iter().nth(group) {
                 Some((name, found)) => {
                     if found.released_count() > 0 {
-                        write_aux(STREAM_FIELD, &stream_extras::encode_released(name, found), out);
+                        write_aux(
+                            STREAM_AUX_FIELD,
+                            &stream_extras::encode_released_entries(name, found),
+                            out,
+                        );
                     }
                     Stage::Extras(group + 1)
                 }
                 None => {
                     if let Some(producers) = &stream.producers {
-                        write_aux(STREAM_FIELD, &stream_extras::encode_producer_settings(producers), out);
+                        write_aux(STREAM_AUX_FIELD, &stream_extras::encode_producer_settings(producers), out);
                     }
                     Stage::Producers(None)
                 }
@@ -157,7 +161,7 @@ impl StreamWriter {
                     .and_then(|producers| stream_extras::encode_producer_entries(producers, after.as_ref()))
                 {
                     Some((entries, last)) => {
-                        write_aux(STREAM_FIELD, &entries, out);
+                        write_aux(STREAM_AUX_FIELD, &entries, out);
                         Stage::Producers(Some(last))
                     }
                     None => Stage::End,
@@ -171,25 +175,25 @@ impl StreamWriter {
     /// other consumers.
     fn write_unnamed_consumer(&self, group: &Group, out: &mut Encoder) {
         let existing = group.find_consumer(b"").map(|consumer| group.consumer(consumer));
-        out.string(b"");
-        out.i64(existing.map_or(0, |consumer| consumer.seen_ms));
+        out.write_string(b"");
+        out.write_i64(existing.map_or(0, |consumer| consumer.seen_ms));
         if self.active_times {
-            out.i64(existing.and_then(|consumer| consumer.active_ms).unwrap_or(NEVER));
+            out.write_i64(existing.and_then(|consumer| consumer.active_ms).unwrap_or(ACTIVE_TIME_NEVER));
         }
         let own = existing.into_iter().flat_map(|consumer| consumer.pending(..));
         let mut ids: Vec<StreamId> = own.chain(group.released().into_iter().map(|(id, _)| id)).collect();
         ids.sort_unstable();
-        out.length(ids.len() as u64);
-        ids.iter().for_each(|id| out.raw(&id.to_bytes()));
+        out.write_length(ids.len() as u64);
+        ids.iter().for_each(|id| out.write_raw(&id.to_bytes()));
     }
 
     fn write_consumer(&self, consumer: &Consumer, out: &mut Encoder) {
-        out.string(consumer.name());
-        out.i64(consumer.seen_ms);
+        out.write_string(consumer.name());
+        out.write_i64(consumer.seen_ms);
         if self.active_times {
-            out.i64(consumer.active_ms.unwrap_or(NEVER));
+            out.write_i64(consumer.active_ms.unwrap_or(ACTIVE_TIME_NEVER));
         }
-        out.length(consumer.pending_count() as u64);
+        out.write_length(consumer.pending_count() as u64);
     }
 }
 
@@ -205,11 +209,11 @@ fn range_after(after: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
 /// Writes the nodes after `after`. Returns the last ID written if it stopped at the byte limit.
 fn write_blocks(log: &Log, after: Option<StreamId>, out: &mut Encoder, until: usize) -> Option<StreamId> {
     if after.is_none() {
-        out.length(log.block_count() as u64);
+        out.write_length(log.block_count() as u64);
     }
     for (id, listpack) in log.blocks(range_after(after)) {
-        out.string(&id.to_bytes());
-        out.string(listpack);
+        out.write_string(&id.to_bytes());
+        out.write_string(listpack);
         if out.bytes_pending() >= until {
             return Some(id);
         }
@@ -218,30 +222,30 @@ fn write_blocks(log: &Log, after: Option<StreamId>, out: &mut Encoder, until: us
 }
 
 fn write_metadata(log: &Log, out: &mut Encoder) {
-    out.length(log.len());
+    out.write_length(log.len());
     for id in [log.last_id, log.first_id(), log.max_deleted_id] {
         write_id(id, out);
     }
-    out.length(log.entries_added);
+    out.write_length(log.entries_added);
 }
 
 fn write_id(id: StreamId, out: &mut Encoder) {
-    out.length(id.ms);
-    out.length(id.seq);
+    out.write_length(id.ms);
+    out.write_length(id.seq);
 }
 
 /// Writes a group's pending entries after `after`. Returns the last ID written if it stopped at the byte
 /// limit.
-fn write_pending(
+fn write_pending_entries(
     group: &Group,
     after: Option<StreamId>,
     out: &mut Encoder,
     until: usize,
 ) -> Option<StreamId> {
     for (id, pending) in group.pending_range(range_after(after)) {
-        out.raw(&id.to_bytes());
-        out.i64(pending.delivered_ms());
-        out.length(pending.deliveries);
+        out.write_raw(&id.to_bytes());
+        out.write_i64(pending.delivered_ms());
+        out.write_length(pending.deliveries);
         if out.bytes_pending() >= until {
             return Some(id);
         }
@@ -252,7 +256,7 @@ fn write_pending(
 /// Writes raw IDs. Returns the last ID written if it stopped at the byte limit.
 fn write_ids(ids: impl Iterator<Item = StreamId>, out: &mut Encoder, until: usize) -> Option<StreamId> {
     for id in ids {
-        out.raw(&id.to_bytes());
+        out.write_raw(&id.to_bytes());
         if out.bytes_pending() >= until {
             return Some(id);
         }

@@ -8,12 +8,12 @@ use super::{
 };
 use crate::evict::Policy;
 use crate::keyspace::{EntryRef, NewValue};
-use crate::rdb::{Encoder, Finisher, Format};
+use crate::rdb::{Encoder, Format, OutputFinisher};
 use crate::testing::Node;
 
-fn finished(encoder: &mut Encoder) -> Vec<u8> {
+fn finish_encoding(encoder: &mut Encoder) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut finisher = Finisher::new(false, false);
+    let mut finisher = OutputFinisher::new(false, false);
     for piece in encoder.take_pieces() {
         finisher.write_piece(&piece, &mut out).unwrap();
     }
@@ -29,14 +29,14 @@ fn with_entry<T>(node: &Node, key: &str, inspect: impl FnOnce(EntryRef<'_>) -> T
 fn serialize_in_steps(node: &Node, key: &str, format: Format, step_bytes: usize) -> (Vec<u8>, usize) {
     with_entry(node, key, |entry| {
         let mut encoder = Encoder::new(format);
-        let content = Content::of(entry);
+        let content = Content::from_entry(entry);
         let mut writer = ValueWriter::new(content, format);
         let mut out = vec![writer.type_code()];
         let mut steps = 0;
         loop {
             steps += 1;
             let finished_now = writer.step(content, &mut encoder, step_bytes);
-            out.extend(finished(&mut encoder));
+            out.extend(finish_encoding(&mut encoder));
             if finished_now {
                 return (out, steps);
             }
@@ -134,7 +134,7 @@ fn intset_uses_the_smallest_width_that_fits() {
 }
 
 /// Returns a node with values of all types that are large enough to need many steps.
-pub(super) fn large_values() -> Node {
+pub(super) fn node_with_large_values() -> Node {
     let mut node = Node::standalone();
     node.run("CONFIG SET stream-node-max-entries 10 list-max-listpack-size 16");
     for number in 0..1_000 {
@@ -158,7 +158,7 @@ pub(super) fn large_values() -> Node {
 
 #[test]
 fn incremental_output_equals_one_shot_output() {
-    let node = large_values();
+    let node = node_with_large_values();
     for format in [Format::Redis10, Format::Redis12, Format::Valkey80] {
         for key in ["h", "he", "s", "z", "l", "x"] {
             let at_once = serialize_in_steps(&node, key, format, usize::MAX);
@@ -178,19 +178,19 @@ proptest! {
         sizes in prop::collection::vec(1..5_000usize, 1..10),
         key in prop::sample::select(vec!["h", "s", "z", "l", "x"]),
     ) {
-        thread_local!(static NODE: Node = large_values());
+        thread_local!(static NODE: Node = node_with_large_values());
         NODE.with(|node| {
             let at_once = serialize(node, key, Format::Redis10);
             let in_steps = with_entry(node, key, |entry| {
                 let mut encoder = Encoder::new(Format::Redis10);
-                let content = Content::of(entry);
+                let content = Content::from_entry(entry);
                 let mut writer = ValueWriter::new(content, Format::Redis10);
-                encoder.byte(writer.type_code());
+                encoder.write_byte(writer.type_code());
                 let mut sizes = sizes.iter().cycle();
                 while !writer.step(content, &mut encoder, *sizes.next().unwrap()) {}
                 // A finished writer keeps returning true.
                 assert!(writer.step(content, &mut encoder, 1));
-                finished(&mut encoder)
+                finish_encoding(&mut encoder)
             });
             assert!(in_steps == at_once);
         });
@@ -225,11 +225,11 @@ fn file_header_and_key_attributes_match_redis_format() {
         b":70000:",
     ]
     .concat();
-    assert_eq!(finished(&mut encoder), header);
+    assert_eq!(finish_encoding(&mut encoder), header);
 
     write_select_db(2, node.core.keyspace.database(0), &mut encoder);
     write_eof(&mut encoder);
-    assert_eq!(finished(&mut encoder), b"\xfe\x02\xfb\x01\x01\xff");
+    assert_eq!(finish_encoding(&mut encoder), b"\xfe\x02\xfb\x01\x01\xff");
 
     let expiry = [&b"\xfc"[..], &1_700_000_001_000i64.to_le_bytes()].concat();
     for (policy, access_bytes) in [
@@ -245,9 +245,9 @@ fn file_header_and_key_attributes_match_redis_format() {
         with_entry(&node, "k", |entry| {
             assert!(policy.tracks_frequency() || bits == entry.access_bits());
             let mut writer = write_key(entry, policy, &clock, &mut encoder);
-            assert!(writer.step(Content::of(entry), &mut encoder, 1));
+            assert!(writer.step(Content::from_entry(entry), &mut encoder, 1));
         });
-        let key = finished(&mut encoder);
+        let key = finish_encoding(&mut encoder);
         if !policy.tracks_frequency() {
             assert_eq!(key, [&expiry, access_bytes, b"\x00\x01k\x01v"].concat());
         } else {
@@ -257,5 +257,5 @@ fn file_header_and_key_attributes_match_redis_format() {
 
     encoder = Encoder::new(Format::Valkey80);
     write_header(&FileInfo::default(), &mut encoder);
-    assert!(finished(&mut encoder).starts_with(b"VALKEY080\xfa\x09redis-ver"));
+    assert!(finish_encoding(&mut encoder).starts_with(b"VALKEY080\xfa\x09redis-ver"));
 }

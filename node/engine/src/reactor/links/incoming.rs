@@ -6,24 +6,24 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags};
 
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::clock::monotonic_us;
 use crate::links::{ClosedLink, Frame, parse};
 use crate::reactor::poll::Source;
-use crate::reactor::{READ_BYTES, Reactor};
+use crate::reactor::{READ_BYTES_MAX, Reactor};
 use crate::server::{Core, Server};
 
 /// The time slice for delivering one link's messages before clients are served again.
 const LINK_TIME_SLICE_US: u64 = 300;
 
 /// The number of messages delivered between clock checks.
-const MESSAGES_PER_CHECK: usize = 8;
+const MESSAGES_PER_CLOCK_CHECK: usize = 8;
 
 /// Input buffer capacity that is retained even if most of it is unused.
-const INPUT_RETAINED_BYTES_MAX: usize = 4 * READ_BYTES;
+const INPUT_RETAINED_BYTES_MAX: usize = 4 * READ_BYTES_MAX;
 
 #[derive(Debug)]
-pub(super) struct Incoming {
+pub(super) struct IncomingLink {
     pub socket: OwnedFd,
     /// The sender's node id. It is empty until the hello frame arrives.
     pub sender: String,
@@ -40,7 +40,9 @@ impl Reactor {
         rustix::io::ioctl_fionbio(&socket, true)?;
         let link_id = self.links.next_id();
         self.poll.add(&socket, Source::Link(link_id), true, false)?;
-        self.links.incoming.insert(link_id, Incoming { socket, sender: String::new(), input: Vec::new() });
+        self.links
+            .incoming
+            .insert(link_id, IncomingLink { socket, sender: String::new(), input: Vec::new() });
         Ok(())
     }
 
@@ -58,30 +60,30 @@ impl Reactor {
         }
         let Some(incoming) = self.links.incoming.get_mut(&link_id) else { return };
         match net::recv(&incoming.socket, &mut self.read_buffer[..], RecvFlags::DONTWAIT) {
-            Ok((0, _)) if incoming.input.is_empty() => self.end_incoming(core, link_id, ""),
+            Ok((0, _)) if incoming.input.is_empty() => self.close_incoming_link(core, link_id, ""),
             Ok((0, _)) => {
-                self.end_incoming(core, link_id, "the peer closed the link in the middle of a frame")
+                self.close_incoming_link(core, link_id, "the peer closed the link in the middle of a frame")
             }
             Ok((count, _)) => {
                 incoming.input.extend_from_slice(&self.read_buffer[..count]);
                 self.deliver_from_link(core, link_id);
             }
             Err(Errno::AGAIN | Errno::INTR) => {}
-            Err(error) => self.end_incoming(core, link_id, &error.to_string()),
+            Err(error) => self.close_incoming_link(core, link_id, &error.to_string()),
         }
     }
 
     /// Delivers the link's complete messages until its time slice ends.
     fn deliver_from_link(&mut self, core: &mut Core, link_id: u32) {
         let Some(incoming) = self.links.incoming.get_mut(&link_id) else { return };
-        match deliver(&mut core.server, incoming) {
-            Ok(Delivered::All) => {}
-            Ok(Delivered::Some) => self.links.unread.push(link_id),
-            Err(reason) => self.end_incoming(core, link_id, &reason),
+        match deliver_messages(&mut core.server, incoming) {
+            Ok(DeliveryProgress::All) => {}
+            Ok(DeliveryProgress::Some) => self.links.unread.push(link_id),
+            Err(reason) => self.close_incoming_link(core, link_id, &reason),
         }
     }
 
-    fn end_incoming(&mut self, core: &mut Core, link_id: u32, reason: &str) {
+    fn close_incoming_link(&mut self, core: &mut Core, link_id: u32, reason: &str) {
         if let Some(incoming) = self.links.incoming.remove(&link_id) {
             self.poll.remove_before_close(&incoming.socket);
             let reason = reason.to_owned();
@@ -90,17 +92,17 @@ impl Reactor {
     }
 }
 
-enum Delivered {
+enum DeliveryProgress {
     All,
     /// The time slice ended, and more complete frames may remain.
     Some,
 }
 
-fn deliver(server: &mut Server, incoming: &mut Incoming) -> Result<Delivered, String> {
+fn deliver_messages(server: &mut Server, incoming: &mut IncomingLink) -> Result<DeliveryProgress, String> {
     let (start_us, mut at, mut count) = (monotonic_us(), 0, 0);
     let delivered = loop {
         let frame = parse(&incoming.input[at..]).map_err(|error| error.to_string())?;
-        let Some((frame, length)) = frame else { break Delivered::All };
+        let Some((frame, length)) = frame else { break DeliveryProgress::All };
         match frame {
             Frame::Hello { node_id } if incoming.sender.is_empty() && !node_id.is_empty() => {
                 incoming.sender = String::from_utf8_lossy(node_id).into_owned();
@@ -111,7 +113,7 @@ fn deliver(server: &mut Server, incoming: &mut Incoming) -> Result<Delivered, St
             Frame::Hello { .. } => return Err("the peer sent a second hello frame".to_owned()),
             // Batch frames matter only to the process that forwards the messages.
             Frame::Batch { .. } => {}
-            Frame::Message { topic: Topic::Shard, channel, message } => {
+            Frame::Message { topic: SubscriptionKind::Shard, channel, message } => {
                 server.publish_in_shard(channel, message);
             }
             Frame::Message { channel, message, .. } => {
@@ -120,8 +122,8 @@ fn deliver(server: &mut Server, incoming: &mut Incoming) -> Result<Delivered, St
         }
         at += length;
         count += 1;
-        if count % MESSAGES_PER_CHECK == 0 && monotonic_us() - start_us >= LINK_TIME_SLICE_US {
-            break Delivered::Some;
+        if count % MESSAGES_PER_CLOCK_CHECK == 0 && monotonic_us() - start_us >= LINK_TIME_SLICE_US {
+            break DeliveryProgress::Some;
         }
     };
     incoming.input.drain(..at);

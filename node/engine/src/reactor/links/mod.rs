@@ -13,8 +13,8 @@ use std::collections::HashMap;
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags};
 
-use self::incoming::Incoming;
-use self::outgoing::Outgoing;
+use self::incoming::IncomingLink;
+use self::outgoing::OutgoingLink;
 use super::Reactor;
 use super::poll::Event;
 use crate::server::Core;
@@ -22,8 +22,8 @@ use crate::server::Core;
 /// All links, indexed by link id.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    outgoing: HashMap<u32, Outgoing>,
-    incoming: HashMap<u32, Incoming>,
+    outgoing: HashMap<u32, OutgoingLink>,
+    incoming: HashMap<u32, IncomingLink>,
     /// Incoming links that have received messages which are not delivered yet.
     unread: Vec<u32>,
     last_id: u32,
@@ -43,7 +43,7 @@ impl Links {
 }
 
 impl Reactor {
-    pub(super) fn link_ready(&mut self, core: &mut Core, link_id: u32, event: Event) {
+    pub(super) fn handle_link_event(&mut self, core: &mut Core, link_id: u32, event: Event) {
         if self.links.incoming.contains_key(&link_id) {
             return self.receive_from_link(core, link_id);
         }
@@ -55,7 +55,7 @@ impl Reactor {
                 Err(Errno::AGAIN | Errno::INTR) => return,
                 Err(error) => error.to_string(),
             };
-            return self.end_outgoing(core, link_id, &reason);
+            return self.fail_outgoing_link(core, link_id, &reason);
         }
         self.flush_link(core, link_id);
     }

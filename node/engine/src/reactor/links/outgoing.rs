@@ -6,13 +6,13 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::{self, SendAncillaryBuffer, SendFlags};
 
-use crate::links::{ClosedLink, Link, LinkState, hello};
+use crate::links::{ClosedLink, Link, LinkState, encode_hello};
 use crate::reactor::Reactor;
 use crate::reactor::poll::Source;
 use crate::server::Core;
 
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingLink {
     pub socket: OwnedFd,
     /// Whether the socket is registered with epoll for writability.
     pub awaits_writable: bool,
@@ -31,15 +31,15 @@ impl Reactor {
             return Ok(());
         };
         if let LinkState::Up(link_id) = link.state {
-            self.close_outgoing(link_id);
+            self.close_outgoing_link(link_id);
         }
-        let first = hello(&core.server.identity.node_id);
+        let first = encode_hello(&core.server.identity.node_id);
         if net::send(&socket, &first, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)? != first.len() {
             return Err(io::ErrorKind::WriteZero.into());
         }
         let link_id = self.links.next_id();
         self.poll.add(&socket, Source::Link(link_id), true, false)?;
-        self.links.outgoing.insert(link_id, Outgoing { socket, awaits_writable: false });
+        self.links.outgoing.insert(link_id, OutgoingLink { socket, awaits_writable: false });
         link.state = LinkState::Up(link_id);
         self.flush_link(core, link_id);
         Ok(())
@@ -49,12 +49,12 @@ impl Reactor {
     pub fn remove_peer(&mut self, core: &mut Core, node_id: &str) -> bool {
         let Some(link) = core.server.peers.remove(node_id) else { return false };
         if let LinkState::Up(link_id) = link.state {
-            self.close_outgoing(link_id);
+            self.close_outgoing_link(link_id);
         }
         true
     }
 
-    fn close_outgoing(&mut self, link_id: u32) {
+    fn close_outgoing_link(&mut self, link_id: u32) {
         if let Some(outgoing) = self.links.outgoing.remove(&link_id) {
             self.poll.remove_before_close(&outgoing.socket);
         }
@@ -110,12 +110,12 @@ impl Reactor {
             Ok(()) => None,
         };
         if let Some(reason) = ended {
-            self.end_outgoing(core, link_id, &reason);
+            self.fail_outgoing_link(core, link_id, &reason);
         }
     }
 
-    pub(super) fn end_outgoing(&mut self, core: &mut Core, link_id: u32, reason: &str) {
-        self.close_outgoing(link_id);
+    pub(super) fn fail_outgoing_link(&mut self, core: &mut Core, link_id: u32, reason: &str) {
+        self.close_outgoing_link(link_id);
         let peers = &mut core.server.peers;
         let Some(link) = peers.find_by_number(link_id) else { return };
         link.mark_lost();

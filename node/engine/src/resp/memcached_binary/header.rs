@@ -63,7 +63,7 @@ impl Header {
     #[inline]
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
-        let (operation, is_quiet) = decode(bytes[1]).unzip();
+        let (operation, is_quiet) = decode_opcode(bytes[1]).unzip();
         Some(Self {
             magic: bytes[0],
             id: RequestId { opcode: bytes[1], opaque: *bytes[12..].first_chunk()? },
@@ -78,7 +78,7 @@ impl Header {
 
     /// Validates the header as memcached does, and returns the error, if any.
     #[inline]
-    pub fn fault(&self) -> Option<HeaderError> {
+    pub fn validation_error(&self) -> Option<HeaderError> {
         use Operation as Op;
         if self.magic != REQUEST_MAGIC {
             return Some(HeaderError::Magic);
@@ -104,7 +104,7 @@ impl Header {
 
 /// Returns the operation of an opcode, and whether the opcode is its quiet variant.
 #[inline]
-fn decode(opcode: u8) -> Option<(Operation, bool)> {
+fn decode_opcode(opcode: u8) -> Option<(Operation, bool)> {
     let operation = match opcode {
         0x00 | 0x09 => Operation::Get,
         0x01 | 0x11 => Operation::Set,

@@ -19,11 +19,12 @@ pub const HEADER_BYTES: usize = 24;
 /// malformed or exceeds the limit for unauthenticated clients, it is the only argument. The remaining input
 /// is then discarded, and the dispatcher closes the connection.
 #[inline]
-pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Progress {
+pub fn advance_parser(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Progress {
     if !parser.is_in_block() {
         let Some(header) = Header::read(bytes) else { return Progress::Incomplete { keep: bytes.len() } };
         let body_bytes = u64::from(header.body_bytes);
-        if header.fault().is_some() || (limits.unauthenticated && body_bytes > UNAUTHENTICATED_BULK_BYTES_MAX)
+        if header.validation_error().is_some()
+            || (limits.unauthenticated && body_bytes > UNAUTHENTICATED_BULK_BYTES_MAX)
         {
             parser.push_token(0, HEADER_BYTES);
             return Progress::Complete { consumed: bytes.len() };

@@ -2,7 +2,7 @@
 
 use super::HEADER_BYTES;
 use crate::resp::Reply;
-use crate::resp::memcached::{NOT_A_NUMBER, TOO_LARGE};
+use crate::resp::memcached::{NOT_A_NUMBER_ERROR, TOO_LARGE_ERROR};
 
 const RESPONSE_MAGIC: u8 = 0x81;
 
@@ -62,7 +62,7 @@ pub struct Response<'a> {
 
 impl<'a> Response<'a> {
     /// Creates a response with memcached's message for `status`.
-    pub fn of(status: Status) -> Self {
+    pub fn from_status(status: Status) -> Self {
         Self { status, value: status.message(), ..Self::default() }
     }
 
@@ -75,10 +75,10 @@ impl<'a> Response<'a> {
     pub(in crate::resp) fn from_error(text: &'a [u8]) -> Self {
         let value = text.strip_prefix(b"ERR ").unwrap_or(text);
         let status = match value.split(|byte| *byte == b' ').next().unwrap_or_default() {
-            _ if value == TOO_LARGE.as_bytes() => return Self::of(Status::TooLarge),
-            _ if value == NOT_A_NUMBER.as_bytes() => return Self::of(Status::NotANumber),
-            b"NOAUTH" | b"WRONGPASS" => return Self::of(Status::AuthFailure),
-            b"OOM" => return Self::of(Status::OutOfMemory),
+            _ if value == TOO_LARGE_ERROR.as_bytes() => return Self::from_status(Status::TooLarge),
+            _ if value == NOT_A_NUMBER_ERROR.as_bytes() => return Self::from_status(Status::NotANumber),
+            b"NOAUTH" | b"WRONGPASS" => return Self::from_status(Status::AuthFailure),
+            b"OOM" => return Self::from_status(Status::OutOfMemory),
             b"NOPERM" | b"DENIED" => Status::AuthFailure,
             b"WRONGTYPE" => Status::InvalidArguments,
             _ => Status::TemporaryFailure,

@@ -8,7 +8,7 @@ use super::*;
 const OPAQUE: [u8; 4] = *b"opaq";
 
 /// Encodes a request without a CAS token.
-pub fn request(opcode: u8, extras: &[u8], key: &[u8], value: &[u8]) -> Vec<u8> {
+pub fn encode_request(opcode: u8, extras: &[u8], key: &[u8], value: &[u8]) -> Vec<u8> {
     let body = [extras, key, value].concat();
     let (key_bytes, body_bytes) = ((key.len() as u16).to_be_bytes(), (body.len() as u32).to_be_bytes());
     let lengths = [&key_bytes[..], &[extras.len() as u8, 0, 0, 0], &body_bytes].concat();
@@ -18,8 +18,8 @@ pub fn request(opcode: u8, extras: &[u8], key: &[u8], value: &[u8]) -> Vec<u8> {
 /// Decodes responses into their opcodes, statuses and bodies.
 ///
 /// # Panics
-/// Panics unless `bytes` consists of complete responses to requests built by [`request`].
-pub fn responses(mut bytes: &[u8]) -> Vec<(u8, u16, String)> {
+/// Panics unless `bytes` consists of complete responses to requests built by [`encode_request`].
+pub fn decode_responses(mut bytes: &[u8]) -> Vec<(u8, u16, String)> {
     let mut found = Vec::new();
     while !bytes.is_empty() {
         let header = Header::read(bytes).expect("a complete header");
@@ -41,7 +41,7 @@ fn parse(chunks: &[&[u8]]) -> Vec<Vec<Vec<u8>>> {
     for chunk in chunks {
         kept.extend_from_slice(chunk);
         loop {
-            match advance(&mut parser, &kept, &limits) {
+            match advance_parser(&mut parser, &kept, &limits) {
                 Progress::Complete { consumed } => {
                     found.push(parser.args(&kept).skip(1).to_vec());
                     parser.reset();
@@ -57,12 +57,12 @@ fn parse(chunks: &[&[u8]]) -> Vec<Vec<Vec<u8>>> {
 #[test]
 fn oversized_value_is_skipped_in_bounded_memory() {
     let (mut parser, limits) = (Parser::default(), RequestLimits::default());
-    let mut input = request(0x01, &[0; 8], b"k", b"");
+    let mut input = encode_request(0x01, &[0; 8], b"k", b"");
     input[8..12].copy_from_slice(&u32::MAX.to_be_bytes());
     let head_bytes = input.len();
     input.resize(1 << 20, 0);
     for _ in 0..100 {
-        assert_eq!(advance(&mut parser, &input, &limits), Progress::Incomplete { keep: head_bytes });
+        assert_eq!(advance_parser(&mut parser, &input, &limits), Progress::Incomplete { keep: head_bytes });
     }
     assert!(parser.is_truncated() && parser.memory_bytes() < 1_000);
 }
@@ -70,12 +70,12 @@ fn oversized_value_is_skipped_in_bounded_memory() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn requests_do_not_depend_on_how_the_input_is_split(
+    fn request_parsing_is_independent_of_chunk_boundaries(
         lengths in prop::collection::vec(prop_oneof![0..40usize, Just(33_000usize), Just(110_000usize)], 1..8),
         cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
     ) {
         let value = |length: usize| (0..length).map(|at| at as u8).collect::<Vec<u8>>();
-        let input: Vec<u8> = lengths.iter().flat_map(|length| request(0x01, &[0; 8], b"key", &value(*length))).collect();
+        let input: Vec<u8> = lengths.iter().flat_map(|length| encode_request(0x01, &[0; 8], b"key", &value(*length))).collect();
         let mut ends: Vec<usize> = cuts.iter().map(|cut| cut.index(input.len())).collect();
         ends.extend([0, 1, HEADER_BYTES + 9, input.len()]);
         ends.sort_unstable();

@@ -22,7 +22,7 @@ impl Parser {
             self.cursor += skipped;
             Arg::default()
         } else if length >= LARGE_BULK_BYTES {
-            if !self.take_large(bytes, length as usize) {
+            if !self.take_large_bulk(bytes, length as usize) {
                 return Progress::Incomplete { keep: self.cursor };
             }
             let large = self.large.take().unwrap_or_default();

@@ -65,7 +65,7 @@ impl Parser {
             };
             return self.end_block(bytes, self.cursor + end, is_terminated, Arg::default(), terminator_error);
         } else if length >= LARGE_BULK_BYTES {
-            if !self.take_large(bytes, length as usize) {
+            if !self.take_large_bulk(bytes, length as usize) {
                 return Progress::Incomplete { keep: self.cursor };
             }
             if bytes.len() < self.cursor + 2 {

@@ -5,10 +5,10 @@ use super::*;
 /// Feeds `stream` to a parser in chunks, as a connection does. Returns the parsed commands and the first
 /// error, if any.
 fn parse(stream: &[u8], cuts: &[usize]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
-    parse_within(stream, cuts, &RequestLimits::default())
+    parse_with_limits(stream, cuts, &RequestLimits::default())
 }
 
-fn parse_within(
+fn parse_with_limits(
     stream: &[u8],
     cuts: &[usize],
     limits: &RequestLimits,
@@ -20,7 +20,7 @@ fn parse_within(
     let mut cuts = cuts.iter().copied().cycle();
     while !rest.is_empty() {
         let mut piece = cuts.next().unwrap_or(usize::MAX).clamp(1, rest.len());
-        if let Some((large, missing)) = parser.large_in_progress().filter(|(_, missing)| *missing > 0) {
+        if let Some((large, missing)) = parser.pending_large_bulk().filter(|(_, missing)| *missing > 0) {
             piece = piece.min(missing).min(large.capacity() - large.len());
             large.extend_from_slice(&rest[..piece]);
         } else {
@@ -71,7 +71,7 @@ fn command() -> impl Strategy<Value = Vec<Vec<u8>>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
     #[test]
-    fn commands_do_not_depend_on_how_the_input_is_split(
+    fn command_parsing_is_independent_of_chunk_boundaries(
         commands in proptest::collection::vec(command(), 1..6),
         cuts in proptest::collection::vec(prop_oneof![1usize..40, 1_000usize..40_000], 1..8),
     ) {
@@ -89,31 +89,34 @@ proptest! {
     }
 }
 
-fn error_of(stream: &str) -> String {
-    error_within(stream, &RequestLimits::default())
+fn parse_error(stream: &str) -> String {
+    parse_error_with_limits(stream, &RequestLimits::default())
 }
 
-fn error_within(stream: &str, limits: &RequestLimits) -> String {
-    let (_, error) = parse_within(stream.as_bytes(), &[usize::MAX], limits);
+fn parse_error_with_limits(stream: &str, limits: &RequestLimits) -> String {
+    let (_, error) = parse_with_limits(stream.as_bytes(), &[usize::MAX], limits);
     error.map(|error| String::from_utf8(error.0.into_owned()).unwrap()).unwrap_or_default()
 }
 
 #[test]
 fn malformed_requests_get_the_same_errors_as_in_redis() {
-    assert_eq!(error_of("*abc\r\n"), "Protocol error: invalid multibulk length");
-    assert_eq!(error_of("*9999999999\r\n"), "Protocol error: invalid multibulk length");
-    assert_eq!(error_of("*1\r\n:1\r\n"), "Protocol error: expected '$', got ':'");
-    assert_eq!(error_of("*1\r\n\n\r\n"), "Protocol error: expected '$', got '\n'");
+    assert_eq!(parse_error("*abc\r\n"), "Protocol error: invalid multibulk length");
+    assert_eq!(parse_error("*9999999999\r\n"), "Protocol error: invalid multibulk length");
+    assert_eq!(parse_error("*1\r\n:1\r\n"), "Protocol error: expected '$', got ':'");
+    assert_eq!(parse_error("*1\r\n\n\r\n"), "Protocol error: expected '$', got '\n'");
     for line_break in ["*1\rX", "*1\r\n$4\rX", "*1\r\n$4\r\nPING\rX", "*1\r\n$4\r\nPINGX\n"] {
-        assert_eq!(error_of(line_break), "Protocol error: invalid CRLF in request");
+        assert_eq!(parse_error(line_break), "Protocol error: invalid CRLF in request");
     }
-    assert_eq!(error_of("*1\r\n$-1\r\n"), "Protocol error: invalid bulk length");
-    assert_eq!(error_of("*1\r\n$536870913\r\n"), "Protocol error: invalid bulk length");
-    assert_eq!(error_of("SET \"x\r\n"), "Protocol error: unbalanced quotes in request");
-    assert_eq!(error_of(&"x".repeat(70_000)), "Protocol error: too big inline request");
-    assert_eq!(error_of(&format!("*{}", "1".repeat(70_000))), "Protocol error: too big mbulk count string");
+    assert_eq!(parse_error("*1\r\n$-1\r\n"), "Protocol error: invalid bulk length");
+    assert_eq!(parse_error("*1\r\n$536870913\r\n"), "Protocol error: invalid bulk length");
+    assert_eq!(parse_error("SET \"x\r\n"), "Protocol error: unbalanced quotes in request");
+    assert_eq!(parse_error(&"x".repeat(70_000)), "Protocol error: too big inline request");
     assert_eq!(
-        error_of(&format!("*1\r\n${}", "1".repeat(70_000))),
+        parse_error(&format!("*{}", "1".repeat(70_000))),
+        "Protocol error: too big mbulk count string"
+    );
+    assert_eq!(
+        parse_error(&format!("*1\r\n${}", "1".repeat(70_000))),
         "Protocol error: too big bulk count string"
     );
 }
@@ -123,18 +126,24 @@ fn incomplete_input_is_not_an_error() {
     for stream in ["*1\r\n:1", "*1\r\n:1\r", "*abc\r", "*1\r\n$4\r\nPINGX", "a\0b\r\nPING\r\n"] {
         assert_eq!(parse(stream.as_bytes(), &[usize::MAX]), (vec![], None), "{stream:?}");
     }
-    assert_eq!(error_of(&("\0".repeat(70_000) + "\n")), "Protocol error: too big inline request");
+    assert_eq!(parse_error(&("\0".repeat(70_000) + "\n")), "Protocol error: too big inline request");
 }
 
 #[test]
 fn request_limits_are_enforced() {
     let limits = RequestLimits { bulk_bytes_max: 100, ..RequestLimits::default() };
-    assert_eq!(error_within("*99\r\n$100\r\n", &limits), "");
-    assert_eq!(error_within("*1\r\n$101\r\n", &limits), "Protocol error: invalid bulk length");
+    assert_eq!(parse_error_with_limits("*99\r\n$100\r\n", &limits), "");
+    assert_eq!(parse_error_with_limits("*1\r\n$101\r\n", &limits), "Protocol error: invalid bulk length");
     let limits = RequestLimits { unauthenticated: true, ..RequestLimits::default() };
-    assert_eq!(error_within("*10\r\n$16384\r\n", &limits), "");
-    assert_eq!(error_within("*11\r\n", &limits), "Protocol error: unauthenticated multibulk length");
-    assert_eq!(error_within("*1\r\n$16385\r\n", &limits), "Protocol error: unauthenticated bulk length");
+    assert_eq!(parse_error_with_limits("*10\r\n$16384\r\n", &limits), "");
+    assert_eq!(
+        parse_error_with_limits("*11\r\n", &limits),
+        "Protocol error: unauthenticated multibulk length"
+    );
+    assert_eq!(
+        parse_error_with_limits("*1\r\n$16385\r\n", &limits),
+        "Protocol error: unauthenticated bulk length"
+    );
 }
 
 #[test]
@@ -145,7 +154,7 @@ fn empty_arrays_and_lines_are_empty_commands() {
 }
 
 #[test]
-fn declared_length_alone_reserves_little_memory() {
+fn declared_length_reserves_little_memory_before_data_arrives() {
     let mut parser = Parser::default();
     parser.advance(b"*2000000000\r\n$536870912\r\nabc", &RequestLimits::default()).unwrap();
     assert!(parser.memory_bytes() <= 2 << 20, "{} bytes", parser.memory_bytes());
@@ -170,12 +179,12 @@ fn oversized_command_is_truncated() {
     let beginning = command(&many[..63]);
     let expected = vec![command(&[40_000, 59_900]), command(&[5, 0, 0, 0]), ping.clone(), beginning, ping];
     for cuts in [[usize::MAX, 1], [7, 50_000], [40_000, 1_000], [1, 1]] {
-        assert_eq!(parse_within(&stream, &cuts, &limits), (expected.clone(), None));
+        assert_eq!(parse_with_limits(&stream, &cuts, &limits), (expected.clone(), None));
     }
     let mut wrong = encode(&[command(&[100_000])]);
     wrong.truncate(wrong.len() - 2);
     wrong.extend_from_slice(b"xx");
-    assert_eq!(parse_within(&wrong, &[999], &limits), (vec![], Some(INVALID_CRLF)));
+    assert_eq!(parse_with_limits(&wrong, &[999], &limits), (vec![], Some(INVALID_CRLF_ERROR)));
 }
 
 #[test]

@@ -26,9 +26,9 @@ impl Server {
             (true, false) => self.enable_aof(keyspace),
             (false, true) => {
                 abort_rewrite(keyspace, self);
-                self.aof.end(&self.stream.log, self.replication_info(keyspace));
+                self.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
                 self.replication.release_aof_waits();
-                self.update_stream(keyspace);
+                self.update_stream_enabled(keyspace);
                 Ok(())
             }
             _ => Ok(()),
@@ -40,7 +40,7 @@ impl Server {
         // since.
         abort_rewrite(keyspace, self);
         let directory = Directory::open_unchecked(aof_paths(&self.config));
-        self.skip_streamless_changes(keyspace);
+        self.skip_unreplicated_changes(keyspace);
         let (fsync, offset) = (self.config.aof.fsync, self.stream.log.end());
         let locked = self.file_locks.lock_aof(&self.config).map_err(io::Error::other);
         let started = locked.and_then(|()| self.aof.start(directory, true, fsync, offset));
@@ -50,7 +50,7 @@ impl Server {
             let reason = "Unable to turn on AOF. Check server logs.".into();
             return Err(ConfigError::Invalid { name: "appendonly", reason });
         }
-        self.update_stream(keyspace);
+        self.update_stream_enabled(keyspace);
         self.set_aof_timestamp();
         self.aof.write_file_header(self.replication_info(keyspace), None);
         self.aof.rewrites.scheduled = true;
@@ -90,7 +90,7 @@ impl Server {
     pub fn pause_aof(&mut self, keyspace: &mut Keyspace) {
         if self.aof.is_enabled() {
             abort_rewrite(keyspace, self);
-            self.aof.end(&self.stream.log, self.replication_info(keyspace));
+            self.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::aof::{BaseFormat, Directory, Event, aof_paths};
-use crate::disk::PageCache;
+use crate::disk::PageCachePolicy;
 use crate::keyspace::Keyspace;
 use crate::log_lines;
 use crate::rdb::read::LoadOptions;
@@ -18,7 +18,7 @@ impl Core {
     pub fn rewrite_if_scheduled(&mut self) {
         let can_begin = self.server.snapshots.running.is_none() && !self.server.scripts.is_busy();
         if self.server.aof.rewrites.scheduled && can_begin {
-            begin(&mut self.keyspace, &mut self.server);
+            begin_rewrite(&mut self.keyspace, &mut self.server);
         }
     }
 
@@ -53,10 +53,10 @@ impl Core {
                 Event::Rotated(Err(error)) => {
                     log_lines::add(&format!("cannot create a new incremental append only file: {error}"));
                     // Cancelling the snapshot also fails the rewrite.
-                    snapshots::cancel(keyspace, server, Purpose::Rewrite);
+                    snapshots::cancel_snapshot(keyspace, server, Purpose::Rewrite);
                 }
                 Event::Converted(result) => {
-                    let result = result.and_then(|()| install(server, BaseFormat::Aof));
+                    let result = result.and_then(|()| install_base_file(server, BaseFormat::Aof));
                     if let Err(error) = result {
                         on_snapshot_finished(server, Err(error.to_string()));
                     }
@@ -68,20 +68,20 @@ impl Core {
     }
 }
 
-fn begin(keyspace: &mut Keyspace, server: &mut Server) {
-    let (path, folder) = match server.aof.temporary_base() {
+fn begin_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
+    let (path, folder) = match server.aof.temporary_base_path() {
         Some(path) => (path, Ok(())),
         None => {
             let directory = Directory::open_unchecked(aof_paths(&server.config));
-            (directory.temporary_base(), directory.create_folder())
+            (directory.temporary_base_path(), directory.create_directory())
         }
     };
     let place = server.replication_info(keyspace);
     server.aof.rotate(&server.stream.log, place, server.stream_db());
     server.aof.rewrites.begin(server.now);
-    if let Err(error) = folder
-        .and_then(|()| snapshots::begin_file(keyspace, server, Purpose::Rewrite, path, PageCache::Release))
-    {
+    if let Err(error) = folder.and_then(|()| {
+        snapshots::begin_file_snapshot(keyspace, server, Purpose::Rewrite, path, PageCachePolicy::Release)
+    }) {
         on_snapshot_finished(server, Err(error.to_string()));
     }
 }
@@ -90,7 +90,7 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server) {
 pub fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
     let started = result.and_then(|()| {
         let next = if server.config.aof.use_rdb_preamble {
-            install(server, BaseFormat::Rdb)
+            install_base_file(server, BaseFormat::Rdb)
         } else {
             convert_base_to_commands(server)
         };
@@ -102,13 +102,13 @@ pub fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
     }
 }
 
-fn install(server: &mut Server, format: BaseFormat) -> io::Result<()> {
-    server.aof.install(format, || Directory::open_unchecked(aof_paths(&server.config)))
+fn install_base_file(server: &mut Server, format: BaseFormat) -> io::Result<()> {
+    server.aof.install_base(format, || Directory::open_unchecked(aof_paths(&server.config)))
 }
 
 fn convert_base_to_commands(server: &mut Server) -> io::Result<()> {
-    let fresh = || Directory::open_unchecked(aof_paths(&server.config)).temporary_base();
-    let path = server.aof.temporary_base().unwrap_or_else(fresh);
+    let fresh = || Directory::open_unchecked(aof_paths(&server.config)).temporary_base_path();
+    let path = server.aof.temporary_base_path().unwrap_or_else(fresh);
     // The snapshot is a point-in-time view, so keep the keys that have expired since.
     let options = LoadOptions::from_config(&server.config, i64::MIN);
     server.aof.convert_to_commands(path, options, server.config.databases as usize)
@@ -130,7 +130,7 @@ fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
 
 /// Aborts a running rewrite because the AOF is being stopped or restarted.
 pub fn abort_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
-    snapshots::cancel(keyspace, server, Purpose::Rewrite);
+    snapshots::cancel_snapshot(keyspace, server, Purpose::Rewrite);
     server.aof.cancel_task();
     server.aof.rewrites.cancel();
 }

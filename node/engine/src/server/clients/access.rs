@@ -9,7 +9,7 @@ use crate::server::Server;
 
 impl Server {
     /// Returns the context needed to parse ACL rules.
-    pub fn acl_basis(&self) -> RuleContext {
+    pub fn acl_rule_context(&self) -> RuleContext {
         RuleContext { commands: self.commands, all_channels: self.config.acl_all_channels }
     }
 
@@ -36,7 +36,7 @@ impl Server {
         };
         self.access.log_denial(
             entry,
-            &ClientInfo::running(session, spec, args, reply),
+            &ClientInfo::for_running_client(session, spec, args, reply),
             self.now,
             &self.config,
         );

@@ -1,7 +1,7 @@
 //! Unblocks clients on request (CLIENT UNBLOCK) or on disconnect.
 
 use crate::changes::UnblockReason;
-use crate::clients::{Client, Waiting};
+use crate::clients::{Client, WaitReason};
 use crate::server::Server;
 
 impl Server {
@@ -11,7 +11,7 @@ impl Server {
             return self.replication.release_wait(&self.clients, id, release);
         };
         let Some(client) = self.clients.get_mut(key) else { return false };
-        if client.session.waiting != Waiting::Keys {
+        if client.session.waiting != WaitReason::Keys {
             return false;
         }
         let is_blocked = client
@@ -20,7 +20,7 @@ impl Server {
             .as_mut()
             .is_some_and(|blocked| !std::mem::replace(&mut blocked.released, true));
         if is_blocked {
-            self.blocking.release(key, release);
+            self.blocking.schedule_unblock(key, release);
         }
         is_blocked
     }
@@ -29,6 +29,6 @@ impl Server {
     pub fn cancel_wait(&mut self, client: &mut Client) {
         self.replication.waits.remove(client.key);
         self.blocking.unblock(&mut self.changes, &mut client.session);
-        client.session.waiting = Waiting::No;
+        client.session.waiting = WaitReason::No;
     }
 }

@@ -10,7 +10,7 @@ mod tests;
 use crate::clients::{DeferredReply, Durability, ReleaseCondition, Session, UnconfirmedWrites};
 use crate::command_table::{BeginSearch, CommandSpec, FirstKey, Flags, for_each_key};
 use crate::config::Consistency;
-use crate::replication::{ChangeOffsets, NOT_APPENDED};
+use crate::replication::{ChangeOffsets, UNASSIGNED_OFFSET};
 use crate::resp::Args;
 use crate::resp::memcached_binary::RequestId;
 use crate::server::Server;
@@ -21,7 +21,7 @@ const DEADLINE_STEP_US: u64 = 1_000;
 
 /// A command that has been executed.
 #[derive(Clone, Copy)]
-pub struct Executed<'a> {
+pub struct ExecutedCommand<'a> {
     pub spec: &'a CommandSpec,
     pub args: Args<'a>,
     pub first_key: Option<FirstKey>,
@@ -41,8 +41,8 @@ impl Server {
     ) {
         let offset = std::mem::take(&mut session.revealed_offset);
         let durability = self.durability_of(session);
-        if offset == NOT_APPENDED && (durability.replicas == 0 || reply.is_none()) {
-            session.unconfirmed_writes.add();
+        if offset == UNASSIGNED_OFFSET && (durability.replicas == 0 || reply.is_none()) {
+            session.unconfirmed_writes.record_write();
         }
         if let Some(reply) = reply.filter(|_| offset > 0 && !durability.is_none()) {
             self.defer_until_confirmed(session, reply, request, offset, durability);
@@ -58,7 +58,7 @@ impl Server {
         offset: u64,
         durability: Durability,
     ) {
-        let is_write = offset == NOT_APPENDED;
+        let is_write = offset == UNASSIGNED_OFFSET;
         let offset = offset.min(self.stream.log.end());
         if !is_write && self.is_confirmed(offset, durability) {
             return;
@@ -75,13 +75,13 @@ impl Server {
             is_one_reply: session.partial_reply.is_none() && session.listing.is_none(),
             request,
         };
-        self.push_deferred(session, mark);
+        self.push_deferred_reply(session, mark);
         self.replication.acknowledgement_wanted |= durability.replicas > 0;
     }
 
     /// Keeps the dependencies of a request that has to wait, for the reply that it gets later.
     #[cold]
-    pub fn postpone_reply(&self, session: &mut Session) {
+    pub fn retain_reply_dependencies(&self, session: &mut Session) {
         if self.stream.is_between_commands() {
             session.revealed_offset = session.revealed_offset.min(self.stream.log.end());
         }
@@ -90,20 +90,20 @@ impl Server {
     /// Returns whether replies to reads wait for the changes that they reveal. Never true on a replica, which
     /// serves the data that it has.
     #[inline]
-    pub fn confirms_reads(&self) -> bool {
+    pub fn defers_read_replies(&self) -> bool {
         self.config.replication.consistency == Consistency::Acknowledged && !self.replication.is_replica()
     }
 
     /// Returns whether the replies to a client's writes wait for replicas or for an fsync.
-    pub fn defers_writes(&self, session: &Session) -> bool {
+    pub fn defers_write_replies(&self, session: &Session) -> bool {
         !self.durability_of(session).is_none()
     }
 
     /// Records which data a command has changed, and which changes its reply reveals. Call only if
-    /// [`Self::confirms_reads`].
+    /// [`Self::defers_read_replies`].
     #[inline(never)]
-    pub fn record_access(&mut self, session: &mut Session, command: Executed<'_>) {
-        let Executed { spec, args, first_key, has_written } = command;
+    pub fn record_access(&mut self, session: &mut Session, command: ExecutedCommand<'_>) {
+        let ExecutedCommand { spec, args, first_key, has_written } = command;
         if spec.flags.intersects(Flags::USES_DATA) {
             let offsets = &mut self.change_offsets;
             let mut has_keys = false;
@@ -133,7 +133,7 @@ impl Server {
     /// Records a change that no command made, such as an expiry, after it was added to the stream. `slot` is
     /// `None` if the change may affect any key.
     pub fn record_change(&mut self, slot: impl FnOnce() -> Option<SlotIndex>) {
-        if self.confirms_reads() {
+        if self.defers_read_replies() {
             self.change_offsets.record(slot());
             self.assign_change_offsets();
         }
@@ -141,16 +141,16 @@ impl Server {
 
     /// Marks data that a primary has loaded from its files as unconfirmed, because the files may contain
     /// writes that no replica has.
-    pub fn record_loaded_data(&mut self) {
-        if self.confirms_reads() && std::mem::take(&mut self.replication.is_from_files) {
+    pub fn mark_loaded_data_unconfirmed(&mut self) {
+        if self.defers_read_replies() && std::mem::take(&mut self.replication.is_from_files) {
             self.record_change(|| None);
         }
     }
 
     /// Makes the reply to the running request depend on the latest change to `slot`, or to any key if `slot`
     /// is `None`.
-    pub fn reveal(&self, session: &mut Session, slot: Option<SlotIndex>) {
-        if self.confirms_reads() {
+    pub fn add_reply_dependency(&self, session: &mut Session, slot: Option<SlotIndex>) {
+        if self.defers_read_replies() {
             session.revealed_offset = session.revealed_offset.max(self.change_offsets.latest(slot));
         }
     }
@@ -158,7 +158,7 @@ impl Server {
     #[inline]
     fn assign_change_offsets(&mut self) {
         if self.stream.is_between_commands() {
-            self.change_offsets.set_appended(self.stream.log.end());
+            self.change_offsets.assign_pending_offsets(self.stream.log.end());
         }
     }
 
@@ -196,8 +196,8 @@ impl Server {
 
     /// Invalidates all state that refers to offsets of the current history, before a full sync starts a new
     /// one at `offset`.
-    pub fn end_history(&mut self, offset: u64) {
-        self.fail_deferred(|_| true);
+    pub fn invalidate_history_offsets(&mut self, offset: u64) {
+        self.fail_deferred_replies(|_| true);
         self.reset_change_tracking();
         for client in self.clients.others_mut() {
             let session = &mut client.session;
@@ -211,7 +211,8 @@ impl Server {
     /// Returns the durability required by the settings.
     #[inline]
     pub(super) fn configured_durability(&self) -> Durability {
-        let replicas = if self.confirms_reads() { self.config.replication.ack_replicas as u8 } else { 0 };
+        let replicas =
+            if self.defers_read_replies() { self.config.replication.ack_replicas as u8 } else { 0 };
         Durability { replicas, on_disk: self.aof.defers_replies() }
     }
 

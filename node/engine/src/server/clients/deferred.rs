@@ -82,7 +82,7 @@ impl Client {
             expired += 1;
             let cause = match mark.condition {
                 ReleaseCondition::Durable(Durability { replicas: wanted, .. }) => {
-                    let acknowledged_count = reached.replicas_at(mark.offset);
+                    let acknowledged_count = reached.replicas_acked_count(mark.offset);
                     Some(format!(
                         "is confirmed by {acknowledged_count} of {wanted} replicas within {timeout_ms} ms"
                     ))
@@ -99,7 +99,7 @@ impl Client {
             if let Some(cause) = cause {
                 let mut error = Reply::for_request(self.reply.protocol, mark.request);
                 error.error(&if mark.is_write {
-                    self.session.unconfirmed_writes.add();
+                    self.session.unconfirmed_writes.record_write();
                     format!("NOACK the write {cause}; it may still happen")
                 } else {
                     format!("NOACK the reply depends on a write that {cause}; try again")
@@ -146,14 +146,14 @@ impl Server {
     fn reached_offsets(&mut self) -> ReachedOffsets {
         let acknowledged = self.replication.in_sync_offsets(&self.clients);
         let (on_disk, confirmed_subscriptions) =
-            (self.aof.durable_offset(), self.pubsub.announcements.acknowledged());
+            (self.aof.durable_offset(), self.pubsub.announcements.acked_sequence());
         let reached = ReachedOffsets::new(acknowledged, on_disk, confirmed_subscriptions)
-            .with_saved(self.saves.ended_count);
-        if self.confirms_reads() {
+            .with_last_save_seq(self.saves.ended_count);
+        if self.defers_read_replies() {
             let durability = self.configured_durability();
             let (before, confirmed_durability) = self.deferred_clients.confirmed;
             let before = if confirmed_durability.replicas >= durability.replicas { before } else { 0 };
-            let now = reached.durable(durability).unwrap_or(0).min(self.stream.log.end());
+            let now = reached.durable_offset(durability).unwrap_or(0).min(self.stream.log.end());
             self.deferred_clients.confirmed = (before.max(now), durability);
         }
         reached
@@ -161,12 +161,12 @@ impl Server {
 
     /// Fails the deferred replies whose durability `is_unreachable`, unless they are already confirmed. Their
     /// errors are sent in order, as for a timeout.
-    pub fn fail_deferred(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
+    pub fn fail_deferred_replies(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
         let (reached, now_us) = (self.reached_offsets(), self.now.monotonic_us);
         for key in &self.deferred_clients.clients {
             let Some(client) = self.clients.get_mut(*key) else { continue };
             if client.session.deferred.release(&reached) {
-                self.clients.touch(*key);
+                self.clients.schedule_processing(*key);
             }
             let Some(client) = self.clients.get_mut(*key) else { continue };
             for mark in &mut client.session.deferred.marks {
@@ -182,12 +182,12 @@ impl Server {
     /// Defers the client's output after the first `from_bytes` pending bytes until all other nodes know this
     /// node's subscriptions. The subscriber then receives everything published after the confirmation.
     pub fn defer_subscribe_reply(&mut self, session: &mut Session, from_bytes: usize) {
-        let Some(offset) = self.pubsub.announcements.unacknowledged() else { return };
+        let Some(offset) = self.pubsub.announcements.unacked_sequence() else { return };
         let start = session.bytes_out + from_bytes as u64;
         let deadline_us = self.now.monotonic_us + SUBSCRIPTION_TIMEOUT_US;
-        self.push_deferred(
+        self.push_deferred_reply(
             session,
-            DeferredReply::delay(start, offset, ReleaseCondition::Announced, deadline_us),
+            DeferredReply::with_deadline(start, offset, ReleaseCondition::Announced, deadline_us),
         );
     }
 
@@ -196,13 +196,13 @@ impl Server {
     pub fn defer_until_saved(&mut self, session: &mut Session, from_bytes: usize) {
         let (start, offset) = (session.bytes_out + from_bytes as u64, self.saves.count + 1);
         let deadline_us = self.now.monotonic_us + SAVE_TIMEOUT_US;
-        self.push_deferred(
+        self.push_deferred_reply(
             session,
-            DeferredReply::delay(start, offset, ReleaseCondition::Saved, deadline_us),
+            DeferredReply::with_deadline(start, offset, ReleaseCondition::Saved, deadline_us),
         );
     }
 
-    pub(super) fn push_deferred(&mut self, session: &mut Session, mark: DeferredReply) {
+    pub(super) fn push_deferred_reply(&mut self, session: &mut Session, mark: DeferredReply) {
         session.deferred.push(mark);
         if !session.deferred.listed {
             session.deferred.listed = true;
@@ -212,17 +212,17 @@ impl Server {
     }
 
     /// Releases the confirmed replies and handles those that have timed out.
-    pub fn release_deferred(&mut self) {
+    pub fn release_deferred_replies(&mut self) {
         // An acknowledgement also confirms changes that no reply waits for yet, such as expiries.
         if self.deferred_clients.clients.is_empty()
-            && !(self.replication.acks_changed && self.confirms_reads())
+            && !(self.replication.acks_changed && self.defers_read_replies())
         {
             return;
         }
         let now_us = self.now.monotonic_us;
         let is_due = self.deferred_clients.next_deadline_us.is_some_and(|next_us| next_us <= now_us);
         let (on_disk, confirmed_subscriptions, finished_saves) =
-            (self.aof.durable_offset(), self.pubsub.announcements.acknowledged(), self.saves.ended_count);
+            (self.aof.durable_offset(), self.pubsub.announcements.acked_sequence(), self.saves.ended_count);
         let before = &self.deferred_clients;
         let is_same = (on_disk, confirmed_subscriptions, finished_saves)
             == (before.durable_offset, before.confirmed_subscriptions, before.finished_saves);
@@ -258,7 +258,7 @@ impl Server {
                 self.deferred_clients.lower_deadline(next_us);
             }
             if changed {
-                self.clients.touch(key);
+                self.clients.schedule_processing(key);
             }
         }
     }

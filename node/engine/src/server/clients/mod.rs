@@ -14,6 +14,6 @@ mod stalled;
 mod tracking;
 mod transactions;
 
-pub use confirmation::Executed;
+pub use confirmation::ExecutedCommand;
 pub use deferred::DeferredClients;
 pub use permission::{AclRequest, needs_replication_check};

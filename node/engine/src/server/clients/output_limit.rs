@@ -18,7 +18,7 @@ impl Server {
         if client.is_over_output_limit(&self.config, now_us) {
             self.kill_for_output_limit(key);
         } else {
-            self.clients.touch(key);
+            self.clients.schedule_processing(key);
         }
     }
 
@@ -51,7 +51,7 @@ impl Server {
     /// partial resync would exceed the limit again.
     pub fn record_output_limit_disconnect(&mut self, client: &Client) {
         self.stats.output_buffer_limit_disconnections += 1;
-        if let Some(link) = client.session.replica.as_deref().filter(|link| link.reads_log()) {
+        if let Some(link) = client.session.replica.as_deref().filter(|link| link.needs_log_retention()) {
             self.stream.log.forbid_resume_through(link.position);
         }
     }
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn soft_limit_may_be_exceeded_for_its_grace_period() {
         let mut node = Node::standalone();
-        let _sockets = node.connect_others(1);
+        let _sockets = node.connect_extra_clients(1);
         let server = &mut node.core.server;
         server.config.output_limits = server.config.output_limits.updated_from("normal 0 10 5").unwrap();
         let key = server.clients.keys()[0];
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn dropping_below_the_soft_limit_resets_its_timer() {
         let mut node = Node::standalone();
-        let _sockets = node.connect_others(1);
+        let _sockets = node.connect_extra_clients(1);
         let server = &mut node.core.server;
         server.config.output_limits = server.config.output_limits.updated_from("normal 0 10 5").unwrap();
         let config = &server.config;
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn unauthenticated_client_has_a_small_output_limit() {
         let mut node = Node::standalone();
-        let _sockets = node.connect_others(1);
+        let _sockets = node.connect_extra_clients(1);
         let server = &mut node.core.server;
         let config = &server.config;
         let client = server.clients.others_mut().next().unwrap();

@@ -16,8 +16,8 @@ impl Server {
         let is_fenced = writes
             || (self.config.replication.consistency == Consistency::Acknowledged
                 && flags.intersects(Flags::USES_DATA));
-        (writes && !self.pauses.writes.difference(WritePause::SLOTS).is_empty())
-            || (is_fenced && self.pauses.writes.contains(WritePause::HANDOVER))
+        (writes && !self.pauses.writes.difference(WritePause::SLOT_MIGRATION).is_empty())
+            || (is_fenced && self.pauses.writes.contains(WritePause::SWITCHOVER))
             || (is_fenced && self.pauses.are_slots_paused() && self.may_use_paused_slot(flags, slot))
             || client.is_some_and(|pause| writes || pause.all)
     }

@@ -2,24 +2,29 @@
 
 use std::sync::Arc;
 
-use crate::clients::{ClientKey, SessionFlags, Topic};
+use crate::clients::{ClientKey, SessionFlags, SubscriptionKind};
 use crate::resp::Push;
 use crate::server::Server;
 use crate::slot::key_slot;
 
 impl Server {
     /// Unsubscribes clients from shard channels whose slots have moved to another shard, and notifies them.
-    pub fn unsubscribe_lost_shards(&mut self) {
+    pub fn unsubscribe_moved_channels(&mut self) {
         let lost = |name: &&Arc<[u8]>| !self.topology.is_owned_by_shard(key_slot(name));
-        let lost: Vec<Arc<[u8]>> = self.pubsub.names(Topic::Shard).filter(lost).cloned().collect();
+        let lost: Vec<Arc<[u8]>> = self.pubsub.names(SubscriptionKind::Shard).filter(lost).cloned().collect();
         for name in lost {
-            let clients: Vec<ClientKey> =
-                self.pubsub.subscribers(Topic::Shard, &name).into_iter().flatten().copied().collect();
+            let clients: Vec<ClientKey> = self
+                .pubsub
+                .subscribers(SubscriptionKind::Shard, &name)
+                .into_iter()
+                .flatten()
+                .copied()
+                .collect();
             for key in clients {
                 let Some(mut client) = self.clients.take(key) else { continue };
-                self.pubsub.unsubscribe(&mut client.session, Topic::Shard, &name);
-                let count = client.session.subscriptions_len(Topic::Shard);
-                let kind = Topic::Shard.confirmation_types().1;
+                self.pubsub.unsubscribe(&mut client.session, SubscriptionKind::Shard, &name);
+                let count = client.session.subscriptions_len(SubscriptionKind::Shard);
+                let kind = SubscriptionKind::Shard.confirmation_types().1;
                 let push = Push::subscription(kind, Some(&name), count, client.reply.protocol);
                 self.clients.put(client);
                 self.send_push(key, &push);
@@ -34,12 +39,12 @@ impl Server {
             return 0;
         }
         let mut count = 0;
-        if let Some(clients) = self.pubsub.subscribers(Topic::Channel, channel) {
+        if let Some(clients) = self.pubsub.subscribers(SubscriptionKind::Channel, channel) {
             let push = Push::from_bulks(&[b"message", channel, message]);
             let clients: Vec<ClientKey> = clients.iter().copied().collect();
             count += self.send_to_all(&clients, &push);
         }
-        for (pattern, clients) in self.pubsub.matching(channel) {
+        for (pattern, clients) in self.pubsub.matching_patterns(channel) {
             let push = Push::from_bulks(&[b"pmessage", &pattern, channel, message]);
             count += self.send_to_all(&clients, &push);
         }
@@ -50,16 +55,16 @@ impl Server {
     /// to the replicas' subscribers.
     pub fn publish_and_replicate(&mut self, channel: &[u8], message: &[u8]) {
         self.publish(channel, message);
-        if self.stream.are_messages_wanted() && !self.identity.cluster && !self.replication.is_replica() {
-            self.stream.begin();
+        if self.stream.replicates_pubsub() && !self.identity.cluster && !self.replication.is_replica() {
+            self.stream.begin_command();
             self.stream.add(0, [b"PUBLISH", channel, message].into_iter());
-            self.stream.end();
+            self.stream.end_command();
         }
     }
 
     /// Sends a message to the subscribers of a shard channel. Returns the number of receivers.
     pub fn publish_in_shard(&mut self, channel: &[u8], message: &[u8]) -> usize {
-        let Some(clients) = self.pubsub.subscribers(Topic::Shard, channel) else { return 0 };
+        let Some(clients) = self.pubsub.subscribers(SubscriptionKind::Shard, channel) else { return 0 };
         let push = Push::from_bulks(&[b"smessage", channel, message]);
         let clients: Vec<ClientKey> = clients.iter().copied().collect();
         self.send_to_all(&clients, &push)
@@ -87,12 +92,12 @@ impl Server {
         if client.is_over_output_limit(&self.config, now_us) {
             self.kill_for_output_limit(key);
         } else {
-            self.clients.touch(key);
+            self.clients.schedule_processing(key);
         }
     }
 
     /// Delivers the pushes that were queued while their clients were checked out of the client table.
-    pub fn deliver_all_pending(&mut self) {
+    pub fn deliver_pending_pushes(&mut self) {
         for (key, push) in self.pubsub.take_pending() {
             // A client that is still missing from the table has been closed.
             if self.clients.get_mut(key).is_some() {

@@ -1,11 +1,11 @@
 //! Disconnects clients that hold buffers without making progress (`client-stall-timeout`).
 
-use crate::clients::{Client, SessionFlags, Waiting};
+use crate::clients::{Client, SessionFlags, WaitReason};
 use crate::log_lines;
 use crate::server::Server;
 
 /// Stalled clients may together hold `maxmemory` divided by this.
-const BUDGET_DIVISOR: u64 = 4;
+const MAXMEMORY_BUDGET_DIVISOR: u64 = 4;
 
 impl Server {
     /// Disconnects the largest stalled clients until the remaining ones fit into their budget.
@@ -23,7 +23,7 @@ impl Server {
             .map(|client| (client.memory_bytes() as u64, client.key))
             .collect();
         let mut total_bytes: u64 = stalled.iter().map(|(bytes, _)| bytes).sum();
-        let budget_bytes = self.config.maxmemory / BUDGET_DIVISOR;
+        let budget_bytes = self.config.maxmemory / MAXMEMORY_BUDGET_DIVISOR;
         if total_bytes <= budget_bytes {
             return;
         }
@@ -50,5 +50,5 @@ impl Server {
 fn is_waiting_on_client(client: &Client) -> bool {
     let has_partial_request = client.input_bytes() + client.parser.received_bytes() > 0
         || client.session.flags.contains(SessionFlags::MULTI);
-    client.sendable_bytes() > 0 || (client.session.waiting == Waiting::No && has_partial_request)
+    client.sendable_bytes() > 0 || (client.session.waiting == WaitReason::No && has_partial_request)
 }

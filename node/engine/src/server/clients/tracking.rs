@@ -34,7 +34,7 @@ impl Server {
     /// Invalidates random keys while the tracking table exceeds `tracking-table-max-keys`.
     pub fn limit_tracked_keys(&mut self) {
         let max = usize::try_from(self.config.tracking_table_max_keys).unwrap_or(usize::MAX);
-        let count = self.tracking.keys_len();
+        let count = self.tracking.key_count();
         if max == 0 || count <= max {
             return;
         }
@@ -64,12 +64,12 @@ impl Server {
     #[inline]
     pub fn broadcast_invalidations(&mut self) {
         if self.tracking.prefixes.has_pending {
-            self.broadcast_all();
+            self.send_prefix_invalidations();
         }
     }
 
     #[cold]
-    fn broadcast_all(&mut self) {
+    fn send_prefix_invalidations(&mut self) {
         for PrefixInvalidation { clients, changed } in self.tracking.prefixes.take_pending() {
             let mut all = InvalidationMessage::new(Some(changed.keys().map(|key| &**key).collect()));
             for id in clients {
@@ -112,7 +112,7 @@ impl Server {
     }
 
     fn invalidate_tracked(&mut self, key: &HashedKey<'_>) {
-        let author = self.tracking.writer();
+        let author = self.tracking.running_client_id();
         if let Some(readers) = self.tracking.invalidate(key) {
             self.invalidate_for_readers(key.bytes, &readers, author);
         }
@@ -127,7 +127,7 @@ impl Server {
     ) {
         match self.tracking.recipient(&mut self.clients, id, author) {
             Recipient::Skip => {}
-            Recipient::Client(client, protocol) => self.send_push(client, message.push(protocol)),
+            Recipient::Client(client, protocol) => self.send_push(client, message.encoded_for(protocol)),
             Recipient::BrokenRedirect { target_id, client } => {
                 self.send_push(client, &Push::broken_redirection(target_id));
             }

@@ -33,14 +33,14 @@ impl Server {
 
     /// Removes all watches of a transaction.
     pub fn unwatch(&mut self, transaction: &mut Transaction) {
-        self.unwatch_some(transaction, usize::MAX);
+        self.unwatch_batch(transaction, usize::MAX);
     }
 
     /// Removes up to `count_max` watches of a transaction, and returns how many were removed.
-    pub fn unwatch_some(&mut self, transaction: &mut Transaction, count_max: usize) -> usize {
+    pub fn unwatch_batch(&mut self, transaction: &mut Transaction, count_max: usize) -> usize {
         let mut count = 0;
         while count < count_max
-            && let Some(watch) = transaction.unwatch()
+            && let Some(watch) = transaction.pop_watch()
         {
             count += 1;
             self.watches.remove(&watch);

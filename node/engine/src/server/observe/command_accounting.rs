@@ -1,6 +1,6 @@
 //! Updates statistics and logs after a command has run.
 
-use crate::clients::{Session, Waiting};
+use crate::clients::{Session, WaitReason};
 use crate::clock::ticks_to_us;
 use crate::command_table::{CommandSpec, Flags};
 use crate::observe::{LatencyEvent, LogKind};
@@ -25,7 +25,7 @@ pub struct FinishedCommand<'a> {
 
 /// Updates the statistics for a command, and logs it if it exceeds a threshold.
 #[inline(always)]
-pub fn command_finished(server: &mut Server, session: &mut Session, command: &FinishedCommand<'_>) {
+pub fn on_command_finished(server: &mut Server, session: &mut Session, command: &FinishedCommand<'_>) {
     session.last_command = Some(command.spec);
     session.commands_total += 1;
     server.stats.commands_processed += 1;
@@ -36,7 +36,7 @@ pub fn command_finished(server: &mut Server, session: &mut Session, command: &Fi
     if us >= TIME_REFRESH_THRESHOLD_US {
         server.is_time_stale = true;
     }
-    if let Waiting::Until(until_us) = session.waiting {
+    if let WaitReason::Until(until_us) = session.waiting {
         // Count the time for which the client sleeps as execution time.
         us += until_us.saturating_sub(server.now.monotonic_us) as f64;
     }
@@ -88,7 +88,7 @@ mod tests {
     use crate::observe::LogKind;
     use crate::testing::Node;
 
-    fn logged(node: &Node, kind: LogKind) -> Vec<String> {
+    fn log_entries(node: &Node, kind: LogKind) -> Vec<String> {
         let entries = node.core.server.command_logs.get(kind).entries();
         entries.map(|entry| String::from_utf8(entry.args.join(&b' ')).unwrap()).collect()
     }
@@ -100,12 +100,12 @@ mod tests {
         node.run("SET k 1");
         node.run("CLIENT SETNAME me");
         node.run("GET k");
-        assert_eq!(logged(&node, LogKind::Slow), ["GET k", "CLIENT SETNAME me"]);
+        assert_eq!(log_entries(&node, LogKind::Slow), ["GET k", "CLIENT SETNAME me"]);
         let newest = node.core.server.command_logs.get(LogKind::Slow).entries().next().unwrap().clone();
         assert_eq!((newest.id, newest.client_name), (3, b"me".to_vec()));
         node.run("CONFIG SET slowlog-log-slower-than -1");
         node.run("GET k");
-        assert_eq!(logged(&node, LogKind::Slow), ["GET k", "CLIENT SETNAME me"]);
+        assert_eq!(log_entries(&node, LogKind::Slow), ["GET k", "CLIENT SETNAME me"]);
     }
 
     #[test]
@@ -117,8 +117,8 @@ mod tests {
         node.run("GET k");
         node.run("SET k 1");
         let settings = "CONFIG SET commandlog-reply-larger-than 14 commandlog-request-larger-than 34";
-        assert_eq!(logged(&node, LogKind::LargeRequest), ["SET k 12345678", settings]);
-        assert_eq!(logged(&node, LogKind::LargeReply), ["GET k"]);
+        assert_eq!(log_entries(&node, LogKind::LargeRequest), ["SET k 12345678", settings]);
+        assert_eq!(log_entries(&node, LogKind::LargeReply), ["GET k"]);
         let request = node.core.server.command_logs.get(LogKind::LargeRequest).entries().next().unwrap();
         assert_eq!(request.value, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$8\r\n12345678\r\n".len() as u64);
     }
@@ -130,7 +130,7 @@ mod tests {
         node.run(&format!("SET k {}", "a".repeat(151)));
         node.run(&format!("EXISTS {}", "k ".repeat(40).trim_end()));
         node.run("AUTH user secret");
-        let logged = logged(&node, LogKind::Slow);
+        let logged = log_entries(&node, LogKind::Slow);
         assert_eq!(logged[0], "AUTH (redacted) (redacted)");
         assert_eq!(logged[1], format!("EXISTS {}... (10 more arguments)", "k ".repeat(30)));
         assert_eq!(logged[2], format!("SET k {}... (23 more bytes)", "a".repeat(128)));

@@ -7,7 +7,7 @@ use crate::server::Server;
 
 /// Memory usage by category, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct MemoryUse {
+pub struct MemoryUsage {
     /// Memory allocated by the engine, including client buffers as in Redis. This is the basis for the
     /// `maxmemory` check.
     pub used: u64,
@@ -28,7 +28,7 @@ pub struct MemoryUse {
     pub resident: u64,
 }
 
-impl MemoryUse {
+impl MemoryUsage {
     /// Measures the current usage. Makes system calls, so it is too slow to call for every command.
     pub fn read(keyspace: &Keyspace, server: &Server) -> Self {
         let used = keyspace.used_bytes();

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::MemoryUse;
+use super::MemoryUsage;
 use crate::config::format_memory;
 use crate::keyspace::Keyspace;
 use crate::memory::heap_bytes;
@@ -14,10 +14,10 @@ const PEAK_RATIO_MAX: f64 = 1.5;
 const ACTIVE_RATIO_MAX: f64 = 1.4;
 const CLIENT_BYTES_MAX: u64 = 200 << 10;
 /// Above this fraction of `maxmemory`, eviction is imminent.
-const LIMIT_SHARE_MAX: f64 = 0.95;
+const MAXMEMORY_FRACTION_MAX: f64 = 0.95;
 
 /// Builds the MEMORY DOCTOR report.
-pub fn advice(memory: &MemoryUse, server: &Server) -> String {
+pub fn doctor_report(memory: &MemoryUsage, server: &Server) -> String {
     if memory.dataset() < DATASET_BYTES_MIN {
         return "This node holds too little data for a meaningful memory analysis.\n".to_owned();
     }
@@ -50,7 +50,7 @@ pub fn advice(memory: &MemoryUse, server: &Server) -> String {
         );
     }
     let limit = server.config.maxmemory;
-    if limit > 0 && ratio(memory.used, limit) > LIMIT_SHARE_MAX {
+    if limit > 0 && ratio(memory.used, limit) > MAXMEMORY_FRACTION_MAX {
         let _ = writeln!(
             text,
             "- Memory usage is close to the limit: {} of {} (maxmemory), with the policy {}.",
@@ -63,7 +63,7 @@ pub fn advice(memory: &MemoryUse, server: &Server) -> String {
 }
 
 /// Builds the MEMORY MALLOC-STATS report.
-pub fn allocator(keyspace: &Keyspace) -> String {
+pub fn malloc_stats_report(keyspace: &Keyspace) -> String {
     let mut text = String::new();
     for (label, bytes) in [
         ("slabs: allocated blocks", keyspace.slab_bytes()),
@@ -83,13 +83,13 @@ mod tests {
     #[test]
     fn doctor_reports_only_actual_problems() {
         let mut node = Node::standalone();
-        let mut memory = MemoryUse { used: 1 << 20, ..MemoryUse::default() };
-        assert!(advice(&memory, &node.core.server).contains("too little data"));
-        memory = MemoryUse { used: 100 << 20, peak: 101 << 20, active: 105 << 20, ..memory };
-        assert!(advice(&memory, &node.core.server).contains("No memory problems"));
-        memory = MemoryUse { peak: 200 << 20, active: 150 << 20, clients: 1 << 20, ..memory };
+        let mut memory = MemoryUsage { used: 1 << 20, ..MemoryUsage::default() };
+        assert!(doctor_report(&memory, &node.core.server).contains("too little data"));
+        memory = MemoryUsage { used: 100 << 20, peak: 101 << 20, active: 105 << 20, ..memory };
+        assert!(doctor_report(&memory, &node.core.server).contains("No memory problems"));
+        memory = MemoryUsage { peak: 200 << 20, active: 150 << 20, clients: 1 << 20, ..memory };
         node.core.server.config.maxmemory = 102 << 20;
-        let text = advice(&memory, &node.core.server);
+        let text = doctor_report(&memory, &node.core.server);
         assert_eq!(text.lines().count(), 4, "{text}");
     }
 }

@@ -6,6 +6,6 @@ mod memory;
 pub mod memory_report;
 mod monitor;
 
-pub use command_accounting::{FinishedCommand, command_finished};
-pub use memory::MemoryUse;
-pub use monitor::{feed_monitors, feed_monitors_before};
+pub use command_accounting::{FinishedCommand, on_command_finished};
+pub use memory::MemoryUsage;
+pub use monitor::{feed_monitors, feed_monitors_before_script};

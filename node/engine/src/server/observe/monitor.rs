@@ -12,7 +12,7 @@ use crate::server::Server;
 /// Sends a script invocation to the monitors before it runs, so that it precedes the commands that it calls.
 /// Takes the same arguments as [`feed_monitors`].
 #[cold]
-pub fn feed_monitors_before(
+pub fn feed_monitors_before_script(
     server: &mut Server,
     session: &Session,
     reply: &mut Reply,
@@ -39,7 +39,7 @@ pub fn feed_monitors(
 }
 
 fn feed(server: &mut Server, session: &Session, reply: &mut Reply, spec: &CommandSpec, args: Args<'_>) {
-    let line = line(server.now, session, spec, args);
+    let line = format_monitor_line(server.now, session, spec, args);
     if session.flags.contains(SessionFlags::MONITOR) {
         reply.raw(&line);
     }
@@ -52,22 +52,22 @@ fn feed(server: &mut Server, session: &Session, reply: &mut Reply, spec: &Comman
 
 /// Formats `+<Unix time> [<database> <address>] "<arg>"
 /// ...`. Commands run by a script have the address `lua`.
-fn line(now: Now, session: &Session, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
+fn format_monitor_line(now: Now, session: &Session, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
     let (seconds, microseconds) = (now.unix_us / 1_000_000, now.unix_us % 1_000_000);
     let mut line = Vec::with_capacity(128);
     // Writing to a Vec can't fail.
     let address = if session.is_script { "lua" } else { &session.address };
     let _ = write!(line, "+{seconds}.{microseconds:06} [{} {address}]", session.db);
-    for arg in redaction::redacted(spec, args) {
+    for arg in redaction::redacted_args(spec, args) {
         line.push(b' ');
-        quote(&mut line, arg);
+        push_quoted(&mut line, arg);
     }
     line.extend_from_slice(b"\r\n");
     line
 }
 
 /// Appends an argument in quotes, escaping everything except printable ASCII.
-fn quote(out: &mut Vec<u8>, arg: &[u8]) {
+fn push_quoted(out: &mut Vec<u8>, arg: &[u8]) {
     out.push(b'"');
     for byte in arg {
         match byte {
@@ -94,7 +94,7 @@ mod tests {
     /// Returns a node whose second client is a monitor, and a function that drains the monitor's output.
     fn monitored_node() -> (Node, Vec<std::os::unix::net::UnixStream>, impl Fn(&mut Node) -> String) {
         let mut node = Node::standalone();
-        let sockets = node.connect_others(1);
+        let sockets = node.connect_extra_clients(1);
         let key = node.core.server.clients.keys()[0];
         node.core.server.monitors.push(key);
         node.core.server.clients.get_mut(key).expect("the monitor should be connected").session.flags =

@@ -6,11 +6,11 @@ use crate::slot::key_slot;
 
 impl Server {
     /// Enables or disables writing changes to the replication stream.
-    pub fn set_stream_wanted(&mut self, keyspace: &mut Keyspace, wanted: bool) {
+    pub fn set_stream_enabled(&mut self, keyspace: &mut Keyspace, wanted: bool) {
         // Dispatch the pending changes under the old setting first.
         self.dispatch_changes(keyspace);
         self.update_offset_counting(keyspace, wanted);
-        self.stream.set_wanted(wanted);
+        self.stream.set_enabled(wanted);
         self.update_effect_recording(keyspace);
     }
 
@@ -18,7 +18,7 @@ impl Server {
     /// before any later change is replicated.
     #[inline]
     pub fn replicate_effects(&mut self, keyspace: &Keyspace) {
-        if self.stream.is_wanted() && keyspace.effects.as_slice().len() > self.effects_replicated {
+        if self.stream.is_enabled() && keyspace.effects.as_slice().len() > self.effects_replicated {
             self.replicate_new_effects(keyspace.effects.as_slice());
         }
     }
@@ -26,7 +26,7 @@ impl Server {
     #[cold]
     fn replicate_new_effects(&mut self, effects: &[Effect]) {
         for effect in &effects[self.effects_replicated..] {
-            self.stream.begin();
+            self.stream.begin_command();
             match effect {
                 Effect::Expired { db, key } => {
                     self.stream.add(*db, [self.expiry_delete_command(), key].into_iter());
@@ -42,7 +42,7 @@ impl Server {
                 }
                 Effect::Missed { .. } | Effect::Created { .. } => {}
             }
-            self.stream.end();
+            self.stream.end_command();
             if let Effect::Expired { key, .. }
             | Effect::Evicted { key, .. }
             | Effect::FieldsExpired { key, .. } = effect
@@ -98,7 +98,7 @@ mod tests {
         node.enable_replication();
         node.expect_replicated(&[("SET k w", "SELECT 0; SET k w")]);
         let crate::server::Core { keyspace, server, .. } = &mut node.core;
-        server.set_stream_wanted(keyspace, false);
+        server.set_stream_enabled(keyspace, false);
         node.expect_replicated(&[("SET k v", "")]);
     }
 
@@ -125,13 +125,13 @@ mod tests {
         for line in ["SET a v PX 10", "SET b v PX 10", "HSETEX h PX 10 FIELDS 2 f 1 g 2", "SET c v PX 10"] {
             node.run(line);
         }
-        node.replicated();
+        node.take_replicated_commands();
         node.advance_ms(10);
         node.expect_replicated(&[("GET a", "UNLINK a"), ("SET d v", "SET d v")]);
         node.run("CONFIG SET lazyfree-lazy-expire no");
         node.expect_replicated(&[("APPEND b x", "MULTI; DEL b; APPEND b x; EXEC")]);
         node.core.tick();
-        let replicated = node.replicated();
+        let replicated = node.take_replicated_commands();
         assert!(["DEL c; HDEL h f g", "DEL c; HDEL h g f"].contains(&replicated.as_str()), "{replicated}");
     }
 
@@ -140,14 +140,14 @@ mod tests {
         let mut node = replicating_node();
         node.run("SET k v");
         node.run("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");
-        node.replicated();
+        node.take_replicated_commands();
         node.expect_replicated(&[("SET j v", "UNLINK k")]);
     }
 
     #[test]
     fn unblocked_commands_are_replicated_after_the_write_that_woke_them() {
         let mut host = TestServer::standalone();
-        host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
+        host.core.server.set_stream_enabled(&mut host.core.keyspace, true);
         let (mut first, mut second, mut reader, mut writer) =
             (host.connect(), host.connect(), host.connect(), host.connect());
         host.run(&mut writer, "XGROUP CREATE s g 0 MKSTREAM");
@@ -178,7 +178,7 @@ mod tests {
     fn publish_is_replicated_only_on_a_standalone_node() {
         let mut node = replicating_node();
         node.expect_replicated(&[("PUBLISH c m", "SELECT 0; PUBLISH c m"), ("SPUBLISH c m", "SPUBLISH c m")]);
-        node.core.server.stream.set_messages_wanted(false);
+        node.core.server.stream.set_replicates_pubsub(false);
         node.expect_replicated(&[("PUBLISH c m", "")]);
         let mut member = Node::cluster_member();
         member.enable_replication();
@@ -190,7 +190,7 @@ mod tests {
         let mut host = TestServer::standalone();
         let mut wire = host.connect();
         let server = &mut host.core.server;
-        server.set_stream_wanted(&mut host.core.keyspace, true);
+        server.set_stream_enabled(&mut host.core.keyspace, true);
         let large = "x".repeat(40_000);
         let expected = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$40000\r\n{large}\r\n");
         let small = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\nvw\r\n";
@@ -205,7 +205,7 @@ mod tests {
             host.run(&mut wire, "SET first 1");
             let start = host.core.server.stream.log.end();
             wire.send_bytes(sent.as_bytes());
-            host.turn();
+            host.run_until_idle();
             let bytes = host.core.server.stream.log.chunks_from(start).collect::<Vec<_>>().concat();
             assert_eq!(String::from_utf8_lossy(&bytes), replicated, "{sent}");
         }

@@ -18,7 +18,7 @@ impl Server {
             db: replication.upstream.as_ref().map(|_| self.replication.stream_db(&self.clients)),
             // A standalone node has no cluster map. It counts its starts as versions, so that its newest file
             // can be identified.
-            version: replication.version.at(self.stream.log.end()).max(u64::from(!self.is_member)),
+            version: replication.version.version_at(self.stream.log.end()).max(u64::from(!self.is_member)),
             shard: replication.data_shard.clone(),
             id: replication.history.id.clone(),
             offset: self.position_offset(keyspace) as i64,
@@ -33,10 +33,10 @@ impl Server {
     }
 
     /// Advances the stream offset past the changes that were made without a stream.
-    pub fn skip_streamless_changes(&mut self, keyspace: &Keyspace) {
+    pub fn skip_unreplicated_changes(&mut self, keyspace: &Keyspace) {
         let offset = self.position_offset(keyspace);
         if offset > self.stream.log.end() {
-            self.stream.log = Log::at(offset);
+            self.stream.log = Log::starting_at(offset);
             self.replication.notified_offset = offset;
         }
         if let Some(since) = &mut self.replication.streamless_since_changes {
@@ -49,7 +49,7 @@ impl Server {
     pub(crate) fn update_offset_counting(&mut self, keyspace: &Keyspace, wanted: bool) {
         let is_streamless = !wanted && !self.replication.is_replica();
         if is_streamless != self.replication.streamless_since_changes.is_some() {
-            self.skip_streamless_changes(keyspace);
+            self.skip_unreplicated_changes(keyspace);
             self.replication.streamless_since_changes = is_streamless.then_some(keyspace.stats.dirty);
         }
     }

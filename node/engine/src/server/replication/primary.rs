@@ -2,43 +2,43 @@
 
 use crate::clients::{ReplicaState, WritePause};
 use crate::keyspace::Keyspace;
-use crate::replication::{History, measure_unsent, new_replication_id};
+use crate::replication::{History, new_replication_id, update_unsent_bytes};
 use crate::server::Server;
 
 impl Server {
     /// Counts the replicas that are up to date and have acknowledged within `min-replicas-max-lag`.
-    pub fn good_replicas(&self) -> usize {
+    pub fn count_good_replicas(&self) -> usize {
         let lag_max_s = self.config.replication.min_replicas_max_lag as u64;
-        self.replication.good_replicas(&self.clients, lag_max_s, self.now.monotonic_us)
+        self.replication.count_good_replicas(&self.clients, lag_max_s, self.now.monotonic_us)
     }
 
     /// Starts keeping a replication backlog.
-    pub fn begin_backlog(&mut self, keyspace: &mut Keyspace) {
+    pub fn create_backlog(&mut self, keyspace: &mut Keyspace) {
         if self.replication.has_backlog {
             return;
         }
         self.replication.has_backlog = true;
         self.replication.no_replicas_since_us = self.now.monotonic_us;
-        if !self.replication.is_replica() && !self.stream.is_wanted() {
+        if !self.replication.is_replica() && !self.stream.is_enabled() {
             // Changes made without a stream can't be replayed, so earlier offsets are invalid. Start a new
             // history.
             self.replication.history = History::new(new_replication_id(&mut self.rng));
         }
-        self.update_stream(keyspace);
+        self.update_stream_enabled(keyspace);
         self.on_position_changed(keyspace);
     }
 
     /// Enables the stream if there is a backlog, an AOF or a slot export. A replica does not generate one,
     /// because it copies its primary's.
-    pub fn update_stream(&mut self, keyspace: &mut Keyspace) {
+    pub fn update_stream_enabled(&mut self, keyspace: &mut Keyspace) {
         let replicas = self.replication.has_backlog && !self.replication.is_replica();
         let others = self.aof.is_enabled() || self.stream.tap().is_some();
         let wanted = replicas || (others && !self.replication.is_replica());
-        if wanted && !self.stream.is_wanted() {
+        if wanted && !self.stream.is_enabled() {
             self.stream.force_select();
         }
-        self.set_stream_wanted(keyspace, wanted);
-        self.stream.set_messages_wanted(replicas);
+        self.set_stream_enabled(keyspace, wanted);
+        self.stream.set_replicates_pubsub(replicas);
     }
 
     /// Schedules new stream data for sending and trims the log. Returns whether there was anything new. Call
@@ -70,14 +70,14 @@ impl Server {
             let key = self.replication.replicas[index];
             let Some(client) = self.clients.get_mut(key) else { continue };
             let Some(link) = &mut client.session.replica else { continue };
-            if link.reads_log() {
+            if link.needs_log_retention() {
                 retain_from = retain_from.min(link.position);
             }
             // A replica with unsent data is woken when its socket becomes writable.
             if link.unsent_bytes > 0 || link.state != ReplicaState::Online {
-                measure_unsent(link, &self.stream.log);
+                update_unsent_bytes(link, &self.stream.log);
             } else {
-                self.clients.touch(key);
+                self.clients.schedule_processing(key);
             }
         }
         self.trim_backlog(retain_from);
@@ -86,7 +86,7 @@ impl Server {
     /// Trims the log before `offset`, except for data that the AOF still needs.
     fn trim_backlog(&mut self, offset: u64) {
         if self.replication.has_backlog {
-            let retain_from = self.aof.position().map_or(offset, |position| offset.min(position));
+            let retain_from = self.aof.log_retention_offset().map_or(offset, |position| offset.min(position));
             self.stream.log.trim_before(retain_from);
         } else if self.stream.tap().is_some() && !self.aof.is_enabled() {
             // The tap is the only consumer, and it has already copied what it needs.
@@ -96,15 +96,16 @@ impl Server {
 
     /// Appends a command that carries no data, such as a heartbeat, to the stream.
     pub fn send_to_replicas(&mut self, args: &[&[u8]]) {
-        if self.may_extend_stream() {
-            self.replication.progress.append_non_data(&mut self.stream.log, args);
+        if self.may_append_to_stream() {
+            self.replication.progress.append_control_command(&mut self.stream.log, args);
         }
     }
 
-    fn may_extend_stream(&self) -> bool {
+    fn may_append_to_stream(&self) -> bool {
         // A replica's stream must match its primary's. During a switchover the stream is frozen, because the
         // new primary stops reading once it has caught up and would then appear to be behind.
-        let is_frozen = self.replication.is_stream_ended || self.pauses.writes.contains(WritePause::HANDOVER);
+        let is_frozen =
+            self.replication.is_stream_ended || self.pauses.writes.contains(WritePause::SWITCHOVER);
         !self.replication.is_replica() && !is_frozen
     }
 
@@ -115,7 +116,7 @@ impl Server {
 
     #[cold]
     fn send_port_settings(&mut self) {
-        if !self.replication.replicas.is_empty() && self.may_extend_stream() {
+        if !self.replication.replicas.is_empty() && self.may_append_to_stream() {
             let message = self.replication.port_settings.take_message();
             self.send_to_replicas(&[b"PING", message.as_bytes()]);
         }
@@ -135,7 +136,7 @@ impl Server {
             let is_backlog_expired =
                 ttl_s > 0 && without_replicas_us > ttl_s * 1_000_000 && !self.replication.keeps_stream;
             if is_backlog_expired && self.replication.has_backlog && !self.replication.is_replica() {
-                self.end_backlog(keyspace);
+                self.free_backlog(keyspace);
             }
             return;
         }
@@ -160,18 +161,18 @@ impl Server {
                 self.clients.kill(key);
             } else if is_buffering || link.state == ReplicaState::Waiting {
                 client.reply.raw(b"\n");
-                self.clients.touch(key);
+                self.clients.schedule_processing(key);
             }
         }
     }
 
-    fn end_backlog(&mut self, keyspace: &mut Keyspace) {
+    fn free_backlog(&mut self, keyspace: &mut Keyspace) {
         self.replication.has_backlog = false;
         self.replication.history = History::new(new_replication_id(&mut self.rng));
         // Keep the data that has not been passed to the AOF writer yet.
-        let retain_from = self.aof.position().unwrap_or(self.stream.log.end());
+        let retain_from = self.aof.log_retention_offset().unwrap_or(self.stream.log.end());
         self.stream.log.trim_before(retain_from);
-        self.update_stream(keyspace);
+        self.update_stream_enabled(keyspace);
         self.on_position_changed(keyspace);
     }
 }

@@ -15,14 +15,14 @@ impl Core {
     /// position. A replica requests the rest from its primary. A primary switches to a new replication id,
     /// because other nodes may have more of the old history than the files had and must not continue from
     /// there. If the data never had a replica, no backlog is kept.
-    pub fn resume(&mut self, position: ReplicationInfo, tail: &[u8]) {
+    pub fn restore_replication_history(&mut self, position: ReplicationInfo, tail: &[u8]) {
         let Self { keyspace, server, .. } = self;
         let Ok(offset) = u64::try_from(position.offset) else { return };
-        server.stream.log = Log::at(offset.saturating_sub(tail.len() as u64));
+        server.stream.log = Log::starting_at(offset.saturating_sub(tail.len() as u64));
         tail.chunks(CHUNK_BYTES).for_each(|chunk| server.stream.log.append(chunk));
         server.stream.log.extended_commands.scan_unparsed(tail, offset);
         server.replication.is_from_files = true;
-        server.record_loaded_data();
+        server.mark_loaded_data_unconfirmed();
         let replication = &mut server.replication;
         replication.notified_offset = server.stream.log.end();
         replication.progress.reset();
@@ -43,9 +43,9 @@ impl Core {
         if replication.is_replica() {
             replication.upstream_db = position.db.unwrap_or(0);
         } else {
-            replication.history.shift(new_replication_id(&mut server.rng), offset);
+            replication.history.shift_replication_id(new_replication_id(&mut server.rng), offset);
         }
-        server.update_stream(keyspace);
+        server.update_stream_enabled(keyspace);
     }
 }
 
@@ -54,14 +54,14 @@ mod tests {
     use super::*;
     use crate::testing::Node;
 
-    fn position(db: Option<usize>) -> ReplicationInfo {
+    fn sample_position(db: Option<usize>) -> ReplicationInfo {
         ReplicationInfo { db, version: 7, ..ReplicationInfo::from_id_and_offset("a".repeat(40), 1_000) }
     }
 
     #[test]
     fn restarted_primary_allows_partial_resync_only_up_to_its_loaded_offset() {
         let mut node = Node::standalone();
-        node.core.resume(position(None), b"0123456789");
+        node.core.restore_replication_history(sample_position(None), b"0123456789");
         let replication = &node.core.server.replication;
         let (old, id) = ("a".repeat(40), replication.history.id.clone());
         assert_ne!(id, old);
@@ -79,21 +79,24 @@ mod tests {
     fn restarted_replica_resumes_from_its_loaded_position() {
         let mut node = Node::standalone();
         node.core.set_primary("", 0);
-        node.core.resume(position(Some(3)), b"");
+        node.core.restore_replication_history(sample_position(Some(3)), b"");
         let server = &node.core.server;
         assert_eq!(server.replication.history, History::new("a".repeat(40)));
         assert_eq!((server.stream.log.end(), server.replication.upstream_db), (1_000, 3));
-        assert_eq!(server.replication_info(&node.core.keyspace), position(Some(3)));
+        assert_eq!(server.replication_info(&node.core.keyspace), sample_position(Some(3)));
     }
 
     #[test]
-    fn node_without_replicas_keeps_no_stream_and_counts_changes_as_offset() {
+    fn offset_advances_without_a_backlog_when_there_are_no_replicas() {
         let mut node = Node::standalone();
         node.run("SET a 1");
         let before = node.core.server.replication_info(&node.core.keyspace);
         assert_eq!((before.offset, before.is_resumable), (1, false));
-        node.core.resume(ReplicationInfo { is_resumable: false, ..position(None) }, b"");
-        assert!(!node.core.server.replication.has_backlog && !node.core.server.stream.is_wanted());
+        node.core.restore_replication_history(
+            ReplicationInfo { is_resumable: false, ..sample_position(None) },
+            b"",
+        );
+        assert!(!node.core.server.replication.has_backlog && !node.core.server.stream.is_enabled());
         node.run("MSET a 2 b 3");
         let position = node.core.server.replication_info(&node.core.keyspace);
         assert_eq!((position.version, position.offset > 1_000), (8, true));

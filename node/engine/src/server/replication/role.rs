@@ -2,7 +2,7 @@
 
 use crate::acl::superuser;
 use crate::changes::UnblockReason;
-use crate::clients::{ClientKey, Session, SessionFlags, Waiting};
+use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
 use crate::keyspace::{ExpiryMode, Keyspace};
 use crate::rdb::read::LoadOptions;
 use crate::replication::{
@@ -44,7 +44,7 @@ impl Core {
             }
             server.unblock_clients_on_demotion();
             // A reply that waits only for the fsync can still succeed: the append-only file continues until a full sync.
-            server.fail_deferred(|durability| durability.replicas > 0);
+            server.fail_deferred_replies(|durability| durability.replicas > 0);
         }
         let mut upstream = Upstream::new(host.to_owned(), port, server.now.monotonic_us);
         upstream.down_since_us = down_since_us;
@@ -53,7 +53,7 @@ impl Core {
         // Only the primary deletes expired keys. A replica with a fast clock would otherwise lose keys that
         // other nodes still have.
         self.keyspace.expiry_mode = ExpiryMode::Hide;
-        server.update_stream(&mut self.keyspace);
+        server.update_stream_enabled(&mut self.keyspace);
         server.on_position_changed(&mut self.keyspace);
     }
 
@@ -79,12 +79,12 @@ impl Core {
             server.reset_change_tracking();
             let is_new_id = !replication_id.is_empty() && replication_id != server.replication.history.id;
             if is_new_id {
-                server.replication.history.shift(replication_id, server.stream.log.end());
+                server.replication.history.shift_replication_id(replication_id, server.stream.log.end());
                 server.replication.close_replicas(&mut server.clients);
             }
             let (previous_version, end) = (server.replication.version, server.stream.log.end());
             if let Some(version) = data_version {
-                server.replication.version.follow(version, version_since, end);
+                server.replication.version.adopt_primary_version(version, version_since, end);
             }
             if is_new_id || previous_version != server.replication.version {
                 server.on_position_changed(&mut self.keyspace);
@@ -106,7 +106,7 @@ impl Core {
         self.server.libraries = sync.take_libraries();
         let FullSync { keyspace, replication_id, offset, .. } = sync;
         let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
-        self.server.end_history(offset);
+        self.server.invalidate_history_offsets(offset);
         self.server.pause_aof(&mut self.keyspace);
         let old = std::mem::replace(&mut self.keyspace, keyspace);
         free_in_background(old);
@@ -117,7 +117,7 @@ impl Core {
         server.replication.history = History::new(replication_id);
         (server.replication.version, server.replication.data_shard) = (DataVersion::new(version), shard);
         server.replication.notified_offset = offset;
-        server.stream.log = Log::at(offset);
+        server.stream.log = Log::starting_at(offset);
         server.replication.progress.reset();
         server.on_keyspace_replaced(&mut self.keyspace);
         if let Some(upstream) = &mut server.replication.upstream {
@@ -125,7 +125,7 @@ impl Core {
             upstream.ack_requested = true;
         }
         server.resume_aof(&mut self.keyspace);
-        server.replication.report(ReplicationEvent::Synced);
+        server.replication.queue_event(ReplicationEvent::Synced);
     }
 }
 
@@ -138,14 +138,14 @@ impl Server {
         self.replication.close_upstream(&mut self.clients);
         self.replication.upstream = None;
         let (id, end) = (new_replication_id(&mut self.rng), self.stream.log.end());
-        self.replication.history.shift(id, end);
-        self.replication.version = DataVersion::new(self.replication.version.at(end));
+        self.replication.history.shift_replication_id(id, end);
+        self.replication.version = DataVersion::new(self.replication.version.version_at(end));
         // Disconnect the replicas, so that they learn the new id in a partial resync.
         self.replication.close_replicas(&mut self.clients);
         self.replication.no_replicas_since_us = self.now.monotonic_us;
-        self.record_loaded_data();
+        self.mark_loaded_data_unconfirmed();
         keyspace.expiry_mode = self.expiry_mode();
-        self.update_stream(keyspace);
+        self.update_stream_enabled(keyspace);
         self.on_position_changed(keyspace);
     }
 
@@ -162,7 +162,7 @@ impl Server {
         if self.replication.is_replica() {
             Some(self.replication.stream_db(&self.clients))
         } else {
-            self.stream.selected()
+            self.stream.selected_db()
         }
     }
 
@@ -182,7 +182,7 @@ impl Server {
         } else if let Some(client) = self.clients.get_mut(key) {
             // During a full sync, the primary expects only newlines as keepalives.
             client.reply.raw(b"\n");
-            self.clients.touch(key);
+            self.clients.schedule_processing(key);
         }
     }
 
@@ -193,13 +193,13 @@ impl Server {
                 client.reply.error(
                     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
                 );
-                client.session.waiting = Waiting::No;
-                self.clients.touch(key);
+                client.session.waiting = WaitReason::No;
+                self.clients.schedule_processing(key);
             }
         }
         let waiting: Vec<ClientKey> = self.blocking.clients().collect();
         for key in waiting {
-            self.blocking.release(key, UnblockReason::RoleChanged);
+            self.blocking.schedule_unblock(key, UnblockReason::RoleChanged);
         }
     }
 }
@@ -224,7 +224,7 @@ impl Server {
         let encode_ack = self.encode_ack();
         if let Some(client) = self.clients.get_mut(key) {
             client.reply.raw(&encode_ack);
-            self.clients.touch(key);
+            self.clients.schedule_processing(key);
         }
     }
 }

@@ -9,7 +9,12 @@ use crate::server::Server;
 impl Server {
     /// Describes a command that failed with `error`.
     pub fn describe_unapplied(&self, args: Args<'_>, error: &CommandError) -> UnappliedCommand {
-        UnappliedCommand::new(self.stored_command(args.get(0)), args, error, self.config.databases as usize)
+        UnappliedCommand::new(
+            self.lookup_stored_command(args.get(0)),
+            args,
+            error,
+            self.config.databases as usize,
+        )
     }
 
     /// Records a failed command if it came from the primary.

@@ -12,9 +12,9 @@ use crate::server::{Core, Server};
 use crate::snapshot::{Purpose, RunningSnapshot, Sink};
 
 /// Bytes written between clock checks.
-const STEP_BYTES: usize = 16 << 10;
+const BYTES_PER_CLOCK_CHECK: usize = 16 << 10;
 /// Output is passed to the sink once this many bytes are pending.
-const FLUSH_BYTES: usize = 256 << 10;
+const FLUSH_THRESHOLD_BYTES: usize = 256 << 10;
 
 impl Core {
     /// Starts a save if one is due.
@@ -34,14 +34,14 @@ impl Core {
     /// Advances the running snapshot for one time slice. Returns true if more work is ready immediately.
     /// `has_traffic` is whether clients were just served.
     #[inline]
-    pub fn snapshot_turn(&mut self, has_traffic: bool) -> bool {
-        self.server.snapshots.running.is_some() && self.snapshot_slice(has_traffic)
+    pub fn advance_snapshot(&mut self, has_traffic: bool) -> bool {
+        self.server.snapshots.running.is_some() && self.run_snapshot_slice(has_traffic)
     }
 
     #[cold]
-    fn snapshot_slice(&mut self, has_traffic: bool) -> bool {
+    fn run_snapshot_slice(&mut self, has_traffic: bool) -> bool {
         let Some(mut running) = self.server.snapshots.running.take() else { return false };
-        let more = self.advance(&mut running, has_traffic);
+        let more = self.write_snapshot_slice(&mut running, has_traffic);
         match more {
             // A full sync is finished at this point. A file stays pending until the disk thread reports
             // completion.
@@ -57,7 +57,7 @@ impl Core {
         }
     }
 
-    fn advance(&mut self, running: &mut RunningSnapshot, has_traffic: bool) -> io::Result<bool> {
+    fn write_snapshot_slice(&mut self, running: &mut RunningSnapshot, has_traffic: bool) -> io::Result<bool> {
         if running.complete {
             return Ok(false);
         }
@@ -75,14 +75,14 @@ impl Core {
                 break;
             }
             let delayed = self.server.config.rdb_key_save_delay != 0;
-            let progress = self.keyspace.snapshot_step(if delayed { 1 } else { STEP_BYTES });
+            let progress = self.keyspace.snapshot_step(if delayed { 1 } else { BYTES_PER_CLOCK_CHECK });
             if progress.large_value_completed {
-                self.server.snapshots.release_waiting(&mut self.server.clients);
+                self.server.snapshots.release_waiters(&mut self.server.clients);
             }
             if progress.complete {
                 running.complete = true;
                 let rest = self.keyspace.finish_snapshot();
-                self.server.snapshots.release_waiting(&mut self.server.clients);
+                self.server.snapshots.release_waiters(&mut self.server.clients);
                 match &mut running.sink {
                     Sink::File(file) => {
                         file.write(&mut self.server.snapshots.disk, rest)?;
@@ -117,7 +117,7 @@ impl Core {
 
     /// Passes the pending output to the sink, if there is enough of it.
     fn flush_to_sink(&mut self, sink: &mut Sink) -> io::Result<()> {
-        if self.keyspace.snapshot_pending_bytes() < FLUSH_BYTES {
+        if self.keyspace.snapshot_pending_bytes() < FLUSH_THRESHOLD_BYTES {
             return Ok(());
         }
         let chunks = self.keyspace.take_snapshot_output();
@@ -129,7 +129,7 @@ impl Core {
 
     /// Handles reports from the disk thread.
     pub fn handle_disk_reports(&mut self) {
-        for report in self.server.snapshots.disk.reports() {
+        for report in self.server.snapshots.disk.take_reports() {
             let is_current_snapshot =
                 self.server.snapshots.running.as_ref().is_some_and(|running| match &running.sink {
                     Sink::File(file) => file.file == report.file,
@@ -157,7 +157,7 @@ impl Core {
     }
 
     fn fail_snapshot(&mut self, running: RunningSnapshot, error: String) {
-        abort(&mut self.keyspace, &mut self.server, &running);
+        abort_snapshot(&mut self.keyspace, &mut self.server, &running);
         match running.purpose {
             Purpose::Save => save::on_finished(&mut self.server, Err(error)),
             Purpose::Rewrite => aof::on_snapshot_finished(&mut self.server, Err(error)),
@@ -167,11 +167,11 @@ impl Core {
 }
 
 /// Cancels the running snapshot if it has this purpose. Returns whether it did.
-pub fn cancel(keyspace: &mut Keyspace, server: &mut Server, purpose: Purpose) -> bool {
+pub fn cancel_snapshot(keyspace: &mut Keyspace, server: &mut Server, purpose: Purpose) -> bool {
     let Some(running) = server.snapshots.running.take_if(|running| running.purpose == purpose) else {
         return false;
     };
-    abort(keyspace, server, &running);
+    abort_snapshot(keyspace, server, &running);
     match purpose {
         Purpose::Save => server.saves.cancel(&mut server.clients),
         Purpose::Rewrite => aof::on_snapshot_finished(server, Err("the rewrite was cancelled".to_owned())),
@@ -180,9 +180,9 @@ pub fn cancel(keyspace: &mut Keyspace, server: &mut Server, purpose: Purpose) ->
     true
 }
 
-pub(super) fn abort(keyspace: &mut Keyspace, server: &mut Server, running: &RunningSnapshot) {
+pub(super) fn abort_snapshot(keyspace: &mut Keyspace, server: &mut Server, running: &RunningSnapshot) {
     keyspace.abort_snapshot();
-    server.snapshots.release_waiting(&mut server.clients);
+    server.snapshots.release_waiters(&mut server.clients);
     match &running.sink {
         Sink::File(file) => {
             if let Err(error) = file.abandon(&mut server.snapshots.disk) {

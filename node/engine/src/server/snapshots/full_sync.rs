@@ -13,7 +13,7 @@ impl Core {
     /// Starts a snapshot for the waiting replicas, once the diskless sync delay allows it. Only an automatic
     /// save is preempted for that.
     #[inline]
-    pub fn sync_if_due(&mut self) {
+    pub fn start_full_sync_if_due(&mut self) {
         if self.server.replication.has_waiting_replicas
             && !self.server.scripts.is_busy()
             && (self.server.snapshots.running.is_none() || self.server.saves.is_preemptible())
@@ -38,13 +38,13 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
         } else {
             Framing::Length(BufferedSnapshot::default())
         };
-        send_without_keys(keyspace, server, key, framing, !without_functions);
+        send_keyless_snapshot(keyspace, server, key, framing, !without_functions);
     }
     // Tools without EOF marker support are served immediately, without waiting for more replicas.
     let length_prefixed = waiting_replicas(server).filter(|(_, link)| !link.supports_eof_marker);
     let keys: Vec<ClientKey> = length_prefixed.map(|(client, _)| client.key).collect();
     if !keys.is_empty() {
-        begin(keyspace, server, keys, Framing::Length(BufferedSnapshot::default()));
+        begin_full_sync(keyspace, server, keys, Framing::Length(BufferedSnapshot::default()));
         return;
     }
     let waiting = waiting_replicas(server).map(|(client, link)| (client.key, link.waiting_since_us));
@@ -60,7 +60,7 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let enough = settings.sync_replicas_max > 0 && keys.len() as i64 >= settings.sync_replicas_max;
     if enough || waited_us >= settings.sync_delay_s as u64 * 1_000_000 {
         let mark = new_replication_id(&mut server.rng);
-        begin(keyspace, server, keys, Framing::EofMarker(mark));
+        begin_full_sync(keyspace, server, keys, Framing::EofMarker(mark));
     }
 }
 
@@ -72,7 +72,7 @@ fn waiting_replicas(server: &Server) -> impl Iterator<Item = (&Client, &ReplicaL
 }
 
 /// Sends a complete snapshot without keys in one step.
-fn send_without_keys(
+fn send_keyless_snapshot(
     keyspace: &mut Keyspace,
     server: &mut Server,
     replica: ClientKey,
@@ -80,8 +80,8 @@ fn send_without_keys(
     functions: bool,
 ) {
     let mut sink = ReplicaSink { replicas: vec![replica], framing };
-    announce(keyspace, server, &sink);
-    let mut encoder = super::start::bare_header(keyspace, server, Purpose::Sync, Format::Redis10);
+    announce_full_resync(keyspace, server, &sink);
+    let mut encoder = super::start::encode_base_header(keyspace, server, Purpose::Sync, Format::Redis10);
     if functions {
         super::start::write_libraries(server, &mut encoder);
     }
@@ -91,7 +91,12 @@ fn send_without_keys(
     }
 }
 
-fn begin(keyspace: &mut Keyspace, server: &mut Server, mut replicas: Vec<ClientKey>, framing: Framing) {
+fn begin_full_sync(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    mut replicas: Vec<ClientKey>,
+    framing: Framing,
+) {
     save::preempt_automatic_save(keyspace, server);
     let mut format = Format::Redis10;
     if super::has_field_expiries(keyspace) {
@@ -99,21 +104,21 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server, mut replicas: Vec<ClientK
         // next snapshot.
         let format_of = |key: &ClientKey| {
             let link = server.clients.get(*key).and_then(|client| client.session.replica.as_ref());
-            link.map_or(Format::Valkey80, |link| link.expiries_format())
+            link.map_or(Format::Valkey80, |link| link.field_expiry_format())
         };
         format = replicas.first().map_or(format, format_of);
         replicas.retain(|key| format_of(key) == format);
     }
     let sink = ReplicaSink { replicas, framing };
-    announce(keyspace, server, &sink);
-    let header = super::start::header(keyspace, server, Purpose::Sync, format);
+    announce_full_resync(keyspace, server, &sink);
+    let header = super::start::encode_full_header(keyspace, server, Purpose::Sync, format);
     keyspace.begin_snapshot_walk(header, server.config.maxmemory_policy);
     server.snapshots.running = Some(RunningSnapshot::new(Purpose::Sync, Sink::Replicas(sink)));
     server.snapshots.pacer.restart(server.now.monotonic_us);
 }
 
 /// Announces a snapshot at the current offset to the replicas (`+FULLRESYNC`).
-fn announce(keyspace: &mut Keyspace, server: &mut Server, sink: &ReplicaSink) {
+fn announce_full_resync(keyspace: &mut Keyspace, server: &mut Server, sink: &ReplicaSink) {
     // The snapshot includes all changes so far, and the stream continues from this offset.
     server.dispatch_changes(keyspace);
     if !server.replication.is_replica() {
@@ -132,7 +137,7 @@ fn announce(keyspace: &mut Keyspace, server: &mut Server, sink: &ReplicaSink) {
         if let Framing::EofMarker(mark) = &sink.framing {
             client.reply.raw(format!("$EOF:{mark}\r\n").as_bytes());
         }
-        server.clients.touch(*key);
+        server.clients.schedule_processing(*key);
     }
     let others =
         server.replication.replicas(&server.clients).any(|(_, link)| link.state == ReplicaState::Waiting);
@@ -146,7 +151,7 @@ mod tests {
     use crate::testing::TestServer;
 
     #[test]
-    fn client_without_eof_capability_gets_a_length_prefixed_snapshot_then_the_stream() {
+    fn client_without_eof_capability_gets_a_length_prefixed_snapshot() {
         let mut host = TestServer::standalone();
         let [mut client, mut tool, mut replica] = [(); 3].map(|()| host.connect());
         host.run(&mut client, "CONFIG SET repl-diskless-sync-delay 60\nSET key value");
@@ -156,7 +161,7 @@ mod tests {
         let mut sent = Vec::new();
         tool.send("SYNC");
         while sent.is_empty() {
-            host.turn();
+            host.run_until_idle();
             sent = tool.received_bytes();
         }
         let line = sent
@@ -189,11 +194,11 @@ mod tests {
         host.run(&mut client, "SET somekey value");
         assert_eq!(host.run(&mut tool, "REPLCONF capa eof\nREPLCONF rdb-filter-only \"\""), "+OK\r\n+OK\r\n");
         tool.send("SYNC");
-        let snapshot = host.wait_for(&mut tool);
+        let snapshot = host.wait_for_output(&mut tool);
         assert!(snapshot.starts_with("$EOF:") && !snapshot.contains("somekey"), "{snapshot}");
         tool.send("REPLCONF ACK 0");
         host.run(&mut client, "SET other value");
-        let streamed = host.wait_for(&mut tool);
+        let streamed = host.wait_for_output(&mut tool);
         assert!(streamed.contains("*3\r\n$3\r\nSET\r\n$5\r\nother\r\n$5\r\nvalue\r\n"), "{streamed}");
     }
 
@@ -205,7 +210,7 @@ mod tests {
         tool.send("SYNC");
         let mut sent = Vec::new();
         while !sent.ends_with(b"<closed>") {
-            host.turn();
+            host.run_until_idle();
             sent.extend(tool.received_bytes());
         }
         let contains = |needle: &[u8]| sent.windows(needle.len()).any(|bytes| bytes == needle);

@@ -8,7 +8,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-pub use driver::cancel;
+pub use driver::cancel_snapshot;
 pub use reload::{load_now, save_now};
-pub use save::{begin, begin_as};
-pub use start::{begin_file, has_field_expiries};
+pub use save::{begin_bgsave, begin_bgsave_as};
+pub use start::{begin_file_snapshot, has_field_expiries};

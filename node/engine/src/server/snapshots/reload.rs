@@ -18,14 +18,14 @@ const CHUNK_BYTES: usize = 4 << 20;
 /// # Errors
 /// A message that describes the failure.
 pub fn save_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
-    super::begin(keyspace, server).map_err(|error| error.to_string())?;
+    super::begin_bgsave(keyspace, server).map_err(|error| error.to_string())?;
     let Some(running) = server.snapshots.running.take() else { return Ok(()) };
     // A save always writes to a file.
     let Sink::File(file) = &running.sink else { return Ok(()) };
     let result = write_snapshot_blocking(keyspace, &mut server.snapshots.disk, file)
         .map_err(|error| error.to_string());
     if result.is_err() {
-        super::driver::abort(keyspace, server, &running);
+        super::driver::abort_snapshot(keyspace, server, &running);
     }
     save::on_finished(server, result.clone());
     result
@@ -35,15 +35,15 @@ fn write_snapshot_blocking(keyspace: &mut Keyspace, disk: &mut Disk, file: &File
     while !keyspace.snapshot_step(CHUNK_BYTES).complete {
         file.write(disk, keyspace.take_snapshot_output())?;
         disk.submit(Job::Sync(file.file, 0))?;
-        wait_for(disk, file.file)?;
+        wait_for_disk_report(disk, file.file)?;
     }
     file.write(disk, keyspace.finish_snapshot())?;
     file.publish(disk)?;
-    wait_for(disk, file.file)
+    wait_for_disk_report(disk, file.file)
 }
 
 /// Waits for the disk thread's next report about `file`.
-fn wait_for(disk: &mut Disk, file: FileId) -> io::Result<()> {
+fn wait_for_disk_report(disk: &mut Disk, file: FileId) -> io::Result<()> {
     while let Some(report) = disk.wait() {
         if report.file == file {
             return match report.outcome {

@@ -2,8 +2,8 @@
 
 use std::{fmt, io};
 
-use super::{begin_file, cancel};
-use crate::disk::PageCache;
+use super::{begin_file_snapshot, cancel_snapshot};
+use crate::disk::PageCachePolicy;
 use crate::keyspace::Keyspace;
 use crate::log_lines;
 use crate::server::Server;
@@ -13,20 +13,20 @@ use crate::snapshot::{Purpose, SaveError};
 ///
 /// # Errors
 /// See [`SaveError`]. Nothing has changed, except that an I/O error counts as a failed save.
-pub fn begin(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), SaveError> {
+pub fn begin_bgsave(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), SaveError> {
     let name = server.config.dbfilename.clone();
-    begin_as(keyspace, server, &name, PageCache::Release)
+    begin_bgsave_as(keyspace, server, &name, PageCachePolicy::Release)
 }
 
 /// Like [`begin`], but saves to the file `name` in the node's directory.
 ///
 /// # Errors
 /// Same as [`begin`].
-pub fn begin_as(
+pub fn begin_bgsave_as(
     keyspace: &mut Keyspace,
     server: &mut Server,
     name: &str,
-    cache: PageCache,
+    cache: PageCachePolicy,
 ) -> Result<(), SaveError> {
     if let Some(running) = &server.snapshots.running {
         return Err(SaveError::Busy(running.purpose));
@@ -35,10 +35,12 @@ pub fn begin_as(
     server.saves.record_attempt(now);
     let path = server.config.directory().join(name);
     let locked = server.file_locks.lock_rdb(&server.config).map_err(io::Error::other);
-    locked.and_then(|()| begin_file(keyspace, server, Purpose::Save, path, cache)).map_err(|error| {
-        server.saves.record_start_failure();
-        SaveError::Io(error)
-    })?;
+    locked.and_then(|()| begin_file_snapshot(keyspace, server, Purpose::Save, path, cache)).map_err(
+        |error| {
+            server.saves.record_start_failure();
+            SaveError::Io(error)
+        },
+    )?;
     server.saves.begin(now, keyspace.stats.dirty);
     Ok(())
 }
@@ -52,11 +54,11 @@ pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let is_scheduled = saves.scheduled;
     let changes = saves.unsaved_changes(keyspace.stats.dirty);
     let elapsed_us = server.now.monotonic_us.saturating_sub(saves.last_saved_at.monotonic_us);
-    let is_reached = || server.config.save.are_reached(elapsed_us, changes, server.stagger_phase());
+    let is_reached = || server.config.save.is_any_reached(elapsed_us, changes, server.stagger_phase());
     if !is_scheduled && !is_reached() {
         return;
     }
-    match begin(keyspace, server) {
+    match begin_bgsave(keyspace, server) {
         Ok(()) if is_scheduled => {}
         Ok(()) => server.saves.allow_preemption(),
         Err(SaveError::Io(error)) => log_failure(&error),
@@ -67,7 +69,7 @@ pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
 /// Cancels a running automatic save, so that a full sync can start.
 pub(super) fn preempt_automatic_save(keyspace: &mut Keyspace, server: &mut Server) {
     if server.saves.is_preemptible() {
-        cancel(keyspace, server, Purpose::Save);
+        cancel_snapshot(keyspace, server, Purpose::Save);
         server.saves.record_preemption();
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::disk::{PageCache, RdbOptions};
+use crate::disk::{PageCachePolicy, RdbOptions};
 use crate::keyspace::Keyspace;
 use crate::rdb::write::{FileInfo, write_aux, write_header, write_library};
 use crate::rdb::{Encoder, Format};
@@ -15,12 +15,12 @@ use crate::snapshot::{FileSettings, FileSink, Purpose, RunningSnapshot, Sink};
 ///
 /// # Errors
 /// The disk thread can't be spawned. Later I/O errors are reported when the snapshot ends.
-pub fn begin_file(
+pub fn begin_file_snapshot(
     keyspace: &mut Keyspace,
     server: &mut Server,
     purpose: Purpose,
     path: PathBuf,
-    cache: PageCache,
+    cache: PageCachePolicy,
 ) -> io::Result<()> {
     let config = &server.config;
     let settings = FileSettings {
@@ -31,7 +31,10 @@ pub fn begin_file(
     };
     let sink = FileSink::open(&mut server.snapshots.disk, settings)?;
     let format = if has_field_expiries(keyspace) { Format::Valkey80 } else { Format::Redis10 };
-    keyspace.begin_snapshot_walk(header(keyspace, server, purpose, format), server.config.maxmemory_policy);
+    keyspace.begin_snapshot_walk(
+        encode_full_header(keyspace, server, purpose, format),
+        server.config.maxmemory_policy,
+    );
     server.snapshots.running = Some(RunningSnapshot::new(purpose, Sink::File(sink)));
     server.snapshots.pacer.restart(server.now.monotonic_us);
     Ok(())
@@ -44,8 +47,13 @@ pub fn has_field_expiries(keyspace: &Keyspace) -> bool {
 }
 
 /// Encodes the header of a full snapshot, including memcached state and function libraries.
-pub(super) fn header(keyspace: &Keyspace, server: &Server, purpose: Purpose, format: Format) -> Encoder {
-    let mut encoder = bare_header(keyspace, server, purpose, format);
+pub(super) fn encode_full_header(
+    keyspace: &Keyspace,
+    server: &Server,
+    purpose: Purpose,
+    format: Format,
+) -> Encoder {
+    let mut encoder = encode_base_header(keyspace, server, purpose, format);
     for (name, text) in keyspace.memcached_state_fields() {
         write_aux(name, text.as_bytes(), &mut encoder);
     }
@@ -54,7 +62,12 @@ pub(super) fn header(keyspace: &Keyspace, server: &Server, purpose: Purpose, for
 }
 
 /// Encodes the RDB header that every snapshot starts with.
-pub(super) fn bare_header(keyspace: &Keyspace, server: &Server, purpose: Purpose, format: Format) -> Encoder {
+pub(super) fn encode_base_header(
+    keyspace: &Keyspace,
+    server: &Server,
+    purpose: Purpose,
+    format: Format,
+) -> Encoder {
     let mut encoder = Encoder::new(format);
     let info = FileInfo {
         created_s: server.now.unix_ms() / 1_000,

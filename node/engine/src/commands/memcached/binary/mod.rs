@@ -6,7 +6,7 @@ mod items;
 use std::sync::LazyLock;
 
 use super::remove::flush_after;
-use super::{ANY, Kind, Verb, VerbHandler, connection, stats};
+use super::{Kind, UNLIMITED_ARGS, Verb, VerbHandler, connection, stats};
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::memcached_binary::{HEADER_BYTES, Header, Operation, Response, Status};
 use crate::resp::{Arg, Args};
@@ -34,20 +34,21 @@ pub fn command(operation: Operation) -> Option<&'static Command> {
 }
 
 fn verbs() -> Vec<(Operation, Verb)> {
-    let keyed = |name, equivalent, run: VerbHandler| Verb::new(name, equivalent, (0, ANY), run);
-    let keyless =
-        |name, equivalent, run: VerbHandler| keyed(name, equivalent, run).args(1).kind(Kind::Keyless);
+    let keyed = |name, equivalent, run: VerbHandler| Verb::new(name, equivalent, (0, UNLIMITED_ARGS), run);
+    let keyless = |name, equivalent, run: VerbHandler| {
+        keyed(name, equivalent, run).with_args_len(1).kind(Kind::Keyless)
+    };
     vec![
         (Operation::Get, keyed("get", "get", items::get).assigns_cas()),
         (Operation::GetKey, keyed("get", "get", items::get).assigns_cas()),
         (Operation::GetAndTouch, keyed("gat", "getex", items::get_and_touch)),
         (Operation::GetKeyAndTouch, keyed("gat", "getex", items::get_and_touch)),
         (Operation::Touch, keyed("touch", "expire", items::touch)),
-        (Operation::Set, keyed("set", "set", items::set).args(3)),
-        (Operation::Add, keyed("add", "set", items::set).args(3)),
-        (Operation::Replace, keyed("replace", "set", items::set).args(3)),
-        (Operation::Append, keyed("append", "append", items::concatenate).args(3)),
-        (Operation::Prepend, keyed("prepend", "set", items::concatenate).args(3)),
+        (Operation::Set, keyed("set", "set", items::set).with_args_len(3)),
+        (Operation::Add, keyed("add", "set", items::set).with_args_len(3)),
+        (Operation::Replace, keyed("replace", "set", items::set).with_args_len(3)),
+        (Operation::Append, keyed("append", "append", items::concatenate).with_args_len(3)),
+        (Operation::Prepend, keyed("prepend", "set", items::concatenate).with_args_len(3)),
         (Operation::Delete, keyed("delete", "del", items::delete)),
         (Operation::Increment, keyed("incr", "incrby", items::incr_or_decr)),
         (Operation::Decrement, keyed("decr", "decrby", items::incr_or_decr)),
@@ -56,7 +57,7 @@ fn verbs() -> Vec<(Operation, Verb)> {
         (Operation::Noop, keyless("noop", "hello", noop)),
         (Operation::Version, keyless("version", "hello", version)),
         (Operation::Quit, keyless("quit", "quit", quit)),
-        (Operation::SaslListMechanisms, keyless("sasl_list_mechs", "hello", list_mechanisms)),
+        (Operation::SaslListMechanisms, keyless("sasl_list_mechs", "hello", list_sasl_mechanisms)),
     ]
 }
 
@@ -79,17 +80,17 @@ impl<'a> Request<'a> {
 
     /// Returns the `N` bytes at `offset` of the extras, or zeros if the request omits them.
     #[inline]
-    fn field<const N: usize>(&self, offset: usize) -> [u8; N] {
+    fn extras_bytes<const N: usize>(&self, offset: usize) -> [u8; N] {
         self.extras.get(offset..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
     }
 
     /// Returns the expiration time at `offset` of the extras.
-    fn seconds(&self, offset: usize) -> i64 {
-        u32::from_be_bytes(self.field(offset)).into()
+    fn exptime_at(&self, offset: usize) -> i64 {
+        u32::from_be_bytes(self.extras_bytes(offset)).into()
     }
 
     /// Reports success, unless the request is quiet.
-    fn succeed(&self, call: &mut Call<'_>) -> CommandResult {
+    fn reply_success(&self, call: &mut Call<'_>) -> CommandResult {
         if self.header.is_quiet { Ok(()) } else { respond(call, Response::default()) }
     }
 }
@@ -102,8 +103,8 @@ fn respond(call: &mut Call<'_>, response: Response<'_>) -> CommandResult {
 
 fn flush(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let request = Request::decode(extra_args);
-    flush_after(call, request.seconds(0))?;
-    request.succeed(call)
+    flush_after(call, request.exptime_at(0))?;
+    request.reply_success(call)
 }
 
 /// Writes one response for each statistic in the group named by the key, followed by an empty response.
@@ -113,7 +114,7 @@ fn stat(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
         b"detail on" | b"detail off" | b"detail dump" => {}
         group => {
             if !stats::write_group(call, group) {
-                return respond(call, Response::of(Status::NotFound));
+                return respond(call, Response::from_status(Status::NotFound));
             }
         }
     }
@@ -130,10 +131,10 @@ fn version(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
 
 fn quit(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     connection::quit(call, extra_args)?;
-    Request::decode(extra_args).succeed(call)
+    Request::decode(extra_args).reply_success(call)
 }
 
-fn list_mechanisms(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
+fn list_sasl_mechanisms(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
     respond(call, Response::with_value(b"PLAIN"))
 }
 

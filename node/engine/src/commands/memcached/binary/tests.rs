@@ -2,7 +2,7 @@
 //! with memcached.
 
 use crate::keyspace::CasGenerator;
-use crate::resp::memcached_binary::tests::{request, responses};
+use crate::resp::memcached_binary::tests::{decode_responses, encode_request};
 use crate::testing::{TestClient, TestServer, take_replicated};
 
 const GET: u8 = 0x00;
@@ -17,27 +17,28 @@ const SASL_STEP: u8 = 0x22;
 
 fn exchange(host: &mut TestServer, wire: &mut TestClient, sent: &[u8]) -> Vec<u8> {
     wire.send_bytes(sent);
-    host.turn();
+    host.run_until_idle();
     wire.received_bytes()
 }
 
 /// Sends a request and returns the status and body of its single response.
 fn round_trip(host: &mut TestServer, wire: &mut TestClient, sent: &[u8]) -> (u16, String) {
-    let [(opcode, status, body)] = responses(&exchange(host, wire, sent)).try_into().expect("one response");
+    let [(opcode, status, body)] =
+        decode_responses(&exchange(host, wire, sent)).try_into().expect("one response");
     assert_eq!(opcode, sent[1]);
     (status, body)
 }
 
-fn get(key: &[u8]) -> Vec<u8> {
-    request(GET, b"", key, b"")
+fn get_request(key: &[u8]) -> Vec<u8> {
+    encode_request(GET, b"", key, b"")
 }
 
-fn set(key: &[u8]) -> Vec<u8> {
-    request(SET, &[0; 8], key, b"v")
+fn set_request(key: &[u8]) -> Vec<u8> {
+    encode_request(SET, &[0; 8], key, b"v")
 }
 
-fn login(message: &[u8]) -> Vec<u8> {
-    request(SASL_AUTH, b"", b"PLAIN", message)
+fn login_request(message: &[u8]) -> Vec<u8> {
+    encode_request(SASL_AUTH, b"", b"PLAIN", message)
 }
 
 /// Returns a node that requires a login, and an admin connection to it.
@@ -49,35 +50,42 @@ fn password_protected_host() -> (TestServer, TestClient) {
 }
 
 #[test]
-fn unauthenticated_client_is_disconnected_by_a_data_request_or_a_large_frame() {
+fn data_request_or_large_frame_before_auth_closes_the_connection() {
     let (mut host, _admin) = password_protected_host();
-    for sent in [get(b"k"), set(b"k"), login(&[b'x'; 17_000])[..24].to_vec()] {
+    for sent in [get_request(b"k"), set_request(b"k"), login_request(&[b'x'; 17_000])[..24].to_vec()] {
         let mut wire = host.connect_memcached(0);
-        assert_eq!(round_trip(&mut host, &mut wire, &request(VERSION, b"", b"", b"")).0, 0);
+        assert_eq!(round_trip(&mut host, &mut wire, &encode_request(VERSION, b"", b"", b"")).0, 0);
         let received = exchange(&mut host, &mut wire, &sent);
         let received = received.strip_suffix(b"<closed>").expect("a closed connection");
-        assert_eq!(responses(received), [(sent[1], 0x20, "Auth failure.".to_owned())]);
+        assert_eq!(decode_responses(received), [(sent[1], 0x20, "Auth failure.".to_owned())]);
     }
 }
 
 #[test]
-fn sasl_plain_applies_the_permissions_of_the_user() {
+fn sasl_plain_applies_the_users_acl_permissions() {
     let (mut host, mut admin) = password_protected_host();
     let mut wire = host.connect_memcached(0);
-    assert_eq!(round_trip(&mut host, &mut wire, &request(SASL_LIST, b"", b"", b"")), (0, "PLAIN".to_owned()));
-    let other_mechanism = request(SASL_AUTH, b"", b"CRAM-MD5", b"\0app\0pw");
-    for wrong in [login(b"\0app\0mistyped"), login(b"app pw"), other_mechanism] {
+    assert_eq!(
+        round_trip(&mut host, &mut wire, &encode_request(SASL_LIST, b"", b"", b"")),
+        (0, "PLAIN".to_owned())
+    );
+    let other_mechanism = encode_request(SASL_AUTH, b"", b"CRAM-MD5", b"\0app\0pw");
+    for wrong in [login_request(b"\0app\0mistyped"), login_request(b"app pw"), other_mechanism] {
         assert_eq!(round_trip(&mut host, &mut wire, &wrong), (0x20, "Auth failure.".to_owned()));
     }
     // The authorization identity grants nothing.
     assert_eq!(
-        round_trip(&mut host, &mut wire, &login(b"default\0app\0pw")),
+        round_trip(&mut host, &mut wire, &login_request(b"default\0app\0pw")),
         (0, "Authenticated".to_owned())
     );
-    assert_eq!(round_trip(&mut host, &mut wire, &set(b"app:1")).0, 0);
-    let reset = request(STAT, b"", b"reset", b"");
-    for denied in [get(b"other"), request(SETQ, &[0; 8], b"other", b""), request(FLUSH, b"", b"", b""), reset]
-    {
+    assert_eq!(round_trip(&mut host, &mut wire, &set_request(b"app:1")).0, 0);
+    let reset = encode_request(STAT, b"", b"reset", b"");
+    for denied in [
+        get_request(b"other"),
+        encode_request(SETQ, &[0; 8], b"other", b""),
+        encode_request(FLUSH, b"", b"", b""),
+        reset,
+    ] {
         let (status, message) = round_trip(&mut host, &mut wire, &denied);
         assert!(status == 0x20 && message.starts_with("NOPERM"), "{message}");
     }
@@ -89,63 +97,63 @@ fn sasl_plain_applies_the_permissions_of_the_user() {
 }
 
 #[test]
-fn sasl_credentials_may_follow_in_a_step() {
+fn sasl_credentials_are_accepted_in_a_sasl_step_request() {
     let (mut host, _admin) = password_protected_host();
     let mut wire = host.connect_memcached(0);
-    assert_eq!(round_trip(&mut host, &mut wire, &login(b"")).0, 0x21);
+    assert_eq!(round_trip(&mut host, &mut wire, &login_request(b"")).0, 0x21);
     assert_eq!(
-        round_trip(&mut host, &mut wire, &request(SASL_STEP, b"", b"PLAIN", b"\0default\0secret")).0,
+        round_trip(&mut host, &mut wire, &encode_request(SASL_STEP, b"", b"PLAIN", b"\0default\0secret")).0,
         0
     );
-    assert_eq!(round_trip(&mut host, &mut wire, &get(b"k")).0, 0x01);
+    assert_eq!(round_trip(&mut host, &mut wire, &get_request(b"k")).0, 0x01);
 }
 
 #[test]
-fn server_errors_are_binary_responses() {
+fn server_errors_are_sent_as_binary_responses() {
     let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "RPUSH list a");
-    assert_eq!(round_trip(&mut host, &mut wire, &get(b"list")).0, 0x01);
-    assert_eq!(round_trip(&mut host, &mut wire, &set(b"list")).0, 0x04);
+    assert_eq!(round_trip(&mut host, &mut wire, &get_request(b"list")).0, 0x01);
+    assert_eq!(round_trip(&mut host, &mut wire, &set_request(b"list")).0, 0x04);
     host.run(&mut redis, "CONFIG SET maxmemory 1");
-    assert_eq!(round_trip(&mut host, &mut wire, &request(SETQ, &[0; 8], b"k", b"v")).0, 0x82);
+    assert_eq!(round_trip(&mut host, &mut wire, &encode_request(SETQ, &[0; 8], b"k", b"v")).0, 0x82);
     host.run(&mut redis, "CONFIG SET maxmemory 0");
     host.core.set_primary("there", 1);
-    let (status, message) = round_trip(&mut host, &mut wire, &set(b"k"));
+    let (status, message) = round_trip(&mut host, &mut wire, &set_request(b"k"));
     assert!(status == 0x86 && message.starts_with("READONLY"), "{message}");
 }
 
 #[test]
-fn read_that_cannot_assign_a_token_returns_one_that_never_matches() {
+fn read_returns_a_placeholder_cas_token_if_none_can_be_assigned() {
     let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "SET k v\nCONFIG SET maxmemory 1");
-    let received = exchange(&mut host, &mut wire, &get(b"k"));
-    assert_eq!(received[16..24], CasGenerator::NEVER_ASSIGNED.to_be_bytes());
+    let received = exchange(&mut host, &mut wire, &get_request(b"k"));
+    assert_eq!(received[16..24], CasGenerator::NEVER_ASSIGNED_TOKEN.to_be_bytes());
     host.run(&mut redis, "CONFIG SET maxmemory 0");
-    let mut swap = set(b"k");
+    let mut swap = set_request(b"k");
     swap[16..24].copy_from_slice(&received[16..24]);
     assert_eq!(round_trip(&mut host, &mut wire, &swap).0, 0x02);
     host.core.set_primary("there", 1);
-    assert_eq!(exchange(&mut host, &mut wire, &get(b"k")), received);
+    assert_eq!(exchange(&mut host, &mut wire, &get_request(b"k")), received);
 }
 
 #[test]
-fn writes_are_replicated_as_redis_commands_with_their_tokens() {
+fn writes_are_replicated_as_redis_commands_with_cas_tokens() {
     let mut host = TestServer::standalone();
-    host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
+    host.core.server.set_stream_enabled(&mut host.core.keyspace, true);
     let mut wire = host.connect_memcached(0);
-    let touch = request(0x1c, &[0; 4], b"k", b"");
+    let touch = encode_request(0x1c, &[0; 4], b"k", b"");
     for (sent, expected) in [
-        (set(b"k"), "MULTI; SET k v; ECHO pycluster-item TOKEN 0 0 k; EXEC"),
-        (get(b"k"), ""),
-        (request(SETQ, &[0; 8], b"k", b"w"), "set k w"),
-        (get(b"k"), "ECHO pycluster-item TOKEN 0 0 k"),
+        (set_request(b"k"), "MULTI; SET k v; ECHO pycluster-item TOKEN 0 0 k; EXEC"),
+        (get_request(b"k"), ""),
+        (encode_request(SETQ, &[0; 8], b"k", b"w"), "set k w"),
+        (get_request(b"k"), "ECHO pycluster-item TOKEN 0 0 k"),
         (touch, ""),
-        (request(0x0e, b"", b"k", b"x"), "MULTI; APPEND k x; ECHO pycluster-item TOKEN 0 0 k; EXEC"),
-        (request(0x05, &[0; 20], b"n", b""), "MULTI; SET n 0; ECHO pycluster-item TOKEN 0 0 n; EXEC"),
-        (request(0x04, b"", b"k", b""), "DEL k"),
-        (request(FLUSH, b"", b"", b""), "FLUSHDB"),
+        (encode_request(0x0e, b"", b"k", b"x"), "MULTI; APPEND k x; ECHO pycluster-item TOKEN 0 0 k; EXEC"),
+        (encode_request(0x05, &[0; 20], b"n", b""), "MULTI; SET n 0; ECHO pycluster-item TOKEN 0 0 n; EXEC"),
+        (encode_request(0x04, b"", b"k", b""), "DEL k"),
+        (encode_request(FLUSH, b"", b"", b""), "FLUSHDB"),
     ] {
         let received = exchange(&mut host, &mut wire, &sent);
         let token =

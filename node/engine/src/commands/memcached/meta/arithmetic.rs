@@ -1,31 +1,31 @@
 //! `ma`: the meta command that increments or decrements a counter.
 
-use super::options::{BAD_FLAG, Options};
+use super::options::{INVALID_OR_DUPLICATE_FLAG_ERROR, Options};
 use super::{append_cas_flag, append_flag as add_word, echo_flag, reply_status, seconds_left};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::memcached::arithmetic::{apply_delta, hit_counters};
-use crate::commands::memcached::cas_token::{item_of, set_cas_token};
+use crate::commands::memcached::cas_token::{item_metadata, set_cas_token};
 use crate::commands::memcached::checked_key;
-use crate::commands::memcached::exptime::expiry;
+use crate::commands::memcached::exptime::exptime_to_expiry;
 use crate::commands::memcached::fetch::set_exptime;
 use crate::commands::memcached::store::put_text;
 use crate::keyspace::Item;
 use crate::resp::Args;
 
-const BAD_MODE: CommandError = CommandError::from_static("CLIENT_ERROR invalid mode for ma M token");
+const BAD_MODE_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR invalid mode for ma M token");
 
 /// ma key flags*
 pub(in crate::commands::memcached) fn arithmetic(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    let options = Options::parse(extra_args, 1).map_err(|_| BAD_FLAG)?;
+    let options = Options::parse(extra_args, 1).map_err(|_| INVALID_OR_DUPLICATE_FLAG_ERROR)?;
     let key = checked_key(call, 1)?;
     let is_increment = match options.mode {
         None | Some(b'I' | b'i' | b'+') => true,
         Some(b'D' | b'd' | b'-') => false,
-        Some(_) => return Err(BAD_MODE),
+        Some(_) => return Err(BAD_MODE_ERROR),
     };
     call.suppress_verbatim_replication();
-    if let (Some(number), Some(item)) = (options.compare_cas, item_of(call, &key))
+    if let (Some(number), Some(item)) = (options.compare_cas, item_metadata(call, &key))
         && (number != item.cas || number == 0)
     {
         return reply_status(call, extra_args, &options, b"EX");
@@ -33,7 +33,7 @@ pub(in crate::commands::memcached) fn arithmetic(call: &mut Call<'_>, extra_args
     let number = match (apply_delta(call, &key, options.delta.unwrap_or(1), is_increment)?, options.vivify) {
         (Some(number), _) => number,
         (None, Some(seconds)) => {
-            let new_expiry = expiry(call, seconds);
+            let new_expiry = exptime_to_expiry(call, seconds);
             let text = itoa::Buffer::new().format(options.initial).to_owned();
             put_text(call, &key, text.as_bytes(), new_expiry, Item::default());
             options.initial

@@ -1,11 +1,11 @@
 //! `md`: the meta command that deletes a key or marks its value as stale.
 
-use super::options::{BAD_FLAG, Options};
+use super::options::{INVALID_OR_DUPLICATE_FLAG_ERROR, Options};
 use super::reply_status;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::memcached::cas_token::{item_of, set_cas_token, set_item};
+use crate::commands::memcached::cas_token::{item_metadata, set_cas_token, set_item};
 use crate::commands::memcached::checked_key;
-use crate::commands::memcached::exptime::expiry;
+use crate::commands::memcached::exptime::exptime_to_expiry;
 use crate::commands::memcached::fetch::set_exptime;
 use crate::commands::memcached::remove::remove;
 use crate::commands::memcached::store::put_text;
@@ -15,7 +15,7 @@ use crate::resp::Args;
 
 /// md key flags*
 pub(in crate::commands::memcached) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
-    let options = Options::parse(extra_args, 1).map_err(|_| BAD_FLAG)?;
+    let options = Options::parse(extra_args, 1).map_err(|_| INVALID_OR_DUPLICATE_FLAG_ERROR)?;
     let key = checked_key(call, 1)?;
     call.suppress_verbatim_replication();
     if options.remove_value || options.stale {
@@ -29,20 +29,20 @@ pub(in crate::commands::memcached) fn delete(call: &mut Call<'_>, extra_args: Ar
     if options.remove_value || options.stale {
         string_value(&entry)?;
     }
-    let cas = item_of(call, &key).unwrap_or_default().cas;
+    let cas = item_metadata(call, &key).unwrap_or_default().cas;
     if options.compare_cas.is_some_and(|number| number != cas || number == 0) {
         call.server.stats.memcached.deletes.count(false);
         return reply_status(call, extra_args, &options, b"EX");
     }
     if options.remove_value {
-        let new_expiry = expiry(call, options.ttl.unwrap_or_default());
+        let new_expiry = exptime_to_expiry(call, options.ttl.unwrap_or_default());
         put_text(call, &key, b"", new_expiry, Item::with_flags(options.client_flags));
     }
     if options.stale {
         if let Some(seconds) = options.ttl.filter(|_| !options.remove_value || expiry_ms.is_some()) {
             set_exptime(call, &key, seconds);
         }
-        let flags = item_of(call, &key).unwrap_or_default().flags;
+        let flags = item_metadata(call, &key).unwrap_or_default().flags;
         let item = Item { flags, state: ItemState::STALE, ..Item::default() };
         let item = match options.new_cas {
             Some(number) => item.with_client_cas(number),

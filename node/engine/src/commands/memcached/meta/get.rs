@@ -7,7 +7,7 @@ use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::memcached::cas_token::{ensure_cas_token, set_cas_token, set_item};
 use crate::commands::memcached::checked_key;
-use crate::commands::memcached::exptime::expiry;
+use crate::commands::memcached::exptime::exptime_to_expiry;
 use crate::commands::memcached::fetch::{is_string, set_exptime, write_data_line};
 use crate::commands::memcached::store::put_text;
 use crate::commands::string_value::{length_of, string_value};
@@ -38,7 +38,7 @@ pub(in crate::commands::memcached) fn get(call: &mut Call<'_>, extra_args: Args<
     if options.vivify.is_some() {
         call.server.stats.memcached.sets_without_value += 1;
         if call.keys.find_unexpired(&key).is_none() {
-            vivify(call, &key, &options);
+            create_placeholder(call, &key, &options);
             prior.is_new = true;
         }
     }
@@ -46,14 +46,14 @@ pub(in crate::commands::memcached) fn get(call: &mut Call<'_>, extra_args: Args<
         ensure_cas_token(call, &key)?;
     }
     let deadlines = [options.ttl, options.vivify, options.recache]
-        .map(|seconds| seconds.map(|seconds| expiry(call, seconds)));
+        .map(|seconds| seconds.map(|seconds| exptime_to_expiry(call, seconds)));
     let (now, clock, is_winner) = (call.now, call.keys.keyspace.cas_generator, prior.is_new);
-    let found = if options.no_touch { call.keys.peek(&key) } else { call.keys.fetch(&key) };
+    let found = if options.no_touch { call.keys.peek(&key) } else { call.keys.read_and_mark_fetched(&key) };
     let Some(entry) = found.filter(is_string) else {
         call.keys.keyspace.stats.misses += u64::from(options.no_touch);
         return if options.quiet { Ok(()) } else { reply_status(call, extra_args, &options, b"EN") };
     };
-    let item = clock.clear_invalid_cas(entry.item());
+    let item = clock.clear_invalid_cas(entry.memcached_item());
     let mut response = ResponseWriter {
         extra_args,
         options: &options,
@@ -80,7 +80,7 @@ pub(in crate::commands::memcached) fn get(call: &mut Call<'_>, extra_args: Args<
 }
 
 /// Creates an empty placeholder for the value that the client will compute.
-fn vivify(call: &mut Call<'_>, key: &HashedKey<'_>, options: &Options) {
+fn create_placeholder(call: &mut Call<'_>, key: &HashedKey<'_>, options: &Options) {
     put_text(call, key, b"", NewExpiry::None, Item::default());
     if let Some(number) = options.new_cas {
         set_cas_token(call, key, number);

@@ -22,7 +22,7 @@ pub(in crate::commands::memcached) fn inspect(call: &mut Call<'_>, extra_args: A
         " exp={} la={} cas={} fetch={} cls=1 size={}",
         seconds_left(entry.expiry_ms(), call.now),
         idle_s(&call.keys.keyspace.access_clock, &entry),
-        call.keys.keyspace.item(&entry).cas,
+        call.keys.keyspace.memcached_item(&entry).cas,
         if entry.is_fetched() { "yes" } else { "no" },
         entry.memory_bytes(),
     );

@@ -24,7 +24,7 @@ use crate::commands::call::Call;
 use crate::evict::AccessClock;
 use crate::keyspace::{EntryRef, HashedKey};
 use crate::resp::{Args, Reply};
-use options::{OPAQUE_TOO_LONG, Options};
+use options::{OPAQUE_TOO_LONG_ERROR, Options};
 
 /// Maximum length of an opaque token, which is echoed in the response.
 const OPAQUE_BYTES_MAX: usize = 32;
@@ -41,7 +41,7 @@ fn idle_s(clock: &AccessClock, entry: &EntryRef<'_>) -> u64 {
 
 /// Appends a flag letter and its numeric value to the response line.
 fn append_flag(reply: &mut Reply, letter: u8, value: impl itoa::Integer) {
-    let out = reply.text();
+    let out = reply.raw_buffer();
     out.extend_from_slice(&[b' ', letter]);
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
@@ -57,14 +57,14 @@ fn echo_flag(
     flag: &[u8],
 ) -> Result<(), CommandError> {
     match flag.first() {
-        Some(b'O') if flag.len() > OPAQUE_BYTES_MAX => return Err(OPAQUE_TOO_LONG),
+        Some(b'O') if flag.len() > OPAQUE_BYTES_MAX => return Err(OPAQUE_TOO_LONG_ERROR),
         Some(b'O') => {
-            let out = reply.text();
+            let out = reply.raw_buffer();
             out.push(b' ');
             out.extend_from_slice(flag);
         }
         Some(b'k') => {
-            let out = reply.text();
+            let out = reply.raw_buffer();
             out.extend_from_slice(b" k");
             out.extend_from_slice(extra_args.get(0));
             if options.is_base64_key {

@@ -7,16 +7,21 @@ use crate::resp::{Args, parse_u64};
 /// Maximum number of arguments in a request, including the key.
 const ARGS_MAX: usize = 18;
 
-const TOO_MANY: CommandError = CommandError::from_static("CLIENT_ERROR options flags are too long");
-const DUPLICATE: CommandError = CommandError::from_static("CLIENT_ERROR duplicate flag");
-const UNKNOWN: CommandError = CommandError::from_static("CLIENT_ERROR invalid flag");
-const BAD_TOKEN: CommandError = CommandError::from_static("CLIENT_ERROR bad token in command line format");
-const BAD_FORMAT: CommandError = CommandError::from_static("CLIENT_ERROR bad command line format");
-const INVALID_INITIAL: CommandError = CommandError::from_static("CLIENT_ERROR invalid numeric initial value");
-const INVALID_DELTA: CommandError = CommandError::from_static("CLIENT_ERROR invalid numeric delta value");
+const TOO_MANY_FLAGS_ERROR: CommandError =
+    CommandError::from_static("CLIENT_ERROR options flags are too long");
+const DUPLICATE_FLAG_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR duplicate flag");
+const UNKNOWN_FLAG_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR invalid flag");
+const BAD_TOKEN_ERROR: CommandError =
+    CommandError::from_static("CLIENT_ERROR bad token in command line format");
+const BAD_FORMAT_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR bad command line format");
+const INVALID_INITIAL_VALUE_ERROR: CommandError =
+    CommandError::from_static("CLIENT_ERROR invalid numeric initial value");
+const INVALID_DELTA_ERROR: CommandError =
+    CommandError::from_static("CLIENT_ERROR invalid numeric delta value");
 /// The only error that memcached returns for an invalid flag of `md` or `ma`.
-pub(super) const BAD_FLAG: CommandError = CommandError::from_static("CLIENT_ERROR invalid or duplicate flag");
-pub(super) const OPAQUE_TOO_LONG: CommandError =
+pub(super) const INVALID_OR_DUPLICATE_FLAG_ERROR: CommandError =
+    CommandError::from_static("CLIENT_ERROR invalid or duplicate flag");
+pub(super) const OPAQUE_TOO_LONG_ERROR: CommandError =
     CommandError::from_static("CLIENT_ERROR opaque token too long");
 
 /// The parsed flags of a meta request. Flags that only add a response field are handled when the response is
@@ -66,13 +71,13 @@ impl Options {
     /// A flag is unknown or repeated, or its numeric argument is invalid.
     pub fn parse(extra_args: Args<'_>, first: usize) -> Result<Self, CommandError> {
         if extra_args.len() > ARGS_MAX {
-            return Err(TOO_MANY);
+            return Err(TOO_MANY_FLAGS_ERROR);
         }
         let (mut options, mut seen) = (Self::default(), 0u128);
         for flag in extra_args.iter_from(first) {
             let Some((letter, value)) = flag.split_first() else { continue };
             if *letter >= 127 || seen >> letter & 1 == 1 {
-                return Err(DUPLICATE);
+                return Err(DUPLICATE_FLAG_ERROR);
             }
             seen |= 1 << letter;
             options.apply_flag(*letter, value)?;
@@ -82,8 +87,8 @@ impl Options {
 
     #[inline]
     fn apply_flag(&mut self, letter: u8, value: &[u8]) -> Result<(), CommandError> {
-        let seconds = || parse_exptime(value).map(Some).ok_or(BAD_TOKEN);
-        let number = || parse_u64(value).map(Some).ok_or(BAD_TOKEN);
+        let seconds = || parse_exptime(value).map(Some).ok_or(BAD_TOKEN_ERROR);
+        let number = || parse_u64(value).map(Some).ok_or(BAD_TOKEN_ERROR);
         match letter {
             b'v' => self.wants_value = true,
             b'q' => self.quiet = true,
@@ -98,15 +103,15 @@ impl Options {
             b'E' => self.new_cas = number()?,
             b'F' => {
                 let flags = parse_u64(value).and_then(|flags| u32::try_from(flags).ok());
-                self.client_flags = flags.ok_or(BAD_FORMAT)?;
+                self.client_flags = flags.ok_or(BAD_FORMAT_ERROR)?;
             }
             b'M' => self.mode = Some(value.first().copied().unwrap_or_default()),
-            b'J' => self.initial = parse_u64(value).ok_or(INVALID_INITIAL)?,
-            b'D' => self.delta = Some(parse_u64(value).ok_or(INVALID_DELTA)?),
+            b'J' => self.initial = parse_u64(value).ok_or(INVALID_INITIAL_VALUE_ERROR)?,
+            b'D' => self.delta = Some(parse_u64(value).ok_or(INVALID_DELTA_ERROR)?),
             b'I' => self.stale = true,
             b'u' => self.no_touch = true,
             b'x' => self.remove_value = true,
-            _ => return Err(UNKNOWN),
+            _ => return Err(UNKNOWN_FLAG_ERROR),
         }
         Ok(())
     }

@@ -5,23 +5,23 @@ use super::{append_cas_flag, append_flag, echo_flag};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::memcached::cas_token::{set_cas_token, set_item};
-use crate::commands::memcached::exptime::expiry;
-use crate::commands::memcached::store::{Mode, StoreResult, count_cas, store};
-use crate::commands::memcached::{BAD_FORMAT, checked_key};
+use crate::commands::memcached::exptime::exptime_to_expiry;
+use crate::commands::memcached::store::{Mode, StoreResult, record_cas_stats, store};
+use crate::commands::memcached::{BAD_FORMAT_ERROR, checked_key};
 use crate::commands::string_value::length_of;
 use crate::keyspace::{HashedKey, Item, ItemState, NewExpiry};
 use crate::resp::Args;
 
 /// Index of the first flag, after the key, the value and the length.
 const FIRST_FLAG_INDEX: usize = 3;
-const BAD_MODE: CommandError = CommandError::from_static("CLIENT_ERROR invalid mode for ms M token");
+const BAD_MODE_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR invalid mode for ms M token");
 
 /// ms key length flags*, followed by the value
 pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let options = Options::parse(extra_args, FIRST_FLAG_INDEX)?;
     let key = checked_key(call, 1)?;
     if key.bytes.is_empty() {
-        return Err(BAD_FORMAT);
+        return Err(BAD_FORMAT_ERROR);
     }
     let mut mode = match options.mode {
         None | Some(b'S' | b's') => Mode::Set,
@@ -29,12 +29,12 @@ pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, extra_args: Args<
         Some(b'A' | b'a') => Mode::Append,
         Some(b'P' | b'p') => Mode::Prepend,
         Some(b'R' | b'r') => Mode::Replace,
-        Some(_) => return Err(BAD_MODE),
+        Some(_) => return Err(BAD_MODE_ERROR),
     };
     let mut exptime = options.ttl.unwrap_or_default();
     let needs_old_item = options.compare_cas.is_some() || options.vivify.is_some();
     let found = if needs_old_item { call.keys.find_unexpired(&key) } else { None };
-    let found = found.map(|entry| (call.keys.keyspace.item(&entry), entry.expiry_ms()));
+    let found = found.map(|entry| (call.keys.keyspace.memcached_item(&entry), entry.expiry_ms()));
     let stored = match (options.compare_cas, found, mode) {
         (Some(cas), _, Mode::Set | Mode::Replace) => {
             mode = Mode::Cas(cas);
@@ -49,15 +49,17 @@ pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, extra_args: Args<
         }
         _ => None,
     };
-    let expiry = expiry(call, exptime);
+    let expiry = exptime_to_expiry(call, exptime);
     let stored = match (stored, mode, found) {
         (Some(stored), ..) => stored,
-        (None, Mode::Cas(cas), Some((item, expiry_ms))) if options.stale && is_older(call, cas, item) => {
+        (None, Mode::Cas(cas), Some((item, expiry_ms)))
+            if options.stale && is_cas_token_older(call, cas, item) =>
+        {
             store_stale(call, &key, &options, item, expiry_ms)?
         }
         _ => store(call, &key, mode, expiry, Item::with_flags(options.client_flags))?,
     };
-    count_cas(call, mode, stored);
+    record_cas_stats(call, mode, stored);
     if let (StoreResult::Stored, Some(cas)) = (stored, options.new_cas) {
         set_cas_token(call, &key, cas);
     }
@@ -91,7 +93,7 @@ pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, extra_args: Args<
 
 /// Returns whether the given CAS token is older than the item's. An item without a token is compared as if it
 /// got one now.
-fn is_older(call: &mut Call<'_>, cas: u64, item: Item) -> bool {
+fn is_cas_token_older(call: &mut Call<'_>, cas: u64, item: Item) -> bool {
     let current_cas =
         if item.cas == 0 { call.keys.keyspace.cas_generator.next(call.now.unix_ms()) } else { item.cas };
     0 < cas && cas < current_cas

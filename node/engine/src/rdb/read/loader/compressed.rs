@@ -15,7 +15,7 @@ pub(super) struct Envelope {
 
 impl Loader {
     /// Consumes input, whether or not the snapshot is compressed.
-    pub(super) fn consume_any<T: LoadTarget>(
+    pub(super) fn consume_maybe_compressed<T: LoadTarget>(
         &mut self,
         input: &[u8],
         target: &mut T,

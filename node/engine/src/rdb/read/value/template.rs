@@ -12,7 +12,8 @@ use crate::rdb::read::error::RdbErrorKind;
 use crate::rdb::read::listpack::Listpack;
 use crate::rdb::read::string::{RdbString, StringBuffer};
 
-const COUNT_MISMATCH: RdbErrorKind = RdbErrorKind::Malformed("hash value count does not match its template");
+const COUNT_MISMATCH_ERROR: RdbErrorKind =
+    RdbErrorKind::Malformed("hash value count does not match its template");
 
 /// A hash's field names, in the order of its values.
 pub type FieldNames = Arc<[Box<[u8]>]>;
@@ -27,8 +28,8 @@ pub struct Templates {
 
 impl Templates {
     /// Reads a template's ID and field count, and returns the count.
-    pub fn begin(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
-        let (id, count) = (cursor.length()?, cursor.length()?);
+    pub fn begin_template(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
+        let (id, count) = (cursor.read_length()?, cursor.read_length()?);
         if count == 0 || self.complete.contains_key(&id) {
             return Err(RdbErrorKind::Malformed("hash template is empty or has a duplicate ID").into());
         }
@@ -37,8 +38,13 @@ impl Templates {
     }
 
     /// Reads the next field name. `last` completes the template.
-    pub fn name(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer, last: bool) -> Step<()> {
-        let name = owned(cursor.text(buffer)?);
+    pub fn read_field_name(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        buffer: &mut StringBuffer,
+        last: bool,
+    ) -> Step<()> {
+        let name = to_boxed_bytes(cursor.read_string(buffer)?);
         self.current.1.push(name);
         if last {
             let (id, names) = std::mem::take(&mut self.current);
@@ -58,24 +64,24 @@ impl Templates {
 
 impl ValueReader {
     /// Reads the inline field names or the template ID. If the values are packed, reads them too.
-    pub(super) fn template_header(
+    pub(super) fn read_template_header(
         &mut self,
         cursor: &mut Cursor<'_>,
         context: &mut BuildContext<'_>,
         packed: bool,
         inline: bool,
     ) -> Step<()> {
-        let inline_names = if inline { Some(inline_names(cursor, &mut self.buffers[0])?) } else { None };
+        let inline_names = if inline { Some(read_inline_names(cursor, &mut self.buffers[0])?) } else { None };
         if !packed {
             self.names = match inline_names {
                 Some(names) => names,
-                None => self.templates.get(cursor.length()?)?,
+                None => self.templates.get(cursor.read_length()?)?,
             };
             self.hash.start(self.names.len() > context.limits.hash.entries);
             self.state = State::Elements { remaining: self.names.len() as u64 };
             return Ok(());
         }
-        let RdbString::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
+        let RdbString::Bytes(blob) = cursor.read_string(&mut self.buffers[0])? else {
             return Err(RdbErrorKind::Malformed("packed collection is encoded as an integer").into());
         };
         let mut values = Listpack::new(blob)?;
@@ -85,11 +91,11 @@ impl ValueReader {
         self.hash.start(false);
         let mut names = names.iter();
         for value in values {
-            let name = names.next().ok_or(COUNT_MISMATCH)?;
+            let name = names.next().ok_or(COUNT_MISMATCH_ERROR)?;
             self.hash.add(context, RdbString::Bytes(name), value?)?;
         }
         if names.next().is_some() {
-            return Err(COUNT_MISMATCH.into());
+            return Err(COUNT_MISMATCH_ERROR.into());
         }
         self.state = State::Done;
         Ok(())
@@ -97,21 +103,21 @@ impl ValueReader {
 }
 
 /// Reads an inline template: the field names that precede the hash's values.
-fn inline_names(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<FieldNames> {
-    let names: Vec<_> = match cursor.length()? {
-        opcode::FIELDS_PACKED => {
-            let RdbString::Bytes(blob) = cursor.text(buffer)? else {
+fn read_inline_names(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<FieldNames> {
+    let names: Vec<_> = match cursor.read_length()? {
+        opcode::TEMPLATE_FIELDS_PACKED => {
+            let RdbString::Bytes(blob) = cursor.read_string(buffer)? else {
                 return Err(
                     RdbErrorKind::Malformed("hash template's field names are encoded as an integer").into()
                 );
             };
-            Listpack::new(blob)?.map(|name| name.map(owned)).collect::<Result<_, _>>()?
+            Listpack::new(blob)?.map(|name| name.map(to_boxed_bytes)).collect::<Result<_, _>>()?
         }
-        opcode::FIELDS_PLAIN => {
-            let count = cursor.length()?;
+        opcode::TEMPLATE_FIELDS_PLAIN => {
+            let count = cursor.read_length()?;
             let mut names = Vec::new();
             for _ in 0..count {
-                names.push(owned(cursor.text(buffer)?));
+                names.push(to_boxed_bytes(cursor.read_string(buffer)?));
             }
             names
         }
@@ -123,6 +129,6 @@ fn inline_names(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<Fiel
     Ok(names.into())
 }
 
-fn owned(text: RdbString<'_>) -> Box<[u8]> {
+fn to_boxed_bytes(text: RdbString<'_>) -> Box<[u8]> {
     text.bytes(&mut itoa::Buffer::new()).into()
 }

@@ -4,13 +4,13 @@
 use crate::clients::WritePause;
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::Handshake;
-use crate::resp::memcached_binary::tests::{request, responses};
+use crate::resp::memcached_binary::tests::{decode_responses, encode_request};
 use crate::server::Core;
 use crate::testing::{TempDir, TestClient, TestServer};
 
-const WRITE_LOST: &str =
+const WRITE_LOST_ERROR: &str =
     "-NOACK the write was not confirmed before this node stopped being the primary; it may still happen\r\n";
-const READ_LOST: &str = "-NOACK the reply depends on a write that was not confirmed before this node stopped being the \
+const READ_LOST_ERROR: &str = "-NOACK the reply depends on a write that was not confirmed before this node stopped being the \
                          primary; try again\r\n";
 
 /// A primary in acknowledged mode, with a replica link that acknowledges only when the test calls `confirm`.
@@ -20,7 +20,7 @@ struct Primary {
 }
 
 impl Primary {
-    fn of(mut host: TestServer) -> Self {
+    fn from_server(mut host: TestServer) -> Self {
         let (mut client, mut replica) = (host.connect(), host.connect());
         assert_eq!(host.run(&mut client, "CONFIG SET consistency acknowledged ack-timeout 60000"), "+OK\r\n");
         let id = host.core.server.replication.history.id.clone();
@@ -29,7 +29,7 @@ impl Primary {
     }
 
     fn new() -> Self {
-        Self::of(TestServer::standalone())
+        Self::from_server(TestServer::standalone())
     }
 
     /// Sends commands on a new connection, and asserts which replies arrive immediately.
@@ -41,25 +41,25 @@ impl Primary {
 
     fn confirm(&mut self) {
         self.replica.send(&format!("REPLCONF ACK {}", self.host.core.server.stream.log.end()));
-        self.host.turn();
+        self.host.run_until_idle();
     }
 
     fn demote(&mut self) {
         self.host.core.set_primary("there", 1);
-        self.host.turn();
+        self.host.run_until_idle();
     }
 }
 
 #[test]
-fn demotion_fails_deferred_replies_in_order_without_waiting_for_the_timeout() {
+fn demotion_immediately_fails_deferred_replies_in_order() {
     let mut primary = Primary::new();
     let mut client = primary.send("PING\nSET k v\nECHO between\nGET k\nGET other", "+PONG\r\n");
     primary.demote();
-    assert_eq!(client.received(), format!("{WRITE_LOST}$7\r\nbetween\r\n{READ_LOST}$-1\r\n"));
+    assert_eq!(client.received(), format!("{WRITE_LOST_ERROR}$7\r\nbetween\r\n{READ_LOST_ERROR}$-1\r\n"));
 }
 
 #[test]
-fn former_primary_with_unconfirmed_writes_serves_no_data_until_it_has_synced() {
+fn demoted_primary_hides_unconfirmed_writes_until_it_resyncs() {
     let mut primary = Primary::new();
     primary.send("SET k v", "");
     primary.demote();
@@ -74,7 +74,7 @@ fn former_primary_with_unconfirmed_writes_serves_no_data_until_it_has_synced() {
 }
 
 #[test]
-fn unconfirmed_write_stays_hidden_when_its_node_is_promoted_again_without_a_sync() {
+fn unconfirmed_write_stays_hidden_after_repromotion_without_a_resync() {
     let mut primary = Primary::new();
     primary.send("SET k v", "");
     primary.demote();
@@ -83,7 +83,7 @@ fn unconfirmed_write_stays_hidden_when_its_node_is_promoted_again_without_a_sync
 }
 
 #[test]
-fn data_from_files_is_hidden_until_a_replica_has_it() {
+fn data_loaded_from_disk_is_hidden_until_replicated() {
     for starts_as_replica in [false, true] {
         let mut host = TestServer::standalone();
         let (mut client, mut replica) = (host.connect(), host.connect());
@@ -91,7 +91,8 @@ fn data_from_files_is_hidden_until_a_replica_has_it() {
         if starts_as_replica {
             host.core.set_primary("", 0);
         }
-        host.core.resume(ReplicationInfo::from_id_and_offset("c".repeat(40), 1_000), b"");
+        host.core
+            .restore_replication_history(ReplicationInfo::from_id_and_offset("c".repeat(40), 1_000), b"");
         if starts_as_replica {
             assert_eq!(host.run(&mut client, "GET k"), "$-1\r\n");
             host.core.become_primary();
@@ -111,7 +112,7 @@ fn quit_waits_for_the_outcome_of_a_quiet_write() {
     assert_eq!(clients[0].received(), "<closed>");
     assert_eq!(primary.host.run(&mut clients[1], "ms k 1 q\ny\nquit"), "");
     primary.demote();
-    assert_eq!(clients[1].received(), format!("SERVER_ERROR {}<closed>", &WRITE_LOST[1..]));
+    assert_eq!(clients[1].received(), format!("SERVER_ERROR {}<closed>", &WRITE_LOST_ERROR[1..]));
 }
 
 #[test]
@@ -120,7 +121,7 @@ fn confirmed_data_stays_readable_after_the_replica_disconnects() {
     primary.send("CLIENT CONSISTENCY EVENTUAL\nSET k v", "+OK\r\n+OK\r\n");
     primary.confirm();
     primary.replica.shutdown_write();
-    primary.host.turn();
+    primary.host.run_until_idle();
     assert!(primary.host.core.server.replication.replicas.is_empty());
     let mut client = primary.send("GET k\nDBSIZE", "$1\r\nv\r\n:1\r\n");
     let field = format!("\r\nconfirmed_repl_offset:{}\r\n", primary.host.core.server.stream.log.end());
@@ -129,7 +130,7 @@ fn confirmed_data_stays_readable_after_the_replica_disconnects() {
 }
 
 #[test]
-fn writes_from_before_acknowledged_mode_are_hidden_until_confirmed() {
+fn writes_made_before_enabling_acknowledged_mode_await_confirmation() {
     let mut primary = Primary::new();
     let lines = "CONFIG SET consistency eventual\nSET k v\nCONFIG SET consistency acknowledged\nGET k";
     let mut client = primary.send(lines, "+OK\r\n+OK\r\n+OK\r\n");
@@ -138,7 +139,7 @@ fn writes_from_before_acknowledged_mode_are_hidden_until_confirmed() {
 }
 
 #[test]
-fn woken_reader_waits_for_the_write_that_woke_it() {
+fn unblocked_reader_waits_until_the_triggering_write_is_confirmed() {
     let mut primary = Primary::new();
     let mut reader = primary.send("XREAD BLOCK 0 STREAMS s $", "");
     primary.send("MULTI\nXADD s 1-1 f v\nEXEC", "+OK\r\n+QUEUED\r\n");
@@ -148,7 +149,7 @@ fn woken_reader_waits_for_the_write_that_woke_it() {
 }
 
 #[test]
-fn timeout_of_a_blocking_command_waits_for_the_pop_that_emptied_its_key() {
+fn blpop_timeout_reply_waits_until_an_earlier_pop_is_confirmed() {
     let mut primary = Primary::new();
     primary.send("RPUSH jobs a", "");
     primary.confirm();
@@ -159,11 +160,11 @@ fn timeout_of_a_blocking_command_waits_for_the_pop_that_emptied_its_key() {
     }
     assert_eq!(worker.received(), "");
     primary.demote();
-    assert_eq!(worker.received(), READ_LOST);
+    assert_eq!(worker.received(), READ_LOST_ERROR);
 }
 
 #[test]
-fn failed_watch_waits_for_the_write_that_made_it_fail() {
+fn aborted_exec_waits_until_the_conflicting_write_is_confirmed() {
     let mut primary = Primary::new();
     let mut watcher = primary.send("WATCH k\nMULTI", "+OK\r\n+OK\r\n");
     primary.send("SET k v", "");
@@ -183,7 +184,7 @@ fn exec_fails_if_the_slot_of_a_watched_key_has_moved() {
 }
 
 #[test]
-fn background_expiry_is_hidden_until_confirmed_and_delays_no_other_slot() {
+fn unconfirmed_active_expiry_delays_reads_only_in_its_slot() {
     let mut primary = Primary::new();
     primary.send("SET k v PX 100000", "");
     primary.confirm();
@@ -207,7 +208,7 @@ fn diagnostics_do_not_wait_for_unconfirmed_writes() {
 }
 
 #[test]
-fn published_messages_delay_no_reads() {
+fn publish_does_not_delay_reads() {
     let mut primary = Primary::new();
     let mut subscriber = primary.send("SUBSCRIBE news", "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n");
     primary.send("PUBLISH news hello", "");
@@ -216,23 +217,23 @@ fn published_messages_delay_no_reads() {
 }
 
 #[test]
-fn invalidation_message_survives_when_an_error_replaces_the_reply_before_it() {
+fn invalidation_is_delivered_even_if_the_preceding_reply_fails() {
     let mut primary = Primary::new();
     let mut client = primary.host.connect();
     primary.host.run(&mut client, "HELLO 3\nCLIENT TRACKING ON\nGET k");
     assert_eq!(primary.host.run(&mut client, "SET k v"), "");
     primary.demote();
-    assert_eq!(client.received(), format!("{WRITE_LOST}>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n"));
+    assert_eq!(client.received(), format!("{WRITE_LOST_ERROR}>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n"));
 }
 
 #[test]
-fn memcached_replies_and_quiet_successes_wait_for_confirmation() {
+fn memcached_writes_wait_for_confirmation_even_when_quiet() {
     for (request, error) in [
-        ("get other k", READ_LOST),
-        ("gat 0 k", WRITE_LOST),
-        ("add k 0 0 1\nx", READ_LOST),
-        ("mg gone v q", READ_LOST),
-        ("ms other 1 q\nx", WRITE_LOST),
+        ("get other k", READ_LOST_ERROR),
+        ("gat 0 k", WRITE_LOST_ERROR),
+        ("add k 0 0 1\nx", READ_LOST_ERROR),
+        ("mg gone v q", READ_LOST_ERROR),
+        ("ms other 1 q\nx", WRITE_LOST_ERROR),
     ] {
         let mut primary = Primary::new();
         primary.send("SET gone v", "");
@@ -247,21 +248,24 @@ fn memcached_replies_and_quiet_successes_wait_for_confirmation() {
 
 #[test]
 fn unconfirmed_binary_request_fails_with_its_own_opcode() {
-    const NOOP: u8 = 0x0a;
-    let (set, quiet_get) = (request(0x01, &[0; 8], b"k", b"v"), request(0x0d, b"", b"gone", b""));
-    let quiet_set = request(0x11, &[0; 8], b"k", b"v");
-    for (sent, error) in [(set, WRITE_LOST), (quiet_set, WRITE_LOST), (quiet_get, READ_LOST)] {
+    const NOOP_OPCODE: u8 = 0x0a;
+    let (set, quiet_get) =
+        (encode_request(0x01, &[0; 8], b"k", b"v"), encode_request(0x0d, b"", b"gone", b""));
+    let quiet_set = encode_request(0x11, &[0; 8], b"k", b"v");
+    for (sent, error) in
+        [(set, WRITE_LOST_ERROR), (quiet_set, WRITE_LOST_ERROR), (quiet_get, READ_LOST_ERROR)]
+    {
         let mut primary = Primary::new();
         primary.send("SET gone v", "");
         primary.confirm();
         primary.send("DEL gone", "");
         let mut client = primary.host.connect_memcached(0);
-        client.send_bytes(&[sent.clone(), request(NOOP, b"", b"", b"")].concat());
-        primary.host.turn();
+        client.send_bytes(&[sent.clone(), encode_request(NOOP_OPCODE, b"", b"", b"")].concat());
+        primary.host.run_until_idle();
         assert_eq!(client.received(), "");
         primary.demote();
-        let expected = [(sent[1], 0x86, error[1..].trim_end().to_owned()), (NOOP, 0, String::new())];
-        assert_eq!(responses(&client.received_bytes()), expected);
+        let expected = [(sent[1], 0x86, error[1..].trim_end().to_owned()), (NOOP_OPCODE, 0, String::new())];
+        assert_eq!(decode_responses(&client.received_bytes()), expected);
     }
 }
 
@@ -269,24 +273,26 @@ fn unconfirmed_binary_request_fails_with_its_own_opcode() {
 fn quiet_binary_write_waits_for_confirmation() {
     let mut primary = Primary::new();
     let mut client = primary.host.connect_memcached(0);
-    client.send_bytes(&[request(0x11, &[0; 8], b"k", b"v"), request(0x0a, b"", b"", b"")].concat());
-    primary.host.turn();
+    client.send_bytes(
+        &[encode_request(0x11, &[0; 8], b"k", b"v"), encode_request(0x0a, b"", b"", b"")].concat(),
+    );
+    primary.host.run_until_idle();
     assert_eq!(client.received(), "");
     primary.confirm();
-    assert_eq!(responses(&client.received_bytes()), [(0x0a, 0, String::new())]);
+    assert_eq!(decode_responses(&client.received_bytes()), [(0x0a, 0, String::new())]);
 }
 
 #[test]
-fn connection_is_closed_if_a_failed_reply_is_incomplete() {
-    let mut primary = Primary::of(TestServer::cluster_member(16_384));
+fn connection_is_closed_if_confirmation_fails_mid_reply() {
+    let mut primary = Primary::from_server(TestServer::cluster_member(16_384));
     // Python answers CLUSTER MYID, and the rest of the reply to EXEC follows that answer.
     let mut client = primary.send("MULTI\nINCR k\nCLUSTER MYID\nEXEC", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
     primary.demote();
-    assert_eq!(client.received(), format!("{WRITE_LOST}<closed>"));
+    assert_eq!(client.received(), format!("{WRITE_LOST_ERROR}<closed>"));
 }
 
 #[test]
-fn full_sync_fails_replies_that_wait_for_the_fsync() {
+fn full_sync_turns_replies_awaiting_fsync_into_errors() {
     let (mut host, directory) = (TestServer::standalone(), TempDir::new());
     let mut client = host.connect();
     host.core.server.config.dir = directory.path().to_string_lossy().into_owned();
@@ -296,14 +302,14 @@ fn full_sync_fails_replies_that_wait_for_the_fsync() {
     let mut taken = host.core.server.clients.take(key).unwrap();
     for _ in 0..2 {
         let argv = [b"INCR".to_vec(), b"n".to_vec()].map(crate::resp::Arg::from);
-        let args = crate::resp::Args::owned(&argv);
+        let args = crate::resp::Args::from_owned(&argv);
         let prepared = crate::dispatch::prepare(&host.core, &taken.session, args);
         crate::dispatch::run(&mut host.core, &mut taken.session, &mut taken.reply, args, &prepared);
     }
     host.core.server.clients.put(taken);
-    host.core.server.end_history(0);
-    host.turn();
-    assert_eq!(client.received(), format!("{WRITE_LOST}<closed>"));
+    host.core.server.invalidate_history_offsets(0);
+    host.run_until_idle();
+    assert_eq!(client.received(), format!("{WRITE_LOST_ERROR}<closed>"));
 }
 
 #[test]
@@ -314,7 +320,7 @@ fn switchover_pauses_reads_only_in_acknowledged_mode() {
             let mut primary = Primary::new();
             primary.send(&format!("CONFIG SET consistency {consistency}"), "+OK\r\n");
             let Core { keyspace, server, .. } = &mut primary.host.core;
-            server.pauses.pause_writes(WritePause::HANDOVER, keyspace);
+            server.pauses.pause_writes(WritePause::SWITCHOVER, keyspace);
             let mut client = primary.send("PING", "+PONG\r\n");
             let replies = primary.host.run(&mut client, lines).replace("+OK\r\n", "");
             assert_eq!(replies.is_empty(), is_paused, "{consistency}: {lines}");

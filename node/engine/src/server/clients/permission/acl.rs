@@ -79,12 +79,12 @@ impl Server {
         let log_entry = DenialRecord {
             reason: denial.reason(),
             context: origin.name(),
-            object: denial.object(spec, args).to_vec(),
+            object: denial.object_name(spec, args).to_vec(),
             username: session.user.name().to_vec(),
         };
         access.log_denial(
             log_entry,
-            &ClientInfo::running(session, spec, args, reply),
+            &ClientInfo::for_running_client(session, spec, args, reply),
             self.now,
             &self.config,
         );

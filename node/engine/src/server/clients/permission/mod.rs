@@ -49,14 +49,14 @@ impl Server {
             self.check_aof_writable(spec, flags)?;
         }
         if needs_replication_check(self) {
-            replication::check(self, session, flags)?;
+            replication::check_replication_state(self, session, flags)?;
         }
         if SPECIAL
             && session.flags.contains(SessionFlags::SUBSCRIBED)
             && protocol == Protocol::Resp2
             && !is_allowed_while_subscribed(spec)
         {
-            return Err(cannot_run_while_subscribed(spec));
+            return Err(subscribed_mode_error(spec));
         }
         if self.loading.is_active() && !spec.flags.contains(Flags::LOADING) {
             return Err(CommandError::LOADING);
@@ -101,7 +101,7 @@ fn is_write_or_ping(flags: Flags, spec: &CommandSpec) -> bool {
 /// Returns whether a RESP2 client may run this command while subscribed. It could not distinguish other
 /// replies from messages.
 fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
-    const NAMES: [&str; 9] = [
+    const ALLOWED_COMMANDS: [&str; 9] = [
         "ping",
         "subscribe",
         "unsubscribe",
@@ -112,11 +112,11 @@ fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
         "quit",
         "reset",
     ];
-    NAMES.contains(&spec.name)
+    ALLOWED_COMMANDS.contains(&spec.name)
 }
 
 /// Returns the error for a command that is not allowed while subscribed.
-fn cannot_run_while_subscribed(spec: &CommandSpec) -> CommandError {
+fn subscribed_mode_error(spec: &CommandSpec) -> CommandError {
     CommandError::new(format!(
         "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
         spec.name

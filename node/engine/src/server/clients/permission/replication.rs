@@ -5,11 +5,11 @@ use crate::command_table::{CommandError, Flags};
 use crate::replication::LinkState;
 use crate::server::Server;
 
-const UNCONFIRMED_DATA: CommandError = CommandError::from_static(
+const UNCONFIRMED_DATA_ERROR: CommandError = CommandError::from_static(
     "MASTERDOWN this former primary has unconfirmed writes, and serves no data until it has synced with the new primary",
 );
 
-/// Returns whether [`check`] could reject any command.
+/// Returns whether [`check_replication_state`] could reject any command.
 #[inline]
 pub fn needs_replication_check(server: &Server) -> bool {
     server.replication.is_replica()
@@ -23,19 +23,23 @@ pub fn needs_replication_check(server: &Server) -> bool {
 /// The node is a read-only replica, its lease has expired, it has too few good replicas, or its data is stale
 /// or unconfirmed.
 #[cold]
-pub(super) fn check(server: &Server, session: &Session, flags: Flags) -> Result<(), CommandError> {
+pub(super) fn check_replication_state(
+    server: &Server,
+    session: &Session,
+    flags: Flags,
+) -> Result<(), CommandError> {
     let settings = &server.config.replication;
     let writes = flags.contains(Flags::WRITE);
     let Some(upstream) = &server.replication.upstream else {
         // In acknowledged mode, reads need the lease too, because a new primary may have changed the data.
-        let may_read_stale = server.confirms_reads()
+        let may_read_stale = server.defers_read_replies()
             && flags.intersects(Flags::USES_DATA)
             && !session.flags.contains(SessionFlags::READONLY);
         if server.lease.is_expired() && (writes || may_read_stale) {
             return Err(server.lease.error());
         }
         let required_replicas = usize::try_from(settings.min_replicas_to_write).unwrap_or(usize::MAX);
-        if writes && server.good_replicas() < required_replicas {
+        if writes && server.count_good_replicas() < required_replicas {
             return Err(CommandError::NO_REPLICAS);
         }
         return Ok(());
@@ -44,7 +48,7 @@ pub(super) fn check(server: &Server, session: &Session, flags: Flags) -> Result<
         return Err(CommandError::READ_ONLY);
     }
     if flags.intersects(Flags::USES_DATA) && server.has_unconfirmed_changes() {
-        return Err(UNCONFIRMED_DATA);
+        return Err(UNCONFIRMED_DATA_ERROR);
     }
     if upstream.link != LinkState::Up && !settings.serve_stale_data && !flags.contains(Flags::STALE) {
         return Err(CommandError::MASTER_DOWN);
@@ -76,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn transaction_runs_on_stale_data_only_if_all_its_commands_may() {
+    fn transaction_on_stale_replica_requires_all_commands_to_allow_stale() {
         let mut node = Node::standalone();
         node.run("CONFIG SET replica-serve-stale-data no");
         node.expect(&[("MULTI", "+OK\r\n"), ("PING", "+QUEUED\r\n")]);

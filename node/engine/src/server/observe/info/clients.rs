@@ -2,7 +2,7 @@
 
 use super::InfoContext;
 use super::fields::Fields;
-use crate::clients::Waiting;
+use crate::clients::WaitReason;
 
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
@@ -20,12 +20,12 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     );
     fields.add("client_recent_max_output_buffer", largest(|client| client.reply.queue.memory_bytes()));
     // As in Redis, paused clients count as blocked.
-    let paused = server.clients.others().filter(|client| client.session.waiting == Waiting::Pause).count();
+    let paused = server.clients.others().filter(|client| client.session.waiting == WaitReason::Pause).count();
     fields.add("blocked_clients", server.blocking.clients_len() + server.replication.waits.len() + paused);
-    fields.add("tracking_clients", server.tracking.clients_len());
+    fields.add("tracking_clients", server.tracking.client_count());
     fields.add("pubsub_clients", server.pubsub.clients_count);
     fields.add("watching_clients", server.watches.clients_count);
-    let deadlines = server.blocking.deadlines_len() + server.replication.waits.deadlines_len();
+    let deadlines = server.blocking.clients_with_timeout_len() + server.replication.waits.deadline_count();
     fields.add("clients_in_timeout_table", deadlines);
     fields.add("total_watched_keys", server.watches.len());
     fields.add("total_blocking_keys", server.blocking.keys_len());

@@ -4,7 +4,7 @@ use super::InfoContext;
 use super::fields::Fields;
 use crate::clock::ticks_to_us;
 
-pub(super) fn write_calls(subject: &InfoContext<'_>, fields: &mut Fields) {
+pub(super) fn write_commandstats(subject: &InfoContext<'_>, fields: &mut Fields) {
     for (spec, stats) in subject.server.command_stats() {
         if stats.calls == 0 && stats.rejected == 0 {
             continue;
@@ -21,7 +21,7 @@ pub(super) fn write_calls(subject: &InfoContext<'_>, fields: &mut Fields) {
     }
 }
 
-pub(super) fn write_errors(subject: &InfoContext<'_>, fields: &mut Fields) {
+pub(super) fn write_errorstats(subject: &InfoContext<'_>, fields: &mut Fields) {
     for (code, count) in &subject.server.stats.errors_by_code {
         // As in Valkey, replace characters that would break the INFO format.
         let formatted =
@@ -31,7 +31,7 @@ pub(super) fn write_errors(subject: &InfoContext<'_>, fields: &mut Fields) {
     }
 }
 
-pub(super) fn write_latency(subject: &InfoContext<'_>, fields: &mut Fields) {
+pub(super) fn write_latencystats(subject: &InfoContext<'_>, fields: &mut Fields) {
     let percentiles = &subject.server.config.latency_percentiles;
     for (spec, stats) in subject.server.command_stats() {
         let Some(latency) = &stats.latency else { continue };

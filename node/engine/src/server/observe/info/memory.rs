@@ -6,11 +6,11 @@ use crate::config::format_memory;
 use crate::memory_limit::uncounted_bytes;
 use crate::observe::process;
 use crate::server::Server;
-use crate::server::observe::MemoryUse;
+use crate::server::observe::MemoryUsage;
 
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
-    let memory = MemoryUse::read(subject.keyspace, server);
+    let memory = MemoryUsage::read(subject.keyspace, server);
     let ratio = |part: u64, total: u64| part as f64 / total.max(1) as f64;
     let difference = |part: u64, total: u64| part as i64 - total as i64;
     fields.add_bytes("used_memory", memory.used);
@@ -29,7 +29,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add_all(&["allocator_active", "allocator_resident"], memory.active);
     fields.add("allocator_muzzy", 0);
     fields.add_bytes("total_system_memory", process::system_memory_bytes());
-    add_scripts(fields, server);
+    add_script_memory(fields, server);
     fields.add_bytes("maxmemory", server.config.maxmemory);
     fields.add("maxmemory_policy", server.config.maxmemory_policy);
     fields.add_ratio("allocator_frag_ratio", ratio(memory.active, memory.used));
@@ -45,7 +45,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("mem_total_replication_buffers", memory.backlog + memory.replicas);
     fields.add_all(&["mem_replicas_repl_buffer", "mem_clients_slaves"], memory.replicas);
     fields.add("mem_clients_normal", memory.clients);
-    fields.add("mem_cluster_links", subject.server.peers.queues_bytes());
+    fields.add("mem_cluster_links", subject.server.peers.total_queue_bytes());
     fields.add_all(&["mem_cluster_slot_import", "mem_cluster_slot_export", "mem_aof_buffer"], 0);
     fields.add("mem_allocator", "slabs+libc");
     fields.add("mem_overhead_db_hashtable_rehashing", 0);
@@ -55,9 +55,9 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
 }
 
 /// Adds the memory used by scripts and functions: their Lua VMs and their source code.
-fn add_scripts(fields: &mut Fields, server: &Server) {
+fn add_script_memory(fields: &mut Fields, server: &Server) {
     let (scripts, functions) = (&server.scripts, &server.functions);
-    let vm_bytes = [scripts.machine_bytes() as u64, functions.machine_bytes() as u64];
+    let vm_bytes = [scripts.interpreter_bytes() as u64, functions.interpreter_bytes() as u64];
     let source_bytes = [scripts.cached_bytes() as u64, server.libraries.code_bytes() as u64];
     fields.add_all(&["used_memory_lua", "used_memory_vm_eval"], vm_bytes[0]);
     fields.add("used_memory_lua_human", format_memory(vm_bytes[0]));

@@ -27,7 +27,7 @@ pub struct InfoContext<'a> {
 
 /// Which INFO arguments select a section, in addition to its own name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Inclusion {
+enum SectionInclusion {
     /// No arguments, `default` and `all`.
     ByDefault,
     /// Only `all`.
@@ -40,14 +40,14 @@ struct Section {
     /// The lowercase name that selects the section.
     name: &'static str,
     title: &'static str,
-    inclusion: Inclusion,
+    inclusion: SectionInclusion,
     write: fn(&InfoContext<'_>, &mut Fields),
 }
 
 const fn section(
     title: &'static str,
     name: &'static str,
-    inclusion: Inclusion,
+    inclusion: SectionInclusion,
     write: fn(&InfoContext<'_>, &mut Fields),
 ) -> Section {
     Section { name, title, inclusion, write }
@@ -55,24 +55,24 @@ const fn section(
 
 /// All sections in Valkey's order, which is used regardless of the order of the arguments.
 const SECTIONS: &[Section] = &[
-    section("Server", "server", Inclusion::ByDefault, server::write),
-    section("Clients", "clients", Inclusion::ByDefault, clients::write),
-    section("Memory", "memory", Inclusion::ByDefault, memory::write),
-    section("Persistence", "persistence", Inclusion::ByDefault, persistence::write),
-    section("Stats", "stats", Inclusion::ByDefault, stats::write),
-    section("Replication", "replication", Inclusion::ByDefault, replication::write),
-    section("CPU", "cpu", Inclusion::ByDefault, cpu::write),
-    section("Modules", "modules", Inclusion::ByDefault, |_, _| {}),
-    section("Commandstats", "commandstats", Inclusion::WithAll, commands::write_calls),
-    section("Errorstats", "errorstats", Inclusion::ByDefault, commands::write_errors),
-    section("Latencystats", "latencystats", Inclusion::WithAll, commands::write_latency),
-    section("Cluster", "cluster", Inclusion::ByDefault, |context, fields| {
+    section("Server", "server", SectionInclusion::ByDefault, server::write),
+    section("Clients", "clients", SectionInclusion::ByDefault, clients::write),
+    section("Memory", "memory", SectionInclusion::ByDefault, memory::write),
+    section("Persistence", "persistence", SectionInclusion::ByDefault, persistence::write),
+    section("Stats", "stats", SectionInclusion::ByDefault, stats::write),
+    section("Replication", "replication", SectionInclusion::ByDefault, replication::write),
+    section("CPU", "cpu", SectionInclusion::ByDefault, cpu::write),
+    section("Modules", "modules", SectionInclusion::ByDefault, |_, _| {}),
+    section("Commandstats", "commandstats", SectionInclusion::WithAll, commands::write_commandstats),
+    section("Errorstats", "errorstats", SectionInclusion::ByDefault, commands::write_errorstats),
+    section("Latencystats", "latencystats", SectionInclusion::WithAll, commands::write_latencystats),
+    section("Cluster", "cluster", SectionInclusion::ByDefault, |context, fields| {
         fields.add("cluster_enabled", u8::from(context.server.identity.cluster));
     }),
-    section("Keyspace", "keyspace", Inclusion::ByDefault, keyspace::write),
-    section("Advice", "advice", Inclusion::WithAll, advice::write),
-    section("Databases", "databases", Inclusion::OnlyByName, keyspace::write_database_commands),
-    section("Debug", "debug", Inclusion::OnlyByName, stats::write_debug),
+    section("Keyspace", "keyspace", SectionInclusion::ByDefault, keyspace::write),
+    section("Advice", "advice", SectionInclusion::WithAll, advice::write),
+    section("Databases", "databases", SectionInclusion::OnlyByName, keyspace::write_database_commands),
+    section("Debug", "debug", SectionInclusion::OnlyByName, stats::write_debug),
 ];
 
 /// Returns the sections selected by the case-insensitive `names`, or the default ones if there are none.
@@ -85,17 +85,17 @@ fn selected_sections(names: &[&str]) -> impl Iterator<Item = &'static Section> {
         .iter()
         .map(|section| {
             let as_modules = section.name == "modules" && named("module_list");
-            (all && section.inclusion != Inclusion::OnlyByName)
+            (all && section.inclusion != SectionInclusion::OnlyByName)
                 || named(section.name)
                 || as_modules
-                || (default && section.inclusion == Inclusion::ByDefault)
+                || (default && section.inclusion == SectionInclusion::ByDefault)
         })
         .collect();
     SECTIONS.iter().zip(wanted).filter(|(_, wanted)| *wanted).map(|(section, _)| section)
 }
 
 /// Returns the fields of the named sections, or of the default ones.
-pub fn fields(context: &InfoContext<'_>, names: &[&str]) -> Vec<(String, String)> {
+pub fn collect_fields(context: &InfoContext<'_>, names: &[&str]) -> Vec<(String, String)> {
     let mut fields = Fields::default();
     for section in selected_sections(names) {
         (section.write)(context, &mut fields);
@@ -105,7 +105,7 @@ pub fn fields(context: &InfoContext<'_>, names: &[&str]) -> Vec<(String, String)
 }
 
 /// Like [`fields`], but formatted as the reply to INFO.
-pub fn text(context: &InfoContext<'_>, names: &[&str]) -> Vec<u8> {
+pub fn format_info(context: &InfoContext<'_>, names: &[&str]) -> Vec<u8> {
     let mut text = Vec::new();
     for section in selected_sections(names) {
         if !text.is_empty() {

@@ -18,7 +18,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     // As in Redis, the snapshot of a full sync counts as a background save.
     let running = subject.server.snapshots.running.as_ref();
     let sync_s = running.and_then(|snapshot| snapshot.sync_elapsed_s(subject.server.now));
-    let running_s = saves.running_s(subject.server.now).or(sync_s);
+    let running_s = saves.elapsed_s(subject.server.now).or(sync_s);
     fields.add("rdb_bgsave_in_progress", u8::from(running_s.is_some()));
     fields.add("rdb_last_save_time", saves.last_saved_s());
     fields.add("rdb_last_bgsave_status", if saves.last_succeeded { "ok" } else { "err" });
@@ -31,7 +31,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     write_aof_status(subject.server, fields);
     fields.add_all(&["module_fork_in_progress", "module_fork_last_cow_size"], 0);
     write_aof_sizes(subject.server, fields);
-    if let Some(started) = loading.started() {
+    if let Some(started) = loading.start_time() {
         write_loading(subject, fields, started);
     }
 }
@@ -43,7 +43,7 @@ fn write_aof_status(server: &Server, fields: &mut Fields) {
     fields.add("aof_rewrite_in_progress", u8::from(rewrites.is_running()));
     fields.add("aof_rewrite_scheduled", u8::from(rewrites.scheduled));
     fields.add("aof_last_rewrite_time_sec", rewrites.last_duration_s.unwrap_or(-1));
-    fields.add("aof_current_rewrite_time_sec", rewrites.running_s(server.now).unwrap_or(-1));
+    fields.add("aof_current_rewrite_time_sec", rewrites.elapsed_s(server.now).unwrap_or(-1));
     fields.add("aof_last_bgrewrite_status", status(rewrites.last_succeeded));
     fields.add("aof_rewrites", rewrites.count);
     fields.add("aof_rewrites_consecutive_failures", rewrites.failures);

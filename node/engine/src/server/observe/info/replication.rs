@@ -26,10 +26,10 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     }
     fields.add("connected_slaves", replication.replicas.len());
     if server.config.replication.min_replicas_to_write > 0 {
-        fields.add("min_slaves_good_slaves", server.good_replicas());
+        fields.add("min_slaves_good_slaves", server.count_good_replicas());
     }
     for (index, (client, link)) in server.replication.replicas(&server.clients).enumerate() {
-        let (host, port) = (link.host_or(&client.session.address), link.port);
+        let (host, port) = (link.announced_or_peer_host(&client.session.address), link.port);
         let (state, offset) = (link.state.name(), link.acknowledged);
         // A replica sends no acknowledgements while it loads, so report no lag.
         let lag = if link.state == ReplicaState::Online { link.lag_s(server.now.monotonic_us) } else { 0 };
@@ -49,7 +49,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let second = replication.history.second.as_ref();
     fields.add("master_replid2", second.map_or(NO_REPLICATION_ID, |second| &second.id));
     fields.add("master_repl_offset", log.end());
-    if server.confirms_reads() {
+    if server.defers_read_replies() {
         fields.add("confirmed_repl_offset", server.confirmed_offset());
     }
     fields.add("second_repl_offset", second.map_or(-1, |second| second.end as i64));

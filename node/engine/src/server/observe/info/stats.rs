@@ -2,7 +2,7 @@
 
 use super::InfoContext;
 use super::fields::Fields;
-use crate::clients::Topic;
+use crate::clients::SubscriptionKind;
 use crate::clock::ticks_to_us;
 
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
@@ -32,21 +32,21 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     // pycluster extension: a histogram of how late expired keys were removed. Buckets are named by their
     // lower bound in milliseconds.
     fields.add("expired_keys_lag_ms", keys.expiry_lag);
-    fields.add_ratio("expired_stale_perc", 100.0 * stale_share(subject));
+    fields.add_ratio("expired_stale_perc", 100.0 * estimate_expired_fraction(subject));
     fields.add_ratio("expired_keys_with_volatile_items_stale_perc", 0.0);
     fields.add("expired_time_cap_reached_count", stats.expiry.time_cap_reached);
     fields.add("expire_cycle_cpu_milliseconds", stats.expiry.used_us / 1_000);
     fields.add("evicted_keys", keys.evicted);
     fields.add("evicted_clients", stats.clients_evicted);
     fields.add("evicted_scripts", subject.server.scripts.evicted);
-    fields.add("total_eviction_exceeded_time", stats.eviction.exceeded_ms(subject.server.now));
-    fields.add("current_eviction_exceeded_time", stats.eviction.exceeded_now_ms(subject.server.now));
+    fields.add("total_eviction_exceeded_time", stats.eviction.total_exceeded_ms(subject.server.now));
+    fields.add("current_eviction_exceeded_time", stats.eviction.current_exceeded_ms(subject.server.now));
     fields.add("keyspace_hits", keys.hits);
     fields.add("keyspace_misses", keys.misses);
     let pubsub = &subject.server.pubsub;
-    fields.add("pubsub_channels", pubsub.len_of(Topic::Channel));
-    fields.add("pubsub_patterns", pubsub.len_of(Topic::Pattern));
-    fields.add("pubsubshard_channels", pubsub.len_of(Topic::Shard));
+    fields.add("pubsub_channels", pubsub.subscribed_name_count(SubscriptionKind::Channel));
+    fields.add("pubsub_patterns", pubsub.subscribed_name_count(SubscriptionKind::Pattern));
+    fields.add("pubsubshard_channels", pubsub.subscribed_name_count(SubscriptionKind::Shard));
     fields.add_all(
         &["latest_fork_usec", "total_forks", "migrate_cached_sockets", "slave_expires_tracked_keys"],
         0,
@@ -61,9 +61,9 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let begun_us = pace.started_us.unwrap_or(now_us);
     fields.add("current_active_defrag_time", now_us.saturating_sub(begun_us) / 1_000);
     let tracking = &subject.server.tracking;
-    fields.add("tracking_total_keys", tracking.keys_len());
-    fields.add("tracking_total_items", tracking.items_len());
-    fields.add("tracking_total_prefixes", tracking.prefixes_len());
+    fields.add("tracking_total_keys", tracking.key_count());
+    fields.add("tracking_total_items", tracking.item_count());
+    fields.add("tracking_total_prefixes", tracking.prefix_count());
     fields.add("unexpected_error_replies", stats.unapplied_commands);
     fields.add("total_error_replies", stats.errors);
     fields.add("dump_payload_sanitizations", 0);
@@ -107,7 +107,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
 }
 
 /// Estimates by sampling which fraction (0.0 to 1.0) of the keys with a TTL have already expired.
-fn stale_share(subject: &InfoContext<'_>) -> f64 {
+fn estimate_expired_fraction(subject: &InfoContext<'_>) -> f64 {
     let now_ms = subject.server.now.unix_ms();
     let databases = subject.keyspace.database_numbers().map(|index| subject.keyspace.database(index));
     let samples = databases.map(|database| database.sample_ttls(now_ms));
