@@ -71,7 +71,9 @@ class DirectWorkload:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Run the background clients; raises UnexpectedBehaviorError afterwards if one got a malformed reply."""
+        """Run the background clients; raises UnexpectedBehaviorError afterwards if one got a malformed
+        reply.
+        """
         groups = self._groups_by_keyspace()
         roles = list(itertools.product(self.endpoints, (False, True)))
         with ThreadPoolExecutor(len(roles)) as threads:

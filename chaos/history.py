@@ -21,8 +21,8 @@ class Transaction:
 
     Attributes:
         begin: When the request was sent.
-        end: When the reply arrived. ``INDETERMINATE_END_TIME`` marks an indeterminate operation (a timeout, a lost
-            connection, ``NOACK``): it took effect at any time after ``begin`` at which its ``reads``
+        end: When the reply arrived. ``INDETERMINATE_END_TIME`` marks an indeterminate operation (a timeout, a
+            lost connection, ``NOACK``): it took effect at any time after ``begin`` at which its ``reads``
             held, or not at all.
         command: The kind of request, such as ``MULTI``; only for reports.
         endpoint: Where the request was sent; only for reports.

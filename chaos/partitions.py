@@ -73,7 +73,9 @@ class PartitionContext(ProbeContext):
         self.timeline.record("the partition ends", is_fault=False)
 
     def wait_for_failover(self, shard: ShardRecord) -> str:
-        """Wait until a shard has a new primary and return its id. Raises `UnexpectedBehaviorError` on timeout."""
+        """Wait until a shard has a new primary and return its id. Raises `UnexpectedBehaviorError` on
+        timeout.
+        """
         for _ in poll_until_timeout(RECOVERY_TIMEOUT_S):
             current = self.topology.cluster_map.shards_by_id[shard.shard_id]
             if current.primary_id != shard.primary_id and current.primary_run_id is not None:

@@ -26,7 +26,8 @@ def increment_via(host: Host, previous: int) -> int:
     """Increment a counter through ``host``, retrying until it succeeds, and return the new value.
 
     Raises:
-        UnexpectedBehaviorError: An acknowledged increment was lost, or none succeeded within ``RECOVERY_TIMEOUT_S``.
+        UnexpectedBehaviorError: An acknowledged increment was lost, or none succeeded within
+            ``RECOVERY_TIMEOUT_S``.
     """
     begin = time.monotonic()
     while time.monotonic() - begin < RECOVERY_TIMEOUT_S:

@@ -72,7 +72,9 @@ class ProbeContext:
 
 
 def write_initial_value(client: DirectClient, keys: Keys) -> None:
-    """Write an initial value, which also opens the connection. Raises `UnexpectedBehaviorError` on timeout."""
+    """Write an initial value, which also opens the connection. Raises `UnexpectedBehaviorError` on
+    timeout.
+    """
     if not any(client.set(keys) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
         raise UnexpectedBehaviorError(
             f"no write to {client.endpoint} succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {client.last_error}"

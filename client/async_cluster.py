@@ -278,7 +278,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
         attempts = TransactionRetryPolicy(self.options)
-        with self._executor.transaction():
+        with self._executor.observe_transaction():
             while True:
                 async with self.pipeline(transaction=True) as pipe:
                     try:

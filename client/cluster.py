@@ -266,7 +266,7 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
         attempts = TransactionRetryPolicy(self.options)
-        with self._executor.transaction():
+        with self._executor.observe_transaction():
             while True:
                 with self.pipeline(transaction=True) as pipe:
                     try:

@@ -120,7 +120,9 @@ def first_overlap(ranges: Iterable[SlotRange]) -> int | None:
 
 
 def are_normalized(ranges: tuple[SlotRange, ...]) -> bool:
-    """Whether the ranges are ascending, disjoint and not adjacent, as produced by :func:`compress_to_ranges`."""
+    """Whether the ranges are ascending, disjoint and not adjacent, as produced by
+    :func:`compress_to_ranges`.
+    """
     return all(left.end + 1 < right.start for left, right in pairwise(ranges))
 
 

@@ -32,8 +32,8 @@ class Topology:
     Attributes:
         endpoints: Host and port pairs. An empty host means the address that the client connected to, and None
             means an unknown endpoint.
-        importing: A :func:`~pycluster.cluster.slots.to_bitmap` of the slots that are being imported atomically.
-            None if the shard's slots are unknown or the shard serves a plain port.
+        importing: A :func:`~pycluster.cluster.slots.to_bitmap` of the slots that are being imported
+            atomically. None if the shard's slots are unknown or the shard serves a plain port.
         open_slots: The slots that a tool is migrating key by key, each with the index of the other endpoint
             and whether the slot is being imported.
     """

@@ -95,8 +95,8 @@ def rebuild_state(
 
     Raises:
         NoSavedViewError: no node has saved a view.
-        MultiHostClusterError: the cluster has nodes on other hosts. Rebuilding on each host would cause a split
-            brain.
+        MultiHostClusterError: the cluster has nodes on other hosts. Rebuilding on each host would cause a
+            split brain.
         OSError: the file cannot be written.
     """
     views = [view for each in nodes.values() if (view := load_view(each)) is not None]

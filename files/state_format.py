@@ -135,7 +135,8 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
         return _parse_legacy_state(data)
     if version not in (FORMAT_VERSION, FORMAT_VERSION_WITH_SETTINGS):
         raise StateFileError(
-            f"unknown format version {version}: this release supports versions up to {FORMAT_VERSION_WITH_SETTINGS}"
+            f"unknown format version {version}: this release supports versions up to "
+            f"{FORMAT_VERSION_WITH_SETTINGS}"
         )
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
     if digest != _digest(prefix):

@@ -58,8 +58,8 @@ class Position:
 class FreshnessVerifier:
     """Checks primaries over short-lived connections. All methods block.
 
-    The views of other nodes are cached, so each attempt needs a new verifier. Methods raise `StaleDataError` if
-    the evidence is missing, and `ClusterError` if the node under test does not respond.
+    The views of other nodes are cached, so each attempt needs a new verifier. Methods raise `StaleDataError`
+    if the evidence is missing, and `ClusterError` if the node under test does not respond.
     """
 
     def __init__(self, options: ClientOptions) -> None:

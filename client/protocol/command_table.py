@@ -187,7 +187,9 @@ class CommandTable:
     _learned: dict[str, CommandSpec] = attrs.field(factory=dict, init=False)
 
     def find(self, args: Sequence[Argument]) -> CommandSpec | None:
-        """Return the spec for a command, or None if the caller must query a server and call :meth:`add_from_command_info`."""
+        """Return the spec for a command, or None if the caller must query a server and call
+        :meth:`add_from_command_info`.
+        """
         name = args[0]
         # Fast path: command names are usually upper case already, so one dict lookup is enough.
         spec = BUILT_IN_SPECS.get(name) if type(name) is str else None

@@ -121,9 +121,9 @@ class FanOutNodeBatch(NodeBatch):
 class Batch:
     """Commands that share a deadline.
 
-    While :meth:`has_pending` is true, the executor sleeps for :meth:`ms_until_next_due`, sends each group from
-    :meth:`node_batches` to its node, and passes the replies to :meth:`handle_replies`. Commands for the same
-    node stay in order.
+    While :meth:`has_pending` is true, the executor sleeps for :meth:`ms_until_next_due`, sends each group
+    from :meth:`node_batches` to its node, and passes the replies to :meth:`handle_replies`. Commands for the
+    same node stay in order.
 
     Attributes:
         retries_max: The retry limit per command, or None to use the client's setting.

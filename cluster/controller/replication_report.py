@@ -13,7 +13,8 @@ def shards_unable_to_ack(cluster_map: ClusterMap, node_states: NodeStates) -> di
     """Return the shards whose primaries cannot acknowledge writes, each with what it is waiting for."""
     return {
         shard.shard_id: (
-            f"replicas to acknowledge writes (NOACK): {_describe_cause(shard, fault, cluster_map, node_states)}"
+            "replicas to acknowledge writes (NOACK): "
+            f"{_describe_cause(shard, fault, cluster_map, node_states)}"
         )
         for shard, fault in _replication_faults(cluster_map, node_states)
         if fault.blocks_writes

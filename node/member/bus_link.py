@@ -187,7 +187,9 @@ class BusLink:
         return await self._request(lambda number: MoveRequest(request_id=number, shard_id=shard_id))
 
     async def create_shard(self, shard_id: ShardId) -> str:
-        """Make this replica the primary of a new shard without slots. The result is as for :meth:`move_to_shard`."""
+        """Make this replica the primary of a new shard without slots. The result is as for
+        :meth:`move_to_shard`.
+        """
         return await self._request(
             lambda number: MoveRequest(request_id=number, shard_id=shard_id, creates_shard=True)
         )

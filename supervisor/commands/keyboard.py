@@ -13,7 +13,9 @@ BACKGROUND_POLL_S = 0.2
 
 
 class Keyboard:
-    """Keeps standard input, which must be a terminal, in cbreak mode between `enter_cbreak_mode` and `restore_mode`."""
+    """Keeps standard input, which must be a terminal, in cbreak mode between `enter_cbreak_mode` and
+    `restore_mode`.
+    """
 
     def __init__(self) -> None:
         self._saved_mode: list[Any] | None = None

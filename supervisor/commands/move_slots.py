@@ -67,7 +67,8 @@ def plan_transfers(
     if unassigned := slots.difference(*owned.values()):
         verb = "belongs" if len(unassigned) == 1 else "belong"
         raise InputError(
-            f"{format_slots(compress_to_ranges(unassigned))} {verb} to no shard: assign slots with CLUSTER ADDSLOTS"
+            f"{format_slots(compress_to_ranges(unassigned))} {verb} to no shard: assign slots with "
+            "CLUSTER ADDSLOTS"
         )
     return tuple(
         Transfer(source=shard_id, target=target.shard_id, slots=compress_to_ranges(taken))

@@ -123,7 +123,8 @@ async def query_bus_status(socket: Path) -> BusStatus:
 
 
 async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A:
-    """Send a request to the bus. Raises `BusUnresponsiveError` on timeout or if the reply is not of type `kind`.
+    """Send a request to the bus. Raises `BusUnresponsiveError` on timeout or if the reply is not of type
+    `kind`.
 
     If the bus is down and a supervisor is running, this waits for the restarted bus. Settings queries are
     read-only, so they are retried if the bus exits before replying.

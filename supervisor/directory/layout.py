@@ -218,7 +218,8 @@ class ClusterDirectory:
             raise file_error(f"cannot create {self.path}", exc) from exc
 
     def create_cluster_files(self, config: ClusterConfig) -> None:
-        """Write a new cluster's files into the directory created by `make_directory`, with `cluster.json` last.
+        """Write a new cluster's files into the directory created by `make_directory`, with `cluster.json`
+        last.
 
         Raises:
             InputError: the directory contains other files.
@@ -247,7 +248,9 @@ class ClusterDirectory:
             raise file_error(f"cannot write to {self.path}", exc) from exc
 
     def check_writable(self, config: ClusterConfig) -> None:
-        """Raise `SupervisorError` if `write_config` would fail, for example on a full disk. Changes nothing."""
+        """Raise `SupervisorError` if `write_config` would fail, for example on a full disk. Changes
+        nothing.
+        """
         test_file = self.path / f".trial-{clock.new_node_id()}"
         try:
             write_atomically(test_file, " " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)

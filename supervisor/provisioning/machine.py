@@ -95,8 +95,8 @@ def _overcommit_warnings(limits: Sequence[str], supervisor_pid: int | None) -> l
         return []
     each = f" with maxmemory {limits[0]}" if len(set(limits)) == 1 else ""
     return [
-        f"{len(limits)} nodes{each} may use {_format_gib(total_limit)}, but only {_format_gib(available)} is available, "
-        "so the OOM killer may terminate some of them"
+        f"{len(limits)} nodes{each} may use {_format_gib(total_limit)}, but only "
+        f"{_format_gib(available)} is available, so the OOM killer may terminate some of them"
     ]
 
 

@@ -134,7 +134,8 @@ def _check_memcached_targets(config: ClusterConfig) -> None:
         if not each.has_own_shard and each.plain_port not in plain_ports:
             available = join_with_and(list(map(str, plain_ports))) or "none"
             raise InputError(
-                f"{MEMCACHED_PORT_OPTION} {each}: the cluster has no plain port {each.plain_port} (plain ports: {available})"
+                f"{MEMCACHED_PORT_OPTION} {each}: the cluster has no plain port {each.plain_port} "
+                f"(plain ports: {available})"
             )
         if each.database >= count:
             raise InputError(

@@ -60,7 +60,8 @@ def config_file_user_notes(path: Path, config: ClusterConfig, given: Mapping[str
     names = [] if USERS in given else _previously_defined_users(config)
     return (
         [
-            f"a config file without `user` lines does not delete users: {_describe_remaining_users(path, names)}"
+            "a config file without `user` lines does not delete users: "
+            f"{_describe_remaining_users(path, names)}"
         ]
         if names
         else []

@@ -75,7 +75,8 @@ def parse_memcached_ports(values: Sequence[str]) -> MemcachedPortOptions:
     if "0" in values:
         if len(values) > 1:
             raise InputError(
-                f"{MEMCACHED_PORT_OPTION} 0 closes all memcached ports, so it cannot be combined with other values"
+                f"{MEMCACHED_PORT_OPTION} 0 closes all memcached ports, so it cannot be combined "
+                "with other values"
             )
         return MemcachedPortOptions(())
     ports: dict[int, MemcachedPort] = {}

@@ -122,9 +122,10 @@ class Resharding:
         if required.total > (limit := memory[shard.shard_id].limit):
             raise InputError(
                 f"{shard.primary} cannot evict enough to stay within its maxmemory of "
-                f"{_format_mib(limit)}: it needs about {_format_mib(required.unevictable)} for non-evictable keys, "
-                f"{_format_mib(required.importing)} for keys being imported and {_format_mib(required.backlog)} for the "
-                "replication backlog; raise the limit or move fewer slots"
+                f"{_format_mib(limit)}: it needs about {_format_mib(required.unevictable)} for "
+                f"non-evictable keys, {_format_mib(required.importing)} for keys being imported and "
+                f"{_format_mib(required.backlog)} for the replication backlog; raise the limit or "
+                "move fewer slots"
             )
 
     def execute(self, transfers: Sequence[Transfer], *, resume_command: str) -> int:

@@ -287,7 +287,8 @@ def _resume_cluster(
 
     if hidden := adoption.processes_in_other_namespace(directory, config):
         raise InputError(
-            f"{join_truncated(hidden)}: running as {adoption.OTHER_NAMESPACE_LABEL}; run `up` in that namespace"
+            f"{join_truncated(hidden)}: running as {adoption.OTHER_NAMESPACE_LABEL}; run `up` in "
+            "that namespace"
         )
     if config.nodes != before.nodes and has_other_hosts(directory):
         raise InputError(

@@ -59,7 +59,7 @@ def _exceed_maxclients(server: Server) -> tuple[bytes, bytes, bytes]:
         return error, rest, _receive(later)
 
 
-def test_client_over_maxclients_is_rejected_with_valkeys_error(
+def test_client_over_maxclients_gets_the_same_error_as_on_valkey(
     start_ours: StartServer, start_valkey: StartServer
 ) -> None:
     refusals = [_exceed_maxclients(start(maxclients="20")) for start in (start_ours, start_valkey)]

@@ -168,7 +168,7 @@ def test_concurrent_increments_under_watch_lose_no_update(connect: Connect) -> N
     assert clients[0].get("visits") == "100"
 
 
-def test_watch_aborts_transaction_after_write_by_client_of_another_node(connect: Connect) -> None:
+def test_watched_key_written_via_another_node_aborts_the_transaction(connect: Connect) -> None:
     client, other = connect(0), connect(1)
     with client.pipeline(transaction=True) as attempt:
         attempt.watch("stock")

@@ -201,7 +201,7 @@ def address(client: Any) -> str:
     return f"127.0.0.1:{client.connection_pool.connection_kwargs['port']}"
 
 
-def test_restore_into_too_small_cluster_fails_and_reports_what_changed(backup: Path) -> None:
+def test_restore_into_undersized_cluster_fails_and_reports_partial_changes(backup: Path) -> None:
     with LocalCluster(nodes=1, replicas=0, maxmemory="3mb") as cluster:
         small = run("restore", str(backup), "--dir", str(cluster.directory), "--only", "slots")
         assert small.returncode == 1
@@ -270,7 +270,7 @@ def test_keys_lost_in_a_node_crash_during_restore_are_restored_again(tmp_path: P
             assert client.fcall("greet", 0) == b"hello"
 
 
-def test_restore_skips_users_if_another_keyspace_of_the_target_has_data(tmp_path: Path) -> None:
+def test_restore_skips_users_if_any_target_keyspace_has_data(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     with (
         server(require_program("redis-server"), tmp_path / "server", password="theirs") as old,
@@ -422,7 +422,7 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
     assert command_line.config.settings["save"] == "900 1"
 
 
-def test_restore_settings_refuses_to_enable_eviction_and_fails_if_keys_are_evicted(
+def test_restore_settings_never_silently_evicts_keys(
     command_line: CommandLine,
 ) -> None:
     port, folder = free_port(), str(command_line.path.with_name("backup"))
@@ -450,7 +450,7 @@ def test_restore_settings_refuses_to_enable_eviction_and_fails_if_keys_are_evict
         assert (evicting.returncode, "evicted keys during the restore" in evicting.stderr) == (1, True)
 
 
-def test_restore_settings_rejects_too_low_maxmemory_before_writing_any_key(command_line: CommandLine) -> None:
+def test_restore_settings_rejects_insufficient_maxmemory_before_writing(command_line: CommandLine) -> None:
     port, folder = free_port(), str(command_line.path.with_name("backup"))
     topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()), "--cache", "200mb")
     command_line.succeed("up", "--detach", *topology_args, "--plain-port", f"{port},maxmemory=16mb")

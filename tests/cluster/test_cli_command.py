@@ -96,7 +96,7 @@ def test_first_error_stops_a_script_with_a_one_line_message(shell, script, statu
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_script_saved_on_windows_is_read_like_utf8(shell, encoding):
+def test_script_in_a_windows_encoding_is_decoded(shell, encoding):
     script = "# comment\r\n\r\nECHO größe\r\nPING".encode(encoding)
     assert shell.output(stdin=script).decode() == "größe\nPONG\n"
 
@@ -132,7 +132,7 @@ def test_interactive_session_continues_after_an_error(shell):
     assert b"alive\n" in done.stdout
 
 
-def test_readable_format_indexes_arrays_and_escapes_control_characters():
+def test_human_readable_output_numbers_elements_and_escapes_controls():
     assert format_readable([1, None, [b"\x1b[2J\xff", []], b""]) == (
         '1) (integer) 1\n2) (nil)\n3) 1) \\x1b[2J\\xff\n   2) (empty array)\n4) ""\n'
     )

@@ -86,7 +86,7 @@ LARGE_READS: dict[str, list[tuple[bytes, ...]]] = {
 }
 
 
-def test_large_reads_evict_nothing(cache):
+def test_large_reads_cause_no_evictions(cache):
     before = cache.evicted(), cache.redis.dbsize()
     for name, commands in LARGE_READS.items():
         with Wire(cache.port) as wire:
@@ -96,7 +96,7 @@ def test_large_reads_evict_nothing(cache):
 
 
 @pytest.mark.parametrize("capabilities", [b"", b" capa eof"], ids=["buffered", "streamed"])
-def test_sending_a_snapshot_evicts_nothing(cache, capabilities):
+def test_sending_a_snapshot_causes_no_evictions(cache, capabilities):
     before = cache.evicted()
     with cache.connect(cache.port) as connection:
         connection.sendall(b"REPLCONF rdb-only 1%s\r\n" % capabilities)
@@ -128,7 +128,7 @@ def test_value_larger_than_half_of_maxmemory_can_be_restored(cache, policy):
     assert client.llen("list") == 17_000
 
 
-def test_connections_evict_nothing(cache):
+def test_client_connections_cause_no_evictions(cache):
     before = cache.evicted()
     with ExitStack() as stack:
         for _ in range(300):
@@ -136,7 +136,7 @@ def test_connections_evict_nothing(cache):
         assert cache.evicted() == before
 
 
-def test_writes_do_not_evict_for_unread_replies(cache):
+def test_unread_replies_do_not_cause_evictions(cache):
     with cache.connect(cache.port) as hashes, cache.connect(cache.port) as strings:
         hashes.sendall(b"MULTI\r\n" + b"HGETALL big:hash\r\n" * 4 + b"EXEC\r\n")
         strings.sendall(b"MGET big:string big:string big:string\r\n")

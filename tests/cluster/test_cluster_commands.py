@@ -109,7 +109,7 @@ def test_cluster_info_matches_valkey_fields_and_order(ports: tuple[int, int], re
 
 @RESP_VERSIONS
 @pytest.mark.parametrize("subcommand", [b"LINKS", b"MYID", b"MYSHARDID"])
-def test_links_myid_and_myshardid_match_valkey_shape(
+def test_cluster_links_myid_and_myshardid_match_valkey_format(
     ports: tuple[int, int], resp: int, subcommand: bytes
 ) -> None:
     ours, theirs = call_both(ports, b"CLUSTER", subcommand, resp=resp)

@@ -132,7 +132,7 @@ def _ping_status(port: int) -> str:
         return f"BUSY {exc}" if isinstance(exc, redis.ResponseError) else ""
 
 
-def test_config_set_fails_without_a_supervisor_and_works_after_up(up: Up, command_line: CommandLine) -> None:
+def test_config_set_requires_a_running_supervisor(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     command_line.succeed("config", "set", "hz", "20")
     command_line.kill_supervisor()

@@ -78,7 +78,7 @@ def test_console_shows_nodes_events_slow_commands_and_big_keys(cli: CommandLine)
     wait_until(lambda: HTML_KEY in [each["key"] for each in data(cli)["big"]], "the big key listing")
 
 
-def test_page_allows_only_its_own_script_and_rejects_path_traversal(cli: CommandLine) -> None:
+def test_console_restricts_scripts_and_rejects_path_traversal(cli: CommandLine) -> None:
     response = get(cli, "/")
     assert (response.status, response.headers["Content-Type"]) == (200, "text/html; charset=utf-8")
     assert response.headers["Content-Security-Policy"].startswith("default-src 'none'; script-src 'sha256-")
@@ -100,7 +100,7 @@ def set_user(cli: CommandLine, name: str, *rules: str) -> None:
             client.execute_command("ACL", "SETUSER", name, *rules)
 
 
-def test_key_lists_follow_the_users_current_key_patterns(cli: CommandLine) -> None:
+def test_key_lists_respect_the_users_current_acl_patterns(cli: CommandLine) -> None:
     def big_keys(**headers: str) -> set[str]:
         return {each["key"] for each in data(cli, **headers)["big"]} - {HTML_KEY}
 

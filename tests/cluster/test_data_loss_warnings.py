@@ -47,7 +47,7 @@ def start(cli: CommandLine, *options: str) -> tuple[int, str]:
     return port, cli.succeed("up", "-d", "--nodes", "1", "--replicas", "0", "--port", str(port), *options)
 
 
-def test_shrinking_node_memory_warns_and_needs_confirmation_on_a_terminal(command_line: CommandLine) -> None:
+def test_reducing_node_memory_requires_interactive_confirmation(command_line: CommandLine) -> None:
     port, output = start(command_line, "--cache", "60MiB")
     assert f"cluster   created in {command_line.path}\n" in output
     assert f"memory    port {port}: 60 MiB per node, allkeys-s3fifo\n" in output
@@ -85,7 +85,7 @@ def test_shrinking_node_memory_warns_and_needs_confirmation_on_a_terminal(comman
     assert f"memory    ports {port}-{port + 1}: 20 MiB per node, allkeys-s3fifo\n" in restarted.stdout
 
 
-def test_closing_a_port_with_data_needs_confirmation_on_a_terminal(command_line: CommandLine) -> None:
+def test_closing_a_port_with_data_requires_interactive_confirmation(command_line: CommandLine) -> None:
     jobs, empty, other = free_port(), free_port(), free_port()
     port, output = start(command_line, "--cache", "120mb", "--plain-port", str(jobs))
     assert f"          port {jobs}: 60 MiB per node, noeviction (writes fail when full)\n" in output

@@ -89,7 +89,7 @@ def wait_healthy(cli: CommandLine) -> None:
     wait_until(lambda: not findings(cli), "a clean doctor report")
 
 
-def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:
+def test_doctor_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     command_line.kill_supervisor()
     replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
@@ -111,7 +111,7 @@ def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line
     wait_healthy(command_line)
 
 
-def test_remedy_aborts_an_endless_script(up: Callable[..., int], command_line: CommandLine) -> None:
+def test_doctor_remedy_aborts_an_endless_script(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=1)
     with redis.Redis(port=port) as client, socket.create_connection(("127.0.0.1", port)) as blocked:
         client.config_set("busy-reply-threshold", 10)
@@ -126,7 +126,7 @@ def fill(client: redis.Redis) -> None:
         client.set(uuid.uuid4().hex, "x" * 10_000)
 
 
-def test_remedies_make_full_nodes_accept_writes(command_line: CommandLine) -> None:
+def test_doctor_remedies_let_out_of_memory_nodes_accept_writes(command_line: CommandLine) -> None:
     port = find_free_port_range(4)
     plain_port = port + 3
     command_line.succeed(

@@ -50,7 +50,9 @@ def test_aof_is_complete_when_up_returns(full_port: int, command_line: CommandLi
     assert _node(full_port).dbsize() == KEYS + 1
 
 
-def test_up_status_and_doctor_report_a_failed_aof_rewrite(full_port: int, command_line: CommandLine) -> None:
+def test_failed_aof_rewrite_is_reported_by_up_status_and_doctor(
+    full_port: int, command_line: CommandLine
+) -> None:
     [plan] = command_line.config.nodes
     obstacle = command_line.directory.node_directory(plan) / "appendonlydir" / "temp-appendonly.aof.base"
     (obstacle / "full").mkdir(parents=True)

@@ -78,7 +78,7 @@ def keys_of(port: int, client: Cluster[str]) -> list[str]:
     return [key for key in keys if any(start <= key_slot(key.encode()) <= end for start, end in slots)][:20]
 
 
-def test_killed_primary_fails_over_without_data_loss_and_rejoins_as_replica(
+def test_killed_primary_fails_over_without_data_loss(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     keys = keys_of(port, client)
@@ -119,7 +119,7 @@ def test_hung_primary_is_killed_and_replaced(
     assert last_failover(command_line, str(port)).reason == "hung"
 
 
-def test_cluster_failover_promotes_the_replica_and_is_rejected_on_a_primary(
+def test_cluster_failover_is_accepted_only_on_a_replica(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     nodes = report(command_line).nodes
@@ -132,7 +132,7 @@ def test_cluster_failover_promotes_the_replica_and_is_rejected_on_a_primary(
         client.execute("CLUSTER", "FAILOVER", node=address)
 
 
-def test_no_failover_replica_is_promoted_only_on_request(
+def test_nofailover_replica_is_promoted_only_manually(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     key = keys_of(port, client)[0]
@@ -166,7 +166,7 @@ def force_reconnect(primary: redis.Redis, replica: redis.Redis) -> str:
     return (ids() - before).pop()
 
 
-def test_disconnected_replica_is_not_promoted_and_writes_stay_acknowledged(
+def test_failover_skips_a_disconnected_replica_and_loses_no_acked_write(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=3, replicas=2)
@@ -248,7 +248,7 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     assert all(json.loads(line)["after"] for line in lines)
 
 
-def test_shard_waits_when_primary_and_replica_hang_together(command_line: CommandLine) -> None:
+def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
     wait_until(lambda: is_healthy(command_line), "the initial sync")

@@ -125,7 +125,7 @@ def check_rules(folder: Path, *tests: dict[str, Any]) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_each_fault_fires_its_alert_and_a_healthy_cluster_fires_none(tmp_path: Path) -> None:
+def test_alerts_fire_only_for_their_faults(tmp_path: Path) -> None:
     healthy = {
         "redis_up": 1,
         "redis_cluster_slots_ok": 16384,
@@ -142,7 +142,7 @@ def test_each_fault_fires_its_alert_and_a_healthy_cluster_fires_none(tmp_path: P
     )
 
 
-def test_failed_scrape_alerts_only_for_pycluster_targets(tmp_path: Path) -> None:
+def test_scrape_failure_alert_fires_only_for_pycluster_targets(tmp_path: Path) -> None:
     lost = {'up{job="any",instance="a"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1 stale"}
     unrelated = {'up{job="any",instance="b"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1x10"}
     check_rules(tmp_path, scenario(lost, "PyclusterScrapeFails"), scenario(unrelated))

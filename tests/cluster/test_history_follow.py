@@ -12,7 +12,9 @@ from support.command_line import CommandLine
 from pycluster.supervisor.directory import adoption
 
 
-def test_follow_reports_each_event_with_its_reason(up: Callable[..., int], command_line: CommandLine) -> None:
+def test_history_follow_reports_each_event_with_its_reason(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
     port = up(nodes=2, replicas=1)
     args = [sys.executable, "-m", "pycluster.supervisor", "history", "--follow", "--json"]
     with (

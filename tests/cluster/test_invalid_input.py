@@ -75,7 +75,7 @@ def test_port_in_use_is_reported(command_line: CommandLine) -> None:
     assert not command_line.path.exists()
 
 
-def test_nonempty_foreign_directory_is_rejected_and_untouched(command_line: CommandLine) -> None:
+def test_unrelated_nonempty_directory_is_rejected_and_left_untouched(command_line: CommandLine) -> None:
     command_line.path.mkdir()
     (command_line.path / "thesis.txt").touch()
     _assert_refused(command_line, ["up"], "thesis.txt")

@@ -20,7 +20,7 @@ def limit(port: int) -> tuple[int, str]:
         return info["maxmemory"] // MIB, info["maxmemory_policy"]
 
 
-def test_plain_ports_have_own_limit_and_policy_and_other_nodes_share_the_rest(
+def test_plain_ports_have_their_own_maxmemory_and_eviction_policy(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port, jobs, cache = up(nodes=2), free_port(), free_port()

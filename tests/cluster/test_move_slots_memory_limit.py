@@ -9,7 +9,7 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 SETTINGS = {"maxmemory-policy": "allkeys-lru", "eviction-protect": "*job:*", "repl-backlog-size": "1mb"}
 
 
-def test_move_slots_is_refused_before_evicting_if_eviction_cannot_free_enough() -> None:
+def test_move_slots_is_refused_up_front_if_the_target_cannot_free_memory() -> None:
     with (
         LocalCluster(nodes=2, replicas=0, maxmemory="12mb", settings=SETTINGS) as cluster,
         redis.RedisCluster(*cluster.address) as client,

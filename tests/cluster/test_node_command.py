@@ -138,7 +138,7 @@ def test_node_saves_on_shutdown_by_default(tmp_path: Path) -> None:
         assert client.get("key") == "value"
 
 
-def test_sighup_is_ignored_and_a_deleted_directory_does_not_block_shutdown(tmp_path: Path) -> None:
+def test_node_tolerates_sighup_and_a_deleted_directory(tmp_path: Path) -> None:
     directory = tmp_path / "node"
     directory.mkdir()
     with _node("--dir", str(directory), "--save", "60 1") as (process, client):

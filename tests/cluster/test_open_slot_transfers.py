@@ -170,7 +170,7 @@ def test_backup_includes_keys_migrated_between_two_shard_snapshots(
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_backup_includes_a_slot_opened_as_its_snapshot_starts(
+def test_backup_includes_a_slot_whose_migration_starts_during_the_snapshot(
     pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_closed: bool
 ) -> None:
     def move_some() -> None:
@@ -207,7 +207,7 @@ def test_backup_that_cannot_capture_an_open_slot_suggests_a_fix(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_backup_fails_rather_than_skip_keys_of_a_slot_closed_only_on_the_source(
+def test_backup_fails_if_a_half_closed_slot_would_lose_keys(
     pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshotter, "ROUNDS_MAX", 2)
@@ -220,9 +220,7 @@ def test_backup_fails_rather_than_skip_keys_of_a_slot_closed_only_on_the_source(
 
 
 @pytest.mark.parametrize("pair", ["theirs"], indirect=True)
-def test_import_fails_rather_than_skip_keys_on_a_primary_without_slots(
-    pair: Pair, target: LocalCluster
-) -> None:
+def test_import_fails_if_a_primary_without_slots_holds_keys(pair: Pair, target: LocalCluster) -> None:
     pair.open()
     pair.move(KEYS[:6])
     args = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory), "--replace"]

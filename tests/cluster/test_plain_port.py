@@ -53,9 +53,7 @@ def standalone_server(tmp_path: Path) -> Iterator[redis.Redis]:
         yield connection
 
 
-def test_plain_port_acts_as_a_standalone_server_hidden_from_cluster_clients(
-    cluster: LocalCluster, client: redis.Redis
-) -> None:
+def test_plain_port_behaves_like_a_standalone_server(cluster: LocalCluster, client: redis.Redis) -> None:
     assert client.info("cluster") == {"cluster_enabled": 0}
     client.mset({"a": 1, "b": 2, "c": 3})
     with redis.Redis.from_url(cluster.plain_url.removesuffix("0") + "15") as other:
@@ -69,9 +67,7 @@ def test_plain_port_acts_as_a_standalone_server_hidden_from_cluster_clients(
     assert client.mget("a", "b", "c") == ["1", "2", "3"]
 
 
-def test_clients_survive_a_primary_crash_and_connections_are_never_refused(
-    cluster: LocalCluster, client: redis.Redis
-) -> None:
+def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, client: redis.Redis) -> None:
     stop = threading.Event()
 
     def count() -> int:
@@ -144,7 +140,7 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert len(command_line.status()["nodes"]) == 2
 
 
-def test_databases_cannot_be_reduced_below_a_database_with_keys(command_line: CommandLine) -> None:
+def test_database_count_cannot_be_reduced_if_keys_would_be_lost(command_line: CommandLine) -> None:
     port, plain_port = find_free_port_range(4), free_port()
     port_args = ("--port", str(port), "--plain-port", str(plain_port))
     command_line.succeed(

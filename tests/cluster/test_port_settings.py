@@ -59,7 +59,7 @@ def test_cluster_wide_config_set_replaces_a_per_port_value(cluster: LocalCluster
     )
 
 
-def test_node_local_settings_and_changes_at_a_node_port_are_not_replicated(plain: Any) -> None:
+def test_only_shard_settings_changed_via_the_plain_port_are_replicated(plain: Any) -> None:
     primary, replica = node_ports(plain)
     with redis.Redis(port=primary) as node:
         node.config_set("lfu-log-factor", 3)

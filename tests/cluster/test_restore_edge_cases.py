@@ -45,7 +45,7 @@ def run(*args: object, status: int = 0) -> Any:
     return done
 
 
-def test_small_target_evicts_with_a_warning_or_fails_without_blocking_other_ports(
+def test_undersized_target_evicts_with_a_warning_or_fails_in_isolation(
     cluster: LocalCluster, slots: Any, plain: Any, tmp_path: Path
 ) -> None:
     for number in range(300):

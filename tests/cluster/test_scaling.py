@@ -57,7 +57,7 @@ def test_added_primary_and_replica_persist_across_a_cluster_restart(
     assert client.get("kept") == "1"
 
 
-def test_add_node_replica_of_adds_a_replica(up: Up, command_line: CommandLine) -> None:
+def test_add_node_can_add_a_replica_to_a_given_primary(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=0)
     assert command_line.succeed("add-node", "--replica-of", str(port)) == f"{port + 2} replicates {port}\n"
     redis.RedisCluster("127.0.0.1", port).set("{3560}", 1)
@@ -138,9 +138,7 @@ def test_scaling_from_three_to_five_primaries_and_back_under_load(up: Up, comman
     assert command_line.status()["state"] == "ok"
 
 
-def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
-    up: Up, command_line: CommandLine
-) -> None:
+def test_interrupted_move_slots_is_consistent_and_resumable(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=0)
     client = Cluster("127.0.0.1", port)
     # Make the last slot to migrate large enough to leave time for a signal.

@@ -111,7 +111,7 @@ def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandL
     assert _node(port, password="secret").config_get("tcp-backlog") == {"tcp-backlog": "100"}
 
 
-def test_config_rewrite_override_lasts_until_up_changes_the_setting(
+def test_config_rewrite_value_persists_until_up_changes_the_setting(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=0)
@@ -183,7 +183,7 @@ def _watch_ack_replicas(command_line: CommandLine, ports: list[int]) -> Iterator
 
 
 @pytest.mark.parametrize("is_supervised", [True, False], ids=["live", "without a supervisor"])
-def test_bus_never_assumes_more_acks_than_nodes_require(
+def test_bus_never_overestimates_required_acks_during_reconfiguration(
     up: Up, command_line: CommandLine, is_supervised: bool
 ) -> None:
     port = up(nodes=3, replicas=2)

@@ -235,7 +235,7 @@ async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, clust
             await Import(old, new, plan, progress, progress.cut_over).run()
 
 
-def test_single_host_is_backed_up_without_its_supervisor_and_bus(command_line: CommandLine) -> None:
+def test_single_host_backup_needs_no_supervisor_or_bus(command_line: CommandLine) -> None:
     ports = ("--port", str(free_port()), "--plain-port", str(free_port()))
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports)
     bus = adoption.running_bus(command_line.directory)

@@ -80,7 +80,7 @@ def test_supervisor_is_found_after_its_lock_and_socket_are_deleted(up: Up, comma
     assert command_line.status()["state"] == "down"
 
 
-def test_node_that_cannot_save_refuses_restart_but_stops_on_down(up: Up, command_line: CommandLine) -> None:
+def test_failed_save_blocks_restart_but_not_down(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     before = command_line.pids()
     shutil.rmtree(command_line.path / "nodes" / str(port))

@@ -87,7 +87,7 @@ def test_replica_falls_back_to_tcp_if_the_socket_is_missing_or_foreign(cluster: 
     cluster.restart(primary.port)
 
 
-def test_status_omits_a_socket_directory_with_a_foreign_socket(cluster: LocalCluster) -> None:
+def test_status_omits_the_socket_directory_if_a_socket_is_foreign(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     path = socket_path(cluster.directory, port)
     moved_path = path.rename(path.with_suffix(".aside"))

@@ -73,7 +73,7 @@ def test_commands_escape_control_characters(cli, args, expected):
     assert expected in done.stdout + done.stderr
 
 
-def test_json_output_is_exact(cli):
+def test_json_output_preserves_control_characters(cli):
     assert HOSTILE in json.loads(cli.succeed("acl", "list", "--json"))
     settings = json.loads(cli.succeed("config", "get", "proc-title-template", "--json"))
     assert [each["value"] for each in settings.values()] == [TWO_LINES]

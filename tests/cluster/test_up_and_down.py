@@ -35,7 +35,7 @@ def test_detached_cluster_is_serving_when_up_returns(up: Up, command_line: Comma
         assert [client.get(f"key{index}") for index in range(20)] == [b"%d" % index for index in range(20)]
 
 
-def test_down_stops_every_process_and_a_later_up_needs_no_options(up: Up, command_line: CommandLine) -> None:
+def test_cluster_restarts_without_options_after_down(up: Up, command_line: CommandLine) -> None:
     up()
     before = command_line.status()
     assert "stopped" in command_line.succeed("down")
@@ -91,7 +91,9 @@ def test_restart_replaces_only_the_given_node(up: Up, command_line: CommandLine)
     assert command_line.status()["state"] == "ok"
 
 
-def test_status_lists_nodes_and_fails_when_the_cluster_is_down(up: Up, command_line: CommandLine) -> None:
+def test_status_lists_nodes_and_exits_nonzero_when_the_cluster_is_down(
+    up: Up, command_line: CommandLine
+) -> None:
     port = up()
     text = command_line.succeed("status")
     assert [line.split()[0] for line in text.splitlines()[-2:]] == [str(port), str(port + 1)]

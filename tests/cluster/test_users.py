@@ -69,9 +69,7 @@ def test_up_user_option_replaces_the_configured_users(up: Up, command_line: Comm
     assert "secret" not in refused.stderr
 
 
-def test_most_recent_of_user_and_aclfile_options_wins(
-    up: Up, command_line: CommandLine, tmp_path: Path
-) -> None:
+def test_last_given_user_or_aclfile_option_wins(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
     port = up(nodes=1)
     users = tmp_path / "users.acl"
     users.write_text("# ours\nuser bob on nopass ~* &* +@all\n")

@@ -23,7 +23,7 @@ every_command = st.one_of(
 )
 
 
-def test_generated_users_have_same_permissions_as_in_valkey(pair: Pair) -> None:
+def test_generated_user_permissions_match_valkey(pair: Pair) -> None:
     """Run ACL DRYRUN for random users, each with many random commands."""
 
     @settings(
@@ -67,7 +67,7 @@ def _exchange(server: Server, commands: Sequence[Argv]) -> list[Frame]:
         return wire.exchange(commands)
 
 
-def test_acl_categories_contain_same_commands_as_in_valkey(subject: Server, oracle: Server) -> None:
+def test_acl_category_contents_match_valkey(subject: Server, oracle: Server) -> None:
     ours, theirs = _categories(subject), _categories(oracle)
     assert ours.keys() == theirs.keys()
     # Each server has some commands that the other lacks.

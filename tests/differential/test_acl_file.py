@@ -73,7 +73,7 @@ def test_acl_save_and_load_round_trip(servers: "list[tuple[Server, Path]]") -> N
     assert _call_both(servers, "ACL", "LIST") == users
 
 
-def test_client_whose_user_is_removed_by_acl_load_gets_reply_then_disconnect(
+def test_acl_load_replies_before_disconnecting_a_removed_user(
     servers: "list[tuple[Server, Path]]",
 ) -> None:
     results = []

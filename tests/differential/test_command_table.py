@@ -156,7 +156,7 @@ def test_command_metadata_matches_valkey(subject: Server, oracle: Server) -> Non
     assert not mismatches, "\n".join(mismatches)
 
 
-def test_command_docs_match_valkey_version_group_and_arguments(subject: Server, oracle: Server) -> None:
+def test_command_docs_match_valkey(subject: Server, oracle: Server) -> None:
     ours, theirs = _docs(subject), _docs(oracle)
     assert ours.keys() == _table(subject).keys()
     mismatches = [f"{name}: no summary" for name, entry in ours.items() if not entry["summary"].text]
@@ -210,9 +210,7 @@ def test_docs_list_exactly_the_missing_redis_8_commands(subject: Server, redis_8
     assert missing - load_missing() == documented
 
 
-def test_reported_version_is_the_newest_whose_core_commands_are_implemented(
-    subject: Server, redis_88: Server
-) -> None:
+def test_reported_redis_version_matches_the_implemented_commands(subject: Server, redis_88: Server) -> None:
     # The documented exceptions are administrative: modules, the Lua debugger and Redis's slot migration.
     known = {*_table(subject), *load_missing(), *load_missing(table="missing in Redis 8")}
     since = {
@@ -260,7 +258,7 @@ def test_command_getkeys_finds_keys_of_script_commands(pair: Pair, command: str)
     pair.check([(b"COMMAND", b"GETKEYSANDFLAGS", name, b"s", b"1", b"a")], resp=3)
 
 
-def test_memory_stats_has_same_fields_in_same_order_as_valkey(subject: Server, oracle: Server) -> None:
+def test_memory_stats_fields_and_order_match_valkey(subject: Server, oracle: Server) -> None:
     def names(server: Server) -> list[object]:
         with server.connect(resp=3) as wire:
             wire.call(b"FLUSHALL")

@@ -61,7 +61,7 @@ def _transcript(server: Server, conversation: bytes, resp: int) -> bytes:
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_connection_receives_same_bytes_as_from_valkey(pair: Pair, name: str, resp: int) -> None:
+def test_connection_command_replies_match_valkey_byte_for_byte(pair: Pair, name: str, resp: int) -> None:
     assert _transcript(pair.subject, CONVERSATIONS[name], resp) == _transcript(
         pair.oracle, CONVERSATIONS[name], resp
     )

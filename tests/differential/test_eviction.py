@@ -73,7 +73,7 @@ def _hit_rate(server: Server, policy: bytes, trace: list[bytes]) -> float:
 
 
 @pytest.mark.parametrize("policy", [b"allkeys-lru", b"allkeys-lfu", b"allkeys-random"])
-def test_hit_rate_is_close_to_valkeys(limited: Pair, policy: bytes) -> None:
+def test_hit_rate_is_close_to_that_of_valkey(limited: Pair, policy: bytes) -> None:
     trace = _trace(seed=1)
     ours, theirs = (_hit_rate(server, policy, trace) for server in limited.servers)
     assert ours > theirs - MARGIN, f"hit rate is {ours:.3f}, but {theirs:.3f} with Valkey"

@@ -24,7 +24,7 @@ def test_sparse_to_dense_growth_matches_valkey(pair: Pair, limit: int, size: int
     pair.check(commands)
 
 
-def test_elements_of_every_length_hash_to_same_registers(pair: Pair) -> None:
+def test_hll_registers_match_valkey_for_every_element_length(pair: Pair) -> None:
     rng = random.Random(1)
     commands: list[Argv] = []
     for length in [*range(40), 100, 1000, 4096, 70_000]:
@@ -62,7 +62,7 @@ def test_pfmerge_of_sparse_and_dense_matches_in_every_order(pair: Pair) -> None:
     "PFMERGE missing k",
 ])  # fmt: skip
 @pytest.mark.parametrize("counted", [False, True], ids=["stale", "counted"])
-def test_same_commands_invalidate_watch_as_in_valkey(pair: Pair, change: str, counted: bool) -> None:
+def test_watch_invalidation_matches_valkey(pair: Pair, change: str, counted: bool) -> None:
     count = ["a: PFCOUNT k"] if counted else []
     check_conversation(
         pair,

@@ -44,7 +44,7 @@ def _resets_idle_time(wire: Wire, value: bytes, command: bytes) -> bool:
 
 
 @pytest.mark.parametrize("value", VALUES)
-def test_same_commands_count_as_modification_as_in_redis(lrm: list[Wire], value: bytes) -> None:
+def test_modification_time_updates_match_redis(lrm: list[Wire], value: bytes) -> None:
     commands = [command.strip().encode() for command in COMMANDS[value].split("|")]
     ours, theirs = (
         {command: _resets_idle_time(wire, value, command) for command in commands} for wire in lrm

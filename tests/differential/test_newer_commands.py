@@ -23,7 +23,7 @@ def client(server: Server, request: pytest.FixtureRequest) -> Iterator[Any]:
         yield client
 
 
-def test_set_with_value_or_digest_condition(client: Any) -> None:
+def test_set_supports_value_and_digest_conditions(client: Any) -> None:
     assert client.set("k", "one", ifne="other")
     assert client.set("k", "two", ifne="one") is None
     assert client.set("k", "two", ifeq="one")

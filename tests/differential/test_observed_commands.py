@@ -52,7 +52,7 @@ def logging_pair(pair: Pair) -> Iterator[Pair]:
             wire.call(b"CONFIG", b"SET", b"slowlog-log-slower-than", b"10000")
 
 
-def test_monitor_and_slowlog_show_secrets_and_scripts_like_valkey(logging_pair: Pair) -> None:
+def test_monitor_and_slowlog_output_for_secrets_and_scripts_matches_valkey(logging_pair: Pair) -> None:
     commands = [tuple(map(str.encode, shlex.split(line))) for line in COMMANDS.strip().splitlines()]
     (ours, our_log), (theirs, their_log) = (
         _monitor_and_slowlog(server, commands) for server in logging_pair.servers
@@ -127,7 +127,7 @@ def _script_stats(server: Server, script: bytes) -> dict[str, str]:
     }
 
 
-def test_slowlog_redacts_same_settings_as_valkey(logging_pair: Pair) -> None:
+def test_slowlog_redaction_of_settings_matches_valkey(logging_pair: Pair) -> None:
     """Each CONFIG SET includes an unknown setting, so it changes nothing but is still logged."""
     names = [_settings(server) for server in logging_pair.servers]
     known = sorted(names[0] & names[1])

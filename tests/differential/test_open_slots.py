@@ -152,9 +152,7 @@ def ports() -> Iterator[list[int]]:
         yield engines.ports
 
 
-def test_requests_during_slot_migration_get_same_replies_as_in_valkey(
-    ports: list[int], valkey_ports: list[int]
-) -> None:
+def test_replies_during_slot_migration_match_valkey(ports: list[int], valkey_ports: list[int]) -> None:
     ours, theirs = replies(ports), replies(valkey_ports)
     differing = [
         f"{text}\n  Valkey    {theirs[text]}\n  pycluster {reply}"

@@ -163,7 +163,7 @@ actions: st.SearchStrategy[Argv] = st.one_of(
     steps=st.lists(st.tuples(st.sampled_from(CLIENTS), actions), max_size=40),
     protocols=st.tuples(*[st.sampled_from([2, 3])] * len(CLIENTS)),
 )
-def test_random_subscriptions_receive_same_messages_as_on_valkey(
+def test_message_delivery_for_random_subscriptions_matches_valkey(
     pair: Pair, steps: list[tuple[int, Argv]], protocols: tuple[int, ...]
 ) -> None:
     ours, theirs = (received(server, steps, protocols) for server in pair.servers)

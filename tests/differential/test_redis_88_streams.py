@@ -346,7 +346,7 @@ _IDLE_MS = re.compile(r":\d{3,}")
 
 
 @pytest.mark.parametrize("name", BLOCKING_CONVERSATIONS)
-def test_blocked_xreadgroup_claims_same_entries_as_redis_8(pair: Pair, name: str) -> None:
+def test_blocked_xreadgroup_claim_matches_redis_8(pair: Pair, name: str) -> None:
     pair.reset()
     ours, theirs = (
         [_IDLE_MS.sub(":idle", line) for line in run_conversation(server, BLOCKING_CONVERSATIONS[name])]
@@ -389,7 +389,9 @@ def follower(redis_88: Server, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_replica_of_redis_8_has_same_streams(redis_88: Server, follower: Server, name: str) -> None:
+def test_streams_replicate_correctly_from_a_redis_8_primary(
+    redis_88: Server, follower: Server, name: str
+) -> None:
     commands = [argv_of(line) for line in CONVERSATIONS[name] if not NOT_REPLICATED.search(line)]
     with redis_88.connect() as primary, follower.connect() as replica:
         primary.exchange([(b"FLUSHALL",), (b"CONFIG", b"SET", b"stream-node-max-entries", b"100")])

@@ -29,7 +29,7 @@ def test_every_redis_8_setting_is_accepted_with_its_value(redis_88: Server, tmp_
     assert refused == {}
 
 
-def test_every_enum_value_of_redis_8_settings_is_accepted(redis_88: Server, tmp_path: Path) -> None:
+def test_every_redis_8_enum_setting_value_is_accepted(redis_88: Server, tmp_path: Path) -> None:
     listed = {}
     with redis_88.connect() as wire:
         for name in [item.text for item in wire.call(b"CONFIG", b"GET", b"*")][::2]:

@@ -105,7 +105,7 @@ def test_set_operations_match_valkey_for_all_encodings(pair: Pair, resp: int) ->
 
 
 @pytest.mark.parametrize("name", SETS)
-def test_spop_leaves_same_size_and_encoding_as_valkey(pair: Pair, name: bytes) -> None:
+def test_set_size_and_encoding_after_spop_match_valkey(pair: Pair, name: bytes) -> None:
     size = len(SETS[name])
     for count in sorted({0, 1, 2, size // 2, size * 4 // 5, size * 9 // 10, size - 1, size, size + 1}):
         pair.check(

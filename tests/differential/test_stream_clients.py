@@ -18,7 +18,7 @@ from differential.pair import Pair
     "MOVE s 1",
     "FLUSHALL",
 ])  # fmt: skip
-def test_blocked_xread_is_woken_by_same_commands_as_in_valkey(pair: Pair, change: str, resp: int) -> None:
+def test_xread_wakeups_match_valkey(pair: Pair, change: str, resp: int) -> None:
     for start in ("$", "0", "0-0", "1-1", "9-9", "+"):
         check_conversation(
             pair,
@@ -57,9 +57,7 @@ def test_blocked_xread_is_woken_by_same_commands_as_in_valkey(pair: Pair, change
     "FLUSHALL",
     "EXPIRE s -1",
 ])  # fmt: skip
-def test_blocked_xreadgroup_is_woken_by_same_commands_as_in_valkey(
-    pair: Pair, change: str, resp: int
-) -> None:
+def test_xreadgroup_wakeups_match_valkey(pair: Pair, change: str, resp: int) -> None:
     lines = [
         "a: XADD s 1-1 f v",
         "a: XGROUP CREATE s g 0",
@@ -191,7 +189,7 @@ CHANGES = [
 
 @pytest.mark.parametrize("existed", [False, True], ids=["missing", "existing"])
 @pytest.mark.parametrize("change", CHANGES)
-def test_same_commands_invalidate_watch_as_in_valkey(pair: Pair, change: str, existed: bool) -> None:
+def test_watch_invalidation_matches_valkey(pair: Pair, change: str, existed: bool) -> None:
     fill = [
         "a: XADD s 1-1 f v",
         "a: XADD s 2-1 f v",

@@ -33,7 +33,7 @@ def node_limits(entries: int, size: int) -> list[Argv]:
 
 
 @pytest.mark.parametrize("size", [0, 1, 50, 127, 128, 300, 1000, 4096])
-def test_stream_nodes_split_at_same_entries_as_in_valkey(pair: Pair, size: int) -> None:
+def test_stream_node_boundaries_match_valkey(pair: Pair, size: int) -> None:
     commands = node_limits(0, size)
     for position, value in enumerate([*EDGES, *LONG, *EDGES, *LONG]):
         name = LONG[position % 3]
@@ -52,7 +52,7 @@ def test_stream_nodes_split_at_same_entries_as_in_valkey(pair: Pair, size: int) 
         st.tuples(st.sampled_from("aaaaaadddtuvw"), st.integers(0, 60)), min_size=20, max_size=120
     ),
 )
-def test_trimming_leaves_same_entries_as_valkey(
+def test_stream_trimming_matches_valkey(
     pair: Pair, entries: int, size: int, steps: list[tuple[str, int]]
 ) -> None:
     commands = node_limits(entries, size)

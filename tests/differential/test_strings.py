@@ -103,7 +103,7 @@ def test_incrbyfloat_matches_valkey_on_generated_numbers(pair: Pair, numbers: li
     texts=st.lists(st.text("abc", max_size=12).map(str.encode), min_size=2, max_size=12),
     least=st.integers(-1, 5).map(lambda number: b"%d" % number),
 )
-def test_lcs_finds_the_same_subsequence_and_ranges(pair: Pair, texts: list[bytes], least: bytes) -> None:
+def test_lcs_subsequence_and_ranges_match_valkey(pair: Pair, texts: list[bytes], least: bytes) -> None:
     commands: list[Argv] = []
     for one, other in itertools.pairwise(texts):
         commands += [
@@ -119,7 +119,7 @@ def test_lcs_finds_the_same_subsequence_and_ranges(pair: Pair, texts: list[bytes
 
 @deterministic
 @given(patterns=st.lists(globs, min_size=50, max_size=100))
-def test_glob_patterns_match_the_same_keys(pair: Pair, patterns: list[bytes]) -> None:
+def test_glob_matching_agrees_with_valkey(pair: Pair, patterns: list[bytes]) -> None:
     letters = [bytes(word) for size in (1, 2, 3) for word in itertools.product(b"abc", repeat=size)]
     specials = [
         b"*",

@@ -285,7 +285,7 @@ REDIRECTED = {
 
 
 @pytest.mark.parametrize("conversation", PUSHED.values(), ids=PUSHED)
-def test_resp3_clients_are_pushed_invalidations(pair: Pair, conversation: list[str]) -> None:
+def test_resp3_clients_receive_invalidation_pushes(pair: Pair, conversation: list[str]) -> None:
     check_conversation(pair, conversation, resp=3)
 
 

@@ -45,7 +45,7 @@ CHANGES = [
 
 @pytest.mark.parametrize("existed", [False, True], ids=["missing", "existing"])
 @pytest.mark.parametrize("change", CHANGES)
-def test_same_commands_invalidate_watch_as_in_valkey(pair: Pair, change: str, existed: bool) -> None:
+def test_watch_invalidation_matches_valkey(pair: Pair, change: str, existed: bool) -> None:
     check_conversation(
         pair,
         [

@@ -10,7 +10,7 @@ from pycluster.chaos.namespaces import Lan
 PLAIN_PORT = 6379
 
 
-def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_helps(
+def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:
     first, second, third = hosts

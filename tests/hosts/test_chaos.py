@@ -52,7 +52,7 @@ def test_partition_with_clients_on_both_sides_loses_no_acknowledged_write(lan: L
     assert not _has_leftovers(temp_dir)
 
 
-def test_plain_and_memcached_ports_show_no_unacknowledged_write(lan: Lan, temp_dir: Path) -> None:
+def test_plain_and_memcached_ports_never_expose_unacknowledged_writes(lan: Lan, temp_dir: Path) -> None:
     output, errors = _start(temp_dir, "--scenario", "dirty_read_at_plain_port").communicate()
     assert errors == "", output
     assert "read during an unacknowledged SET" in output

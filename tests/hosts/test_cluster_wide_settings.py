@@ -53,7 +53,7 @@ def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts
     assert "(set cluster-wide)" in third.cli.succeed("config", "get", "maxmemory")
 
 
-def test_later_up_changes_all_hosts_unless_their_settings_differ(
+def test_rerunning_up_updates_all_hosts_unless_their_settings_differ(
     hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     first, second, _third = hosts

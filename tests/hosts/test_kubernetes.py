@@ -59,7 +59,7 @@ def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], vo
     assert client(pods[0], "hunter2", NODE_PORT, username="ada").acl_whoami() == "ada"
 
 
-def test_tls_pods_recover_after_all_are_rescheduled_and_one_loses_its_volume(
+def test_tls_cluster_recovers_from_pod_rescheduling_and_a_lost_volume(
     machines: Sequence[Machine], volumes_dir: Path
 ) -> None:
     names = "DNS:pycluster.default.svc,DNS:*.pycluster-pods.default.svc"
@@ -118,7 +118,7 @@ def directory(pod: Container) -> Path:
     return Path(pod.environment["DIRECTORY"])
 
 
-def test_volume_from_the_pre_chart_manifest_is_reused_with_a_new_password(
+def test_volume_from_the_legacy_manifest_is_reused_with_a_new_password(
     machines: Sequence[Machine], volumes_dir: Path
 ) -> None:
     own = "auth.usersExistingSecret=old,hosts.existingSecret=old,auth.aclUsers.default.passwordKey=password"

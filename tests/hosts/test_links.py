@@ -55,7 +55,7 @@ def _is_cut(sender: socket.socket, receiver: socket.socket) -> bool:
     return not _receives(receiver, b"lost")
 
 
-def test_a_link_is_cut_in_one_direction_or_both(
+def test_link_can_be_cut_in_one_or_both_directions(
     lan: Lan, socket_pair: tuple[socket.socket, socket.socket]
 ) -> None:
     one, other = socket_pair
@@ -73,7 +73,7 @@ def test_a_link_is_cut_in_one_direction_or_both(
     _wait_for_delivery(other, one)
 
 
-def test_all_tcp_ports_but_one_are_cut(lan: Lan) -> None:
+def test_link_can_block_all_tcp_ports_except_one(lan: Lan) -> None:
     first, second = lan.machines[:2]
 
     def connect(listener: socket.socket) -> None:

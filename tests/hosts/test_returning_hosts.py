@@ -18,7 +18,7 @@ VALUE_BYTES, VALUES = 1_000_000, 40
 """More data than the socket buffers hold for a replica that is not reading."""
 
 
-def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
+def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
     hosts: tuple[Host, ...],
 ) -> None:
     first, second, third = hosts
@@ -65,7 +65,7 @@ def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
         wait_until(partial(_has_all, host, count), "all keys")
 
 
-def test_recover_on_the_surviving_host_promotes_the_most_up_to_date_replica(hosts: tuple[Host, ...]) -> None:
+def test_recover_command_promotes_the_most_up_to_date_surviving_replica(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first, "--nodes", "2")

@@ -15,7 +15,7 @@ from pycluster.chaos.namespaces import Lan
 WITNESS_MIB_MAX = 40
 
 
-def test_losing_the_only_voter_allows_reads_and_explains_recovery(lan: Lan, hosts: tuple[Host, ...]) -> None:
+def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)

@@ -203,7 +203,7 @@ def test_names_and_labels_are_valid_for_any_release_name(release: str) -> None:
         assert max(map(len, found["metadata"]["labels"].values())) <= 63
 
 
-def test_name_that_fits_is_not_shortened() -> None:
+def test_short_release_name_is_not_truncated() -> None:
     assert ("CronJob", f"{'a' * 45}-backup") in render("--set", f"{EVERYTHING},fullnameOverride={'a' * 45}")
 
 

@@ -65,7 +65,7 @@ def test_upgrade_with_an_unready_pod_can_be_forced(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("given", "stored"), [("1.5Gi", "1536Mi"), ("1.1Gi", "1181116006400m"), ("2000M", "2G")]
 )
-def test_volume_size_in_another_notation_is_not_a_change(tmp_path: Path, given: str, stored: str) -> None:
+def test_equal_volume_size_in_different_units_is_accepted(tmp_path: Path, given: str, stored: str) -> None:
     assert upgrade_error(tmp_path, "--set", f"persistence.size={given}", size=stored) == ""
 
 

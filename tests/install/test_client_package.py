@@ -73,7 +73,7 @@ def test_client_and_full_package_metadata_agree() -> None:
     assert (CLIENT / "LICENSE").read_text() == (CHECKOUT / "LICENSE").read_text()
 
 
-def test_wheel_contains_the_complete_client_and_only_its_support_files(wheel: zipfile.ZipFile) -> None:
+def test_client_wheel_contains_only_the_client_and_its_support_files(wheel: zipfile.ZipFile) -> None:
     prefix = "pycluster_client/pycluster/client/"
     names = {name for name in wheel.namelist() if "dist-info" not in name}
     sources = (path for path in (CHECKOUT / "client").rglob("*") if path.suffix in (".py", ".pyi"))

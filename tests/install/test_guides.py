@@ -22,7 +22,7 @@ START_CLUSTER = "pycluster up --detach"
     ],
     ids=["troubleshooting", "upgrading", "production-checklist", "sizing", "eviction"],
 )
-def test_commands_of_the_page_succeed(tmp_path: Path, page: str, setup: list[str], expected: str) -> None:
+def test_guide_commands_succeed(tmp_path: Path, page: str, setup: list[str], expected: str) -> None:
     lines = shell_lines(CHECKOUT / "docs" / page, samples=True)
     assert lines
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"

@@ -152,7 +152,7 @@ def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Pa
     _smoke_test_cluster(python, "-m", "pycluster", cwd=tmp_path, PYTHONPATH=str(tmp_path / "lib"))
 
 
-def test_a_git_url_installs_the_commands(repository: str, tmp_path: Path) -> None:
+def test_install_from_a_git_url_provides_the_cli(repository: str, tmp_path: Path) -> None:
     hooks = tmp_path / "template" / "hooks"
     hooks.mkdir(parents=True)
     (hooks / "post-checkout").write_text(AGE_CLONED_FILES)

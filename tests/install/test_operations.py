@@ -51,7 +51,7 @@ def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
         assert expected in printed
 
 
-def test_shell_examples_of_the_guides_run_in_order(tmp_path: Path) -> None:
+def test_guide_shell_examples_run_in_order(tmp_path: Path) -> None:
     require_program("redis-cli")
     lines = [line for page in PAGES for line in shell_lines(CHECKOUT / "docs" / page, samples=True)]
     assert len(lines) > 20

@@ -10,7 +10,7 @@ from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 README = CHECKOUT / "README.md"
 
 
-def test_first_screen_of_the_readme_starts_a_cluster_and_runs_the_tests() -> None:
+def test_readme_quick_start_starts_a_cluster_and_runs_the_tests() -> None:
     first_screen = README.read_text().splitlines()[:24]
     assert any(line.startswith("scripts/pycluster up --nodes 6 --replicas 1") for line in first_screen)
     assert "scripts/test" in first_screen

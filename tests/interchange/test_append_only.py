@@ -72,7 +72,7 @@ NO_RDB_PREAMBLE = {"aof_use_rdb_preamble": "no", "aof_timestamp_enabled": "yes"}
 
 
 @pytest.mark.parametrize(("rewritten", "options"), [(False, {}), (True, {}), (True, NO_RDB_PREAMBLE)])
-def test_pycluster_and_reference_server_continue_each_others_aof(
+def test_aof_is_interchangeable_with_the_reference_servers(
     start_real: Callable[..., Server], folder: Path, rewritten: bool, options: dict[str, str]
 ) -> None:
     held = None
@@ -231,7 +231,7 @@ def test_high_database_numbers_survive_aof_round_trip(
             server.stop()
 
 
-def test_check_reports_truncated_command_and_fix_removes_it(folder: Path) -> None:
+def test_aof_check_reports_and_fixes_a_truncated_command(folder: Path) -> None:
     server = start_with_aof(start_subject, folder)
     run(server, WRITES)
     server.stop()
@@ -277,7 +277,7 @@ def test_waitaof_matches_valkey(folder: Path, tmp_path: Path) -> None:
     assert replies[1][:2] == [b"*2\r\n:1\r\n:0\r\n", b"*2\r\n:1\r\n:0\r\n"]
 
 
-def test_pycluster_and_redis_8_continue_each_others_stream_aof(folder: Path) -> None:
+def test_stream_aof_is_interchangeable_with_redis_8(folder: Path) -> None:
     program = redis_88_program()
 
     def start_redis_88(folder: Path, **options: str) -> Server:

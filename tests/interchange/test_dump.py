@@ -235,7 +235,7 @@ def test_reference_servers_restore_our_payloads(subject: Server, target: Target)
         check()
 
 
-def test_payloads_of_reference_servers_are_restored(subject: Server, target: Target) -> None:
+def test_reference_server_payloads_can_be_restored(subject: Server, target: Target) -> None:
     with subject.connect() as ours, target.server.connect() as theirs:
 
         @example_settings(60)
@@ -249,7 +249,7 @@ def test_payloads_of_reference_servers_are_restored(subject: Server, target: Tar
         check()
 
 
-def test_payloads_of_ordered_encodings_are_byte_identical_to_valkeys(subject: Server, valkey: Target) -> None:
+def test_ordered_encoding_payloads_match_valkey_byte_for_byte(subject: Server, valkey: Target) -> None:
     with subject.connect() as ours, valkey.server.connect() as theirs:
         uncompressed: Argv = (b"CONFIG", b"SET", b"rdbcompression", b"no")
 

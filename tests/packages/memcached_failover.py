@@ -1,7 +1,7 @@
 """Measures the downtime that memcached clients see when the primary behind their port is killed.
 
 The result depends on machine load, so this file runs only when named explicitly:
-`pytest -s tests/packages/measure_memcached_failover.py`.
+`pytest -s tests/packages/memcached_failover.py`.
 """
 
 import asyncio

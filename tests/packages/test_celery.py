@@ -20,7 +20,7 @@ def app(url):
     app.close()
 
 
-def test_tasks_chords_and_retries(app):
+def test_celery_runs_tasks_chords_and_retries(app):
     attempts = []  # shared tasks would persist from the previous parametrized run
 
     @app.task(shared=False)

@@ -21,7 +21,7 @@ def broker(url):
     broker.close()
 
 
-def test_actors_groups_and_retries(broker):
+def test_dramatiq_runs_actors_groups_and_retries(broker):
     attempts = []
 
     @dramatiq.actor(store_results=True)

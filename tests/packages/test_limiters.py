@@ -18,7 +18,7 @@ from pyrate_limiter import Duration, Limiter, Rate, RedisBucket
         strategies.SlidingWindowCounterRateLimiter,
     ],
 )
-def test_limits_strategies_enforce_the_limit(url, strategy):
+def test_limits_library_enforces_the_limit_with_every_strategy(url, strategy):
     limiter, limit = strategy(storage.storage_from_string(url)), parse("3/hour")
     assert [limiter.hit(limit, "ada") for _ in range(5)] == [True, True, True, False, False]
     assert limiter.hit(limit, "grace")

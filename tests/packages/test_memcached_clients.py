@@ -75,7 +75,7 @@ def test_pymemcache_commands_work(port: int) -> None:
         client.get("with blank")
 
 
-def test_hash_client_works_because_every_host_serves_every_key(port: int) -> None:
+def test_pymemcache_hash_client_reaches_every_key_through_any_host(port: int) -> None:
     servers = [("127.0.0.1", port), ("localhost", port)]
     client = HashClient(servers, use_pooling=True)
     assert client.set_many({f"key{number}": str(number) for number in range(50)}, noreply=False) == []

@@ -20,5 +20,5 @@ PLANS = {
 
 
 @pytest.mark.parametrize("plan", PLANS.values(), ids=PLANS)
-def test_acknowledged_writes_survive_when(plan: str, tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_scripted_faults(plan: str, tmp_path: Path) -> None:
     run_plan(Plan.parse(plan), tmp_path)

@@ -95,7 +95,7 @@ def test_rebalance_meets_each_quota_and_moves_the_fewest_slots(shards: list[Weig
 
 @given(clusters(), st.integers(0, 99))
 @settings(max_examples=15)
-def test_the_order_of_the_shards_does_not_matter(shards: list[WeightedShard], seed: int) -> None:
+def test_rebalance_plan_is_independent_of_shard_order(shards: list[WeightedShard], seed: int) -> None:
     shuffled = random.Random(seed).sample(shards, len(shards))
     assert rebalance(shuffled) == rebalance(shards)
 

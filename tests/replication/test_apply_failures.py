@@ -82,7 +82,7 @@ def test_replicas_without_redis_8_commands_stay_in_sync(start: StartPeer, kind: 
     assert ours.command("XADD", "jobs", "IDMP", "worker", "1", "*", "n", 0) == entry_id
 
 
-def test_high_database_numbers_replicate_or_stop_a_replica_with_too_few(start: StartPeer) -> None:
+def test_replica_stops_if_it_lacks_a_replicated_database(start: StartPeer) -> None:
     primary, replica, few = start(databases="65536"), start("valkey", databases="65536"), start()
     replica.replicate_from(primary.port)
     few.replicate_from(primary.port)
@@ -97,7 +97,7 @@ def test_high_database_numbers_replicate_or_stop_a_replica_with_too_few(start: S
     assert "16 databases here" in _log_text(few)
 
 
-def test_replica_that_cannot_load_the_snapshot_is_logged_and_backed_off(start: StartPeer) -> None:
+def test_snapshot_load_failure_on_a_replica_triggers_backoff(start: StartPeer) -> None:
     primary, replica = start(), start("redis")
     primary.client.hset("h", "f", "v")
     primary.command("HEXPIRE", "h", 1_000, "FIELDS", 1, "f")

@@ -40,7 +40,7 @@ def test_hash_field_expiry_is_replicated(start: StartPeer, kind: str) -> None:
     assert primary.client.info("stats")["sync_full"] == 1
 
 
-def test_redis_and_valkey_syncing_together_each_get_a_readable_snapshot(start: StartPeer) -> None:
+def test_concurrent_redis_and_valkey_replicas_get_compatible_snapshots(start: StartPeer) -> None:
     primary, replicas = start(), [start("redis 8.8"), start("valkey")]
     primary.client.hset("h", "f", "v")
     primary.command("HPEXPIREAT", "h", FAR_FUTURE_MS, "FIELDS", 1, "f")

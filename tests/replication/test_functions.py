@@ -7,9 +7,7 @@ CODE = "#!lua name=lib\nserver.register_function('answer', function() return 42 
 
 
 @pytest.mark.parametrize("options", [{"save": "3600 1"}, {"appendonly": "yes"}], ids=["dump", "append-only"])
-def test_functions_are_replicated_persisted_and_passed_to_replicas(
-    start: StartPeer, options: dict[str, str]
-) -> None:
+def test_functions_are_replicated_and_persisted(start: StartPeer, options: dict[str, str]) -> None:
     source, ours, last = start("valkey"), start(**options), start("valkey")
     source.command("FUNCTION", "LOAD", CODE.replace("lib", "first"))
     ours.replicate_from(source.port)

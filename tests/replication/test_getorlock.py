@@ -47,7 +47,7 @@ def test_expired_key_counts_as_a_miss(node: Peer) -> None:
     assert node.client.get("k") == "second"
 
 
-def test_hit_is_counted_and_tracked_as_a_read_and_changes_nothing(node: Peer) -> None:
+def test_hit_behaves_like_a_plain_read(node: Peer) -> None:
     def counts() -> list[Any]:
         info = node.client.info()
         return [info[name] for name in ("keyspace_hits", "keyspace_misses", "rdb_changes_since_last_save")]
@@ -100,7 +100,7 @@ def test_miss_takes_no_lock_after_a_failed_save(node: Peer) -> None:
 
 
 @pytest.mark.parametrize("rules", ["~* +@read", "%R~* +@all", "~* +@all -set", "~* +@read (~other +set)"])
-def test_user_without_set_permission_only_reads_and_gets_no_acl_error(node: Peer, rules: str) -> None:
+def test_getorlock_acts_as_get_without_set_permission(node: Peer, rules: str) -> None:
     node.command("ACL", "SETUSER", "ada", "on", ">secret", *rules.split())
     with redis.Redis(port=node.port, username="ada", password="secret", decode_responses=True) as client:
         client.exists("there")

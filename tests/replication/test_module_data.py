@@ -47,7 +47,7 @@ def test_full_sync_logs_module_data(start: StartPeer, dump: bytes, message: str)
             wait_logged(replica, message)
 
 
-def test_import_stream_reports_index_definitions_that_arrive_bytewise() -> None:
+def test_import_reports_index_definitions_split_across_reads() -> None:
     stream, dump = (
         SourceStream(SyncStart(full=True, replication_id="", offset=0, received=b"")),
         dump_with_index(),
@@ -56,7 +56,7 @@ def test_import_stream_reports_index_definitions_that_arrive_bytewise() -> None:
     assert (len(keys), stream.warnings) == (1, [f"{SKIPPED_INDEXES}: modules are not supported"])
 
 
-def test_refusal_of_a_module_value_names_key_and_type(tmp_path: Path) -> None:
+def test_module_value_error_names_the_key_and_type(tmp_path: Path) -> None:
     (tmp_path / "dump.rdb").write_bytes(dump_with_json())
     assert REFUSED_VALUE in str(check_rdb(tmp_path / "dump.rdb")["damage"][1])  # type: ignore[index]
     splitter = RdbSplitter()

@@ -58,7 +58,7 @@ def test_newer_aof_is_loaded_even_with_appendonly_off(start: StartPeer) -> None:
 
 
 @pytest.mark.parametrize("kind", ["ours", "valkey"])
-def test_copied_rdb_is_loaded_if_the_aof_is_empty_and_logged_otherwise(start: StartPeer, kind: str) -> None:
+def test_copied_rdb_is_loaded_only_if_the_aof_is_empty(start: StartPeer, kind: str) -> None:
     other, peer = start(kind), start(appendonly="yes")
     other.client.set("from", "elsewhere")
     other.client.save()
@@ -77,7 +77,7 @@ def test_copied_rdb_is_loaded_if_the_aof_is_empty_and_logged_otherwise(start: St
     assert re.search(r"not loading \S*dump\.rdb", log_of(peer.folder))
 
 
-def test_power_loss_during_the_aof_rewrite_after_a_full_sync_keeps_the_old_data(start: StartPeer) -> None:
+def test_power_loss_during_post_sync_aof_rewrite_keeps_the_old_data(start: StartPeer) -> None:
     primary, replica = start(), start(appendonly="yes")
     replica.client.set("old", 1)
     for number in range(50):

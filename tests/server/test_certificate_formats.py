@@ -144,7 +144,7 @@ def test_openssl_trusted_certificate_format_is_accepted(
 
 
 @pytest.mark.parametrize("version", [1, 3])
-def test_mismatched_key_during_rotation_is_refused_and_keeps_the_old_certificate(
+def test_rotation_with_a_mismatched_key_keeps_the_old_certificate(
     authority: Authority, tmp_path: Path, version: int
 ) -> None:
     pairs = [_pair(authority, tmp_path / name, version) for name in ("old", "new")]

@@ -25,7 +25,7 @@ def unix_client(path: Path) -> redis.Redis:
     return redis.Redis(unix_socket_path=str(path), decode_responses=True)
 
 
-def test_pytest_redis_can_use_it_as_redis_server(pytester: pytest.Pytester, tmp_path: Path) -> None:
+def test_server_works_as_the_pytest_redis_executable(pytester: pytest.Pytester, tmp_path: Path) -> None:
     pytester.makeini(f"[pytest]\nredis_exec = {executable(tmp_path)}\nredis_save = 900 1 300 10\n")
     pytester.makepyfile(
         """
@@ -45,7 +45,7 @@ def test_pytest_redis_can_use_it_as_redis_server(pytester: pytest.Pytester, tmp_
     result.assert_outcomes(passed=2)
 
 
-def test_daemon_is_ready_when_its_parent_exits_and_stops_via_its_pid_file(tmp_path: Path) -> None:
+def test_daemonize_waits_for_readiness_and_writes_a_usable_pid_file(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     config = tmp_path / "redis.conf"
     config.write_text(

@@ -13,7 +13,7 @@ from support.waiting import wait_until
 @pytest.mark.parametrize(
     ("command", "pattern"), [("BGSAVE", "dump.rdb"), ("BGREWRITEAOF", "appendonlydir/*.base.rdb")]
 )
-def test_snapshot_is_evicted_from_the_page_cache_and_is_complete(tmp_path, command, pattern):
+def test_saved_snapshot_is_dropped_from_the_page_cache(tmp_path, command, pattern):
     skip_unless_pages_are_evictable(tmp_path)
     port, rng = free_port(), random.Random(0)
     options = ("--port", str(port), "--dir", str(tmp_path), "--save", "")

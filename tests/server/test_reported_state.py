@@ -44,7 +44,7 @@ def test_redis_version_setting_applies_to_info_hello_and_scripts(client: Any) ->
         client.eval("redis.REDIS_VERSION = 1", 0)
 
 
-def test_server_errors_are_counted_after_scripts_have_filled_the_error_table(client: Any) -> None:
+def test_server_errors_are_counted_even_if_scripts_fill_errorstats(client: Any) -> None:
     client.set("text", "a")
     with client.pipeline(transaction=False) as pipe:
         for number in range(200):

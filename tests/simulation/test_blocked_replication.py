@@ -113,7 +113,7 @@ def test_sole_replica_is_promoted_only_if_the_old_primary_can_reach_it():
     wait_for_acknowledged_write(world)
 
 
-def test_every_host_reports_noack_and_nothing_changes_if_no_placement_can_work():
+def test_no_failover_occurs_when_replication_is_blocked_on_all_hosts():
     world = cluster()
     version = shard(world).entry_version
     for host_id in world.hosts:
@@ -138,7 +138,7 @@ def test_eventual_mode_reports_the_stall_on_every_host_without_failover():
         assert not waits
 
 
-def test_replica_on_the_primary_host_acknowledges_instead_of_a_failover():
+def test_colocated_replica_keeps_writes_available_without_a_failover():
     world = cluster(replicas=3)
     old = primary(world)
     block(world, old.host_id, both_ways=True)
@@ -158,7 +158,7 @@ def test_slow_replicas_cause_no_failover():
     assert all(waits for waits, _stalls in reports(world))
 
 
-def test_brief_block_causes_no_failover():
+def test_brief_replication_outage_causes_no_failover():
     world = cluster()
     old = primary(world)
     block(world, old.host_id)
@@ -168,7 +168,7 @@ def test_brief_block_causes_no_failover():
     assert primary(world) is old
 
 
-def test_no_failover_if_only_a_dead_replica_had_the_last_acknowledged_writes():
+def test_failover_is_withheld_if_only_a_dead_replica_has_all_acked_writes():
     world = cluster()
     old = primary(world)
     behind, current = (node for node in world.live_processes() if node is not old)
@@ -181,7 +181,7 @@ def test_no_failover_if_only_a_dead_replica_had_the_last_acknowledged_writes():
     assert primary(world) is old
 
 
-def test_replicas_with_no_failover_are_not_promoted():
+def test_nofailover_replicas_are_not_promoted():
     world = cluster()
     old = primary(world)
     for node in world.live_processes():
@@ -214,7 +214,7 @@ def test_repeated_failovers_back_off_exponentially():
     assert times[2] - times[1] > 19_000
 
 
-def test_replicas_of_the_previous_release_cause_no_failover():
+def test_replicas_running_the_previous_release_cause_no_failover():
     world = cluster()
     old = primary(world)
     world.older_hosts |= world.hosts.keys() - {old.host_id}
@@ -276,6 +276,6 @@ def test_invariants_detect_a_promotion_without_fencing():
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
-def test_invariants_hold_when_blocks_coincide_with_other_faults(seed):
+def test_invariants_hold_when_blocked_replication_meets_other_faults(seed):
     only = ("block_replication", "block_replication", "kill_node", "kill_bus", "switch_over", "move_slots")
     run_plan(Plan(seed=seed, nodes=9, ack_replicas=1, steps=12, pause_ms=4_000, only=only))

@@ -6,14 +6,14 @@ from simulation.traffic import MeteredWorld, measure
 from pycluster.cluster.messages.peers import HeartbeatReply, VoterReport
 
 
-def test_hundred_nodes_survive_minutes_of_faults_with_little_traffic():
+def test_hundred_node_cluster_survives_faults_with_low_bus_traffic():
     run = run_plan(Plan(seed=1, hosts=5, nodes=100, steps=20, pause_ms=6_000, pace=40.0))
     world = run.world
     assert world.timeline.now > 100_000
     assert world.network.messages / len(world.hosts) / world.timeline.now * 1_000 < 100
 
 
-def test_many_hosts_have_low_idle_traffic_and_learn_of_a_crash_quickly():
+def test_large_cluster_detects_a_crash_quickly_with_low_idle_traffic():
     traffic = measure(1, hosts=25, nodes=100)
     assert traffic.max_mbit < 1
     assert max(traffic.crash_ms) < 1_000

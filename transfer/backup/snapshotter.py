@@ -178,8 +178,8 @@ class Snapshotter:
             )
             stable &= ~strays
         moved_error = SourceError(
-            f"slots {format_slot_bitmap(slots)} of {primary} keep migrating: try again when the migration has "
-            "finished"
+            f"slots {format_slot_bitmap(slots)} of {primary} keep migrating: try again when the "
+            "migration has finished"
         )
         if not (stable or migrations):
             raise (self._last_error or moved_error) if slots & before.ownership.slots else moved_error

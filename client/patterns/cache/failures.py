@@ -31,8 +31,9 @@ ENCODED_ERROR_BYTES_MAX: Final = 16 * 1024
 def encode_failure(error: BaseException | None) -> bytes:
     """Return the wakeup message for a failed load.
 
-    Cancellation and errors of the cache itself give :data:`NO_RESULT_MESSAGE`. An exception that would not round-trip
-    exactly gives :data:`UNSHAREABLE_ERROR_MESSAGE`, because its handler may need the lost details. So does a
+    Cancellation and errors of the cache itself give :data:`NO_RESULT_MESSAGE`. An exception that would not
+    round-trip exactly gives :data:`UNSHAREABLE_ERROR_MESSAGE`, because its handler may need the lost details.
+    So does a
     SerializationError: every waiter would hit the same error, one after another.
     """
     if isinstance(error, SerializationError):

@@ -48,7 +48,8 @@ class Tags:
             size += 4 * len(name) + VERSION_LENGTH + 1  # at most four UTF-8 bytes per character
         if size > TAG_LIST_BYTES_MAX:
             raise UsageError(
-                f"too many tags: {len(names)} tags take up to {size} bytes, and the limit is {TAG_LIST_BYTES_MAX}"
+                f"too many tags: {len(names)} tags take up to {size} bytes, and the limit is "
+                f"{TAG_LIST_BYTES_MAX}"
             )
         return cls(prefix, tuple(dict.fromkeys(names)))
 

@@ -121,7 +121,7 @@ def test_concurrent_batch_misses_load_each_key_once(address: tuple[str, int]) ->
         assert caches[0].get_or_load_many([9], load, 60) == {9: 9}
 
 
-def test_batch_load_error_is_shared_only_with_callers_that_requested_all_its_keys(
+def test_batch_load_error_reaches_only_callers_that_requested_the_whole_batch(
     address: tuple[str, int],
 ) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(3) as pool:
@@ -193,7 +193,7 @@ def test_key_deleted_during_a_batch_load_is_not_cached(address: tuple[str, int])
         assert (cache.get("1"), cache.get("2")) == (None, 2)
 
 
-def test_keep_callback_sets_the_ttl_per_result(address: tuple[str, int]) -> None:
+def test_keep_callback_decides_whether_and_how_long_to_cache(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache, calls = Cache(cluster, prefix="keep:"), []
 

@@ -94,7 +94,7 @@ def test_results_are_cached_per_argument_until_invalidated(address: tuple[str, i
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_waiting_task_takes_over_a_shared_load_when_the_loader_is_cancelled(
+def test_waiter_takes_over_the_load_when_the_loading_task_is_cancelled(
     address: tuple[str, int], backend: str
 ) -> None:
     async def main() -> None:
@@ -155,7 +155,7 @@ def test_loader_exception_reaches_all_waiters_and_is_not_cached(address: tuple[s
         assert cache.get_or_load("raising", load, 60) == "there"
 
 
-def test_absent_errors_are_cached_for_absent_ttl(address: tuple[str, int]) -> None:
+def test_not_found_errors_are_cached_for_the_negative_ttl(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         calls = []
 
@@ -171,7 +171,7 @@ def test_absent_errors_are_cached_for_absent_ttl(address: tuple[str, int]) -> No
         assert 29_000 < cluster.pttl(find.key("ada")) <= 30_000
 
 
-def test_subclasses_of_absent_errors_are_cached_with_their_attributes(
+def test_not_found_error_subclasses_are_cached_with_their_attributes(
     address: tuple[str, int], caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*address) as cluster:
@@ -239,7 +239,7 @@ def test_value_in_a_foreign_format_is_reloaded(
         assert [record.message.split(": ")[0] for record in caplog.records] == ["reloading foreign"] * 3
 
 
-def test_key_of_the_wrong_type_is_preserved_and_bypasses_the_cache(
+def test_wrong_type_key_is_bypassed_and_not_overwritten(
     address: tuple[str, int], caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*address) as cluster:
@@ -338,7 +338,7 @@ def test_cache_calls_the_loader_directly_during_an_outage(caplog: pytest.LogCapt
             cache.invalidate("t")  # a failed invalidation must raise
 
 
-def test_mixing_sync_and_async_functions_caches_or_clients_is_rejected(address: tuple[str, int]) -> None:
+def test_mixing_sync_and_async_apis_is_rejected(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, pytest.raises(UsageError, match="use AsyncCache instead"):
         Cache(cluster).cached(60)(_async_identity)
     with pytest.raises(UsageError, match="expected a Cluster, got AsyncCluster"):
@@ -393,7 +393,7 @@ def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -
             redis.kill()
 
 
-def test_forked_child_does_not_join_the_in_flight_load_of_its_parent(address: tuple[str, int]) -> None:
+def test_forked_child_does_not_wait_for_its_parents_in_flight_load(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(1) as pool:
         cache, started, finish = Cache(cluster), threading.Event(), threading.Event()
 

@@ -46,7 +46,7 @@ def test_method_may_return_its_own_class(cache: Cache) -> None:
     assert_cached(cache, Node(7).siblings, {1: [Node(9)]})
 
 
-def test_self_is_the_class_of_the_receiver(cache: Cache) -> None:
+def test_self_annotation_resolves_to_the_runtime_subclass(cache: Cache) -> None:
     class User(pydantic.BaseModel, ignored_types=(Cached,)):
         id: int
 

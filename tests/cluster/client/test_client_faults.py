@@ -38,7 +38,7 @@ def test_disconnect_before_the_reply_retries_only_idempotent_commands(shell: str
         shells.run(shell, scenario, server.address)
 
 
-def test_retry_lost_writes_retries_non_idempotent_commands(shell: str) -> None:
+def test_retry_lost_writes_option_retries_non_idempotent_commands(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("k") == 7
 
@@ -83,7 +83,7 @@ def test_push_message_is_not_mistaken_for_a_reply(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-def test_unsolicited_reply_only_discards_its_connection(shell: str) -> None:
+def test_unsolicited_reply_discards_only_its_own_connection(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"1"
         await anyio.sleep(0.06)  # idle long enough to be checked before reuse

@@ -93,7 +93,7 @@ def test_a_thread_handles_messages_until_it_is_stopped(address: tuple[str, int])
         subscriber.close()
 
 
-def test_subscriptions_are_restored_after_a_restart_and_report_missed_messages(shell: str) -> None:
+def test_resubscription_after_a_restart_reports_missed_messages(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
             await subscriber.subscribe("news")

@@ -57,7 +57,7 @@ def replicated_cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
-def test_failover_fails_no_read_and_executes_no_write_twice(
+def test_failover_causes_no_failed_reads_or_duplicate_writes(
     shell: str, replicated_cluster: LocalCluster
 ) -> None:
     async def scenario(client: Any) -> None:

@@ -45,7 +45,7 @@ def test_fastapi_application_starts_repeatedly(pycluster_address, style):
             assert browser.get("/").json() == [7, start]
 
 
-def test_blocking_client_reopens_only_on_request(pycluster_address):
+def test_sync_client_reopens_only_explicitly(pycluster_address):
     cluster = Cluster(*pycluster_address)
     near = NearCache(cluster, hot_reads=0)
     cache = Cache(cluster, prefix="reopen:", near=near)
@@ -60,7 +60,7 @@ def test_blocking_client_reopens_only_on_request(pycluster_address):
             cluster.get("reopen:starts")
 
 
-def test_ring_client_can_be_entered_again(pycluster_address):
+def test_ring_client_context_manager_is_reusable(pycluster_address):
     ring = RingClient([pycluster_address])
     for _ in range(2):
         with ring:

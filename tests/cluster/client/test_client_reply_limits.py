@@ -93,7 +93,7 @@ def test_timeout_applies_while_data_keeps_arriving(shell: str, reply: str) -> No
 
 
 @pytest.mark.parametrize("shell", ["trio", "asyncio"])
-def test_shared_connection_is_replaced_if_a_timed_out_reply_does_not_end(
+def test_shared_connection_is_replaced_after_an_endless_reply_times_out(
     shell: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(multiplexer, "ABANDONED_RECEIVES_MAX", 4)
@@ -108,7 +108,7 @@ def test_shared_connection_is_replaced_if_a_timed_out_reply_does_not_end(
         shells.run(shell, scenario, server.address, timeout_s=2)
 
 
-def test_subscriber_returns_at_its_timeout_while_a_message_keeps_arriving(shell: str) -> None:
+def test_subscriber_timeout_applies_while_a_message_is_still_arriving(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
             await subscriber.subscribe("c")

@@ -144,7 +144,7 @@ def test_cancelled_run_each_does_not_misalign_later_replies(backend: str) -> Non
 
 
 @BACKENDS
-def test_unresponsive_node_times_out_one_task_and_reads_move_to_the_new_primary(backend: str) -> None:
+def test_reads_move_to_the_new_primary_after_one_timeout(backend: str) -> None:
     async def main() -> None:
         async with AsyncCluster(*unresponsive.address, timeout_s=5, connect_timeout_s=2) as client:
             assert await client.get("foo") == b"1"

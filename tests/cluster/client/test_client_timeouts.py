@@ -55,7 +55,7 @@ def test_unresponsive_server_times_out_at_the_deadline(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-def test_timeout_makes_the_next_command_refresh_the_slot_map_from_other_nodes(shell: str) -> None:
+def test_timeout_triggers_a_slot_map_refresh_from_other_nodes(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("foo") == 1  # foo hashes to the upper half of the slots
         hung.script, hung.slots = reply_sequence(b""), b""

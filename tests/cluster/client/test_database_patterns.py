@@ -68,7 +68,7 @@ def database(tmp_path: Path) -> Database:
     return Database(tmp_path / "rows.sqlite")
 
 
-def test_changes_invalidates_the_cache_only_after_the_commit(
+def test_changes_block_invalidates_the_cache_only_after_the_commit(
     address: tuple[str, int], database: Database
 ) -> None:
     with Cluster(*address) as cluster:
@@ -166,7 +166,7 @@ def test_write_behind_flushes_in_batches_and_in_order(scripted: tuple[str, int],
     assert not [thread for thread in threading.enumerate() if thread.name == "pycluster-write-behind"]
 
 
-def test_set_after_the_with_block_warns_and_is_flushed_by_the_next_block(
+def test_write_behind_set_after_exit_warns_and_is_flushed_on_reentry(
     scripted: tuple[str, int], database: Database, caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*scripted) as cluster:
@@ -283,7 +283,7 @@ def test_write_behind_loses_nothing_while_the_database_disk_is_full(
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_async_write_through_changes_and_write_behind(scripted: tuple[str, int], backend: str) -> None:
+def test_database_patterns_work_with_the_async_client(scripted: tuple[str, int], backend: str) -> None:
     written: dict[str, Any] = {}
 
     async def save(key: str, value: int) -> None:
@@ -309,7 +309,7 @@ def test_async_write_through_changes_and_write_behind(scripted: tuple[str, int],
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_changes_of_a_cancelled_writer_are_flushed_by_the_next_writer(
+def test_next_writer_flushes_changes_left_by_a_cancelled_writer(
     scripted: tuple[str, int], backend: str
 ) -> None:
     written: dict[str, Any] = {}

@@ -41,7 +41,7 @@ def test_miss_takes_two_commands_and_hit_takes_one(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in ("grants", "load_locks"):  # no lock renewal, however loaded the machine is
-        monkeypatch.setattr(f"{CACHE}.{module}.FIRST_RENEWAL_MS", 60_000)
+        monkeypatch.setattr(f"{CACHE}.{module}.FIRST_RENEWAL_DELAY_MS", 60_000)
     with Cluster(*pycluster_cluster.address) as cluster:
         cache, node = Cache(cluster), cluster.primary_of("counted")
 
@@ -88,7 +88,7 @@ def test_getorlock_is_not_tried_again_after_noperm(
     assert not caplog.records
 
 
-def test_orphaned_granted_lock_expires_before_the_holder_timeout(
+def test_orphaned_getorlock_lock_expires_before_the_holder_timeout(
     pycluster_cluster: LocalCluster,
 ) -> None:
     with Cluster(*pycluster_cluster.address) as cluster:
@@ -107,10 +107,10 @@ def _is_renewed(node: tuple[str, int], key: str) -> bool:
     return bool(send_command(node, "PTTL", key) > int(GRANTED_LOCK_TTL_MS))
 
 
-def test_threads_and_tasks_renew_a_granted_lock_early(
+def test_getorlock_lock_is_renewed_early_by_sync_and_async_loaders(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(f"{CACHE}.load_locks.RENEW_MS", 10 * LOCK_TTL_MS)
+    monkeypatch.setattr(f"{CACHE}.load_locks.RENEWAL_INTERVAL_MS", 10 * LOCK_TTL_MS)
     with Cluster(*pycluster_cluster.address) as cluster:
         node = cluster.primary_of("early")
 

@@ -103,7 +103,7 @@ def test_only_hot_keys_are_cached_locally(address: tuple[str, int]) -> None:
         )
 
 
-def test_entries_of_a_frozen_server_expire_after_the_staleness_bound() -> None:
+def test_entries_from_a_hung_server_expire_after_the_staleness_bound() -> None:
     settings: Settings = {"timeout_s": 2, "retries_max": 0}
     with (
         StandaloneValkey() as valkey,

@@ -99,7 +99,7 @@ def test_cache_is_used_again_after_the_server_recovers(valkey: StandaloneValkey)
         )
 
 
-def test_get_returns_the_default_and_blocks_only_once_during_an_outage(valkey: StandaloneValkey) -> None:
+def test_get_returns_the_default_and_fails_fast_during_an_outage(valkey: StandaloneValkey) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
         cache.set("a", 1, 60)
@@ -111,7 +111,7 @@ def test_get_returns_the_default_and_blocks_only_once_during_an_outage(valkey: S
         wait_until(lambda: cache.get("a") == 1, "the stored value")
 
 
-def test_lock_logs_one_warning_only_if_it_is_bypassed_during_an_outage(
+def test_lock_bypassed_during_an_outage_logs_one_warning(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     with Cluster("127.0.0.1", free_port()) as cluster:

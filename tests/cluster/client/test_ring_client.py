@@ -43,7 +43,7 @@ def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
                 ring.get("key:1")
 
 
-def test_too_many_copies_and_keyless_commands_are_rejected() -> None:
+def test_ring_client_rejects_excess_copies_and_keyless_commands() -> None:
     with pytest.raises(UsageError, match="2 copies"):
         RingClient([("127.0.0.1", 1)], copies=2)
     with pytest.raises(UsageError, match="without a key"), RingClient([("127.0.0.1", 1)]) as ring:

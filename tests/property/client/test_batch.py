@@ -86,7 +86,7 @@ commands = st.lists(
 
 
 @given(commands, st.data())
-def test_every_command_gets_its_own_reply_or_an_error_and_no_write_runs_twice(
+def test_replies_stay_matched_and_writes_run_at_most_once(
     specs: list[tuple[str, Access]], data: st.DataObject
 ) -> None:
     batch = Batch(router(), deadline_ms=10**9)
@@ -111,7 +111,7 @@ def test_every_command_gets_its_own_reply_or_an_error_and_no_write_runs_twice(
 
 
 @given(commands, st.data())
-def test_commands_on_one_slot_keep_their_order_through_moved(
+def test_same_slot_commands_stay_ordered_across_moved_redirects(
     specs: list[tuple[str, Access]], data: st.DataObject
 ) -> None:
     batch = Batch(router(), deadline_ms=10**9)

@@ -37,7 +37,7 @@ def parse(parser: ReplyParser) -> list[Any]:
 
 
 @given(st.lists(values, max_size=6), st.data())
-def test_replies_parse_the_same_however_the_stream_is_chunked(sent: list[Any], data: st.DataObject) -> None:
+def test_reply_parsing_is_independent_of_chunk_boundaries(sent: list[Any], data: st.DataObject) -> None:
     stream = b"".join(map(resp3, sent))
     cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)), max_size=8)))
     parser, replies = ReplyParser(decode=False), []

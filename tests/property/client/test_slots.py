@@ -25,7 +25,7 @@ def reference_key_slot(key: bytes) -> int:
 
 
 @given(st.one_of(st.binary(max_size=40), braced))
-def test_client_cluster_and_engine_compute_the_same_slot_as_crcmod(key: bytes) -> None:
+def test_all_key_slot_implementations_match_crcmod(key: bytes) -> None:
     expected = reference_key_slot(key)
     assert (key_slot(key), slots.key_slot(key), _engine.key_slot(key)) == (expected, expected, expected)
 

@@ -74,13 +74,13 @@ def test_closed_loop_run_prints_table(valkey: Server) -> None:
     assert "p99.99" in result.output
 
 
-def test_unknown_row_exits_with_status_2() -> None:
+def test_unknown_benchmark_exits_with_status_2() -> None:
     result = CliRunner().invoke(main, ["--only", "nothing"])
     assert result.exit_code == 2
     assert result.output == "Error: unknown row nothing: run `scripts/bench --list` to see the names\n"
 
 
-def test_list_option_prints_row_names() -> None:
+def test_list_option_prints_benchmark_names() -> None:
     result = CliRunner().invoke(main, ["--list"])
     assert "get-100-p16 " in result.output
     assert "memory-16-8 " in result.output

@@ -4,12 +4,12 @@ from pycluster.bench.definitions.kinds import ClosedLoop
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 
 
-def test_row_names_are_unique() -> None:
+def test_benchmark_names_are_unique() -> None:
     names = [benchmark.name for benchmark in BENCHMARKS]
     assert len(set(names)) == len(names)
 
 
-def test_target_is_at_least_as_strict_as_floor() -> None:
+def test_target_threshold_is_at_least_as_strict_as_the_minimum() -> None:
     for benchmark in BENCHMARKS:
         for metric in benchmark.figures:
             if metric.floor is None or metric.target is None:
@@ -21,12 +21,12 @@ def test_target_is_at_least_as_strict_as_floor() -> None:
             )
 
 
-def test_default_selection_excludes_extra_rows() -> None:
+def test_default_selection_excludes_optional_benchmarks() -> None:
     assert select_benchmarks(()) == tuple(benchmark for benchmark in BENCHMARKS if not benchmark.extra)
     assert select_benchmarks((), extra=True) == BENCHMARKS
 
 
-def test_name_selects_rows_by_prefix() -> None:
+def test_benchmarks_are_selected_by_name_prefix() -> None:
     assert [benchmark.name for benchmark in select_benchmarks(("open",))] == [
         "open-20k",
         "open-40k",
@@ -37,12 +37,12 @@ def test_name_selects_rows_by_prefix() -> None:
     assert [benchmark.name for benchmark in select_benchmarks(("failover-kill",))] == ["failover-kill"]
 
 
-def test_exact_name_selects_extra_row() -> None:
+def test_exact_name_selects_an_optional_benchmark() -> None:
     (benchmark,) = select_benchmarks(("get-100-p16-one-key",))
     assert isinstance(benchmark, ClosedLoop)
     assert benchmark.key_range is None
 
 
-def test_unknown_row_name_raises() -> None:
+def test_unknown_benchmark_name_raises() -> None:
     with pytest.raises(ValueError, match="unknown row nothing"):
         select_benchmarks(("get", "nothing"))

@@ -21,7 +21,7 @@ def test_ratio_is_computed_from_medians() -> None:
 @pytest.mark.parametrize(
     ("subject", "verdict"), [(4.0, "target"), (5.0, "target"), (9.0, "floor"), (10.1, "missed")]
 )
-def test_lower_is_better_verdict_uses_ratio_to_peer(subject: float, verdict: str) -> None:
+def test_lower_is_better_metric_is_judged_by_ratio_to_reference_server(subject: float, verdict: str) -> None:
     assert metric_result((subject,), (10.0,), floor=1.0, target=0.5).verdict == verdict
 
 
@@ -30,7 +30,7 @@ def test_higher_is_better_verdict_inverts_comparison(subject: float, verdict: st
     assert metric_result((subject,), (10.0,), better="higher", floor=1.0, target=1.3).verdict == verdict
 
 
-def test_absolute_limits_need_no_peer() -> None:
+def test_absolute_thresholds_need_no_reference_server() -> None:
     assert metric_result((3.5,), (), limits="value", floor=3.0, target=1.0).verdict == "missed"
     assert metric_result((2.0,), (), limits="value", floor=3.0, target=1.0).verdict == "floor"
 
@@ -88,7 +88,7 @@ def with_two_peers() -> Comparison:
     )
 
 
-def test_each_peer_gets_a_ratio_and_verdict_uses_first_peer() -> None:
+def test_verdict_uses_the_first_of_several_reference_servers() -> None:
     assert results.to_markdown(with_two_peers()).splitlines()[2:] == [
         "| row | work | figure | a 1 | b 2 | ratio | c 3 | ratio | floor | target | reached |",
         "|---|---|---|---:|---:|---:|---:|---:|---:|---:|---|",
@@ -97,7 +97,7 @@ def test_each_peer_gets_a_ratio_and_verdict_uses_first_peer() -> None:
     ]
 
 
-def test_json_includes_rounds_of_additional_peers() -> None:
+def test_json_includes_rounds_for_every_reference_server() -> None:
     data = json.loads(json.dumps(results.to_json(with_two_peers())))
     assert data["further_peers"] == ["c 3"]
     assert data["rows"][0]["figures"][0]["further_peers"] == [{"peer": [10.0], "ratio": 2.0}]

@@ -6,11 +6,11 @@ from pycluster.bench.definitions.table import BENCHMARKS
 from pycluster.bench.guard import COST, LAPS_MIN, LIMITS_PERCENT, THROUGHPUT, format_result, median_change
 
 
-def test_all_guarded_rows_exist() -> None:
+def test_all_regression_guard_benchmarks_exist() -> None:
     assert LIMITS_PERCENT.keys() <= {work.name for work in BENCHMARKS}
 
 
-def test_change_is_median_with_rank_based_interval() -> None:
+def test_median_change_has_a_rank_based_confidence_interval() -> None:
     few = median_change([1.05, 1.01, 1.02, 1.03, 1.04, 1.00])
     assert (few.percent, few.low, few.high) == pytest.approx((2.5, 0, 5))
     # With more samples, one outlier on each side no longer affects the interval.
@@ -33,5 +33,5 @@ def test_confidence_interval_has_its_nominal_coverage() -> None:
         ([0.99, 1.0, 1.02], "get: as fast as 1a2b3c4, -1.0 to +2.0 %; throughput +0.0 to +0.0 %"),
     ],
 )
-def test_row_is_summarized_in_one_line(ratios: list[float], text: str) -> None:
+def test_benchmark_result_is_summarized_in_one_line(ratios: list[float], text: str) -> None:
     assert format_result("get", {COST: ratios * 2, THROUGHPUT: [1.0] * 6}, "1a2b3c4") == text

@@ -25,7 +25,7 @@ def test_mean_covers_only_traces_replayed_by_all_caches() -> None:
     assert lines[-2:] == [["sizes", "1,000", "90.0", "-"], ["mean", "20.0", "35.0"]]
 
 
-def test_unsupported_picture_format_is_rejected_before_replay() -> None:
+def test_unsupported_image_format_is_rejected_before_replay() -> None:
     result = CliRunner().invoke(main, ["--picture", "rates.txt"])
     assert result.exit_code == 2
     assert "--picture must be an .svg or .png file" in result.output
@@ -43,7 +43,7 @@ def test_trace_option_selects_traces_and_rejects_unknown_names(monkeypatch: pyte
 
 
 @pytest.mark.parametrize("part", ["s3fifo", "s3-fifo"])
-def test_cache_name_matching_ignores_spelling_and_equal_sizes_share_a_row(
+def test_cache_filter_matches_spelling_variants(
     part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for kind in {type(cache) for cache in command.CACHES}:

@@ -106,7 +106,7 @@ def test_missed_rate_causes_warning() -> None:
     assert "rate was not reached" not in render(settings(), report(rate_per_s=995.0))
 
 
-def test_closed_loop_report_omits_lateness() -> None:
+def test_closed_loop_report_omits_schedule_lag() -> None:
     text = render(settings(rate=None, pipeline=16), report())
     assert "closed loop, pipeline 16" in text
     assert "late by" not in text

@@ -91,7 +91,7 @@ def test_a_dirty_read_in_a_long_history_shrinks_to_four_operations():
 
 
 @pytest.mark.parametrize("limit", [{"memory_bytes_max": 100_000}, {"timeout_s": 0.01}])
-def test_a_search_that_reaches_a_limit_is_unknown(limit):
+def test_search_that_hits_its_limit_returns_unknown(limit):
     history = [*(op(0, 1, writes={"a": str(n)}) for n in range(60)), op(2, 3, {"a": "never written"})]
     assert check(history, **limit) is Result.UNKNOWN
 

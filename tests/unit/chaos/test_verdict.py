@@ -18,7 +18,7 @@ def _lost_write_verdict(begin: float, end: float, *, acknowledged: bool) -> Verd
     ("begin", "end", "passes"),
     [(97.0, 97.9, False), (97.0, 98.1, True), (100.9, 105.0, True), (101.1, 101.2, False)],
 )
-def test_eventual_mode_tolerates_loss_just_before_fault_and_during_lease(
+def test_eventual_mode_tolerates_lost_writes_only_around_a_fault(
     begin: float, end: float, passes: bool
 ) -> None:
     verdict = _lost_write_verdict(begin, end, acknowledged=False)

@@ -59,7 +59,7 @@ def test_deadline_error_is_a_timeout_error() -> None:
     assert str(error) == "timed out waiting for the reply (node 10.0.0.1:7000)"
 
 
-def test_no_node_reachable_names_every_cause_once() -> None:
+def test_no_node_reachable_error_lists_each_cause_once() -> None:
     causes = [
         (NODE, errors.ConnectionFailedError(NODE, "refused")),
         (NODE, errors.LoadingError("LOADING")),

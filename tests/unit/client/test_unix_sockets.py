@@ -69,7 +69,7 @@ def test_server_without_a_unix_socket_is_reached_over_tcp(reply: object) -> None
     assert sockets.connect(NODE) is None
 
 
-def test_own_address_is_known_for_a_local_connection() -> None:
+def test_local_address_is_reported_for_a_connected_socket() -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as server,
         socket.create_connection(server.getsockname()) as ours,

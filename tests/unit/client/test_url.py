@@ -16,11 +16,11 @@ def test_user_and_password_are_percent_decoded() -> None:
     assert settings == {"username": "us@er", "password": "p/w:"}
 
 
-def test_a_password_needs_no_user() -> None:
+def test_url_accepts_a_password_without_a_username() -> None:
     assert parse_url("redis://:secret@host").settings == {"username": None, "password": "secret"}
 
 
-def test_the_path_is_the_database() -> None:
+def test_url_path_selects_the_database() -> None:
     assert parse_url("redis://host:7000/3").settings == {"database": 3}
 
 
@@ -60,7 +60,7 @@ def test_malformed_url_is_rejected_with_the_reason(url: str, reason: str) -> Non
         parse_url(url)
 
 
-def test_several_urls_add_their_seeds_and_the_first_settings_win() -> None:
+def test_multiple_urls_merge_seeds_and_use_the_first_urls_settings() -> None:
     parsed = parse_urls(["redis://a:1?timeout_s=1", "redis://b:2?timeout_s=2&protocol=2", "redis://a:1"])
     assert parsed.seeds == (("a", 1), ("b", 2))
     assert parsed.settings == {"timeout_s": 1.0, "protocol": 2}
@@ -101,6 +101,6 @@ def test_url_error_does_not_leak_the_password(url: str) -> None:
     assert not any(part in shown for part in ("cret", "':se", "'se"))
 
 
-def test_the_url_of_a_unix_socket_is_refused_with_a_hint() -> None:
+def test_unix_socket_url_is_rejected_with_a_hint() -> None:
     with pytest.raises(UsageError, match="discover the Unix sockets"):
         parse_url("unix:///tmp/7000.sock")

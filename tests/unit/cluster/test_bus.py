@@ -49,7 +49,7 @@ from pycluster.runtime.frames import FrameStream
 pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
-async def test_welcome_contains_a_view_in_which_the_node_is_online(spec: BusSpec) -> None:
+async def test_welcome_message_shows_the_node_as_online(spec: BusSpec) -> None:
     async with running_bus(spec):
         _, view = await join(spec, 0)
         assert view.node(node_id(0)).health is Health.ONLINE
@@ -91,7 +91,7 @@ async def test_silent_node_becomes_pfail_after_the_node_timeout(spec: BusSpec) -
         assert view.node(node_id(0)).health is Health.ONLINE
 
 
-async def test_nodes_require_a_lease_when_other_hosts_vote(spec: BusSpec) -> None:
+async def test_nodes_require_a_lease_when_other_hosts_are_voters(spec: BusSpec) -> None:
     state_file, state = load(spec.directory / STATE_FILE_NAME)
     assert isinstance(state, PersistentState)
     cluster_map, other = state.committed_map, HostRecord(host_id="b" * 40)
@@ -190,7 +190,7 @@ async def test_bus_status_includes_the_stats_reported_by_nodes(spec: BusSpec) ->
         assert (await status(spec)).pid == os.getpid()
 
 
-async def test_only_source_and_target_learn_of_moved_slots_until_clients_are_redirected(
+async def test_slot_move_reaches_source_and_target_before_other_nodes(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(host_runner, "BROADCAST_DELAY_MAX_S", 60)

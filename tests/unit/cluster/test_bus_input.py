@@ -68,14 +68,14 @@ async def test_malformed_frame_logs_one_line_and_the_bus_keeps_serving(
     assert [text.split(":")[0] for text in caplog.messages if "closed" in text] == ["closed a connection"]
 
 
-async def test_node_that_sends_a_non_node_message_is_disconnected(spec: BusSpec) -> None:
+async def test_node_that_sends_an_unexpected_message_type_is_disconnected(spec: BusSpec) -> None:
     async with running_bus(spec):
         frames, _ = await join(spec, 0)
         await frames.send(encode(BusStatusRequest()))
         assert await receive(frames) is None
 
 
-async def test_unknown_notifications_are_ignored_and_unknown_requests_are_rejected(spec: BusSpec) -> None:
+async def test_unknown_message_is_rejected_only_if_it_is_a_request(spec: BusSpec) -> None:
     async with running_bus(spec):
         frames, _ = await join(spec, 0)
         await frames.send({"v": 2, "t": "NodeMood", "mood": "good"})

@@ -17,7 +17,7 @@ def test_primaries_come_first_and_replicas_are_assigned_round_robin() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "replicas"), [(0, 0), (5, 1), (2, 2), (3, -1)])
-def test_node_count_that_does_not_fit_the_replica_count_is_rejected(nodes: int, replicas: int) -> None:
+def test_node_count_incompatible_with_the_replica_count_is_rejected(nodes: int, replicas: int) -> None:
     with pytest.raises(PlanError, match=r"cannot (have|be divided)"):
         assign_roles(nodes, replicas)
 

@@ -71,7 +71,7 @@ def _saved_port(spec: BusSpec) -> int:
     return state.committed_map.members_by_id[node_id(0)].port
 
 
-async def test_state_file_of_the_first_release_loads_with_its_slot_owners(spec: BusSpec) -> None:
+async def test_first_release_state_file_loads_with_its_slot_owners(spec: BusSpec) -> None:
     data = Path(__file__).parents[2] / "data" / "bus-version-1.state"
     (spec.directory / STATE_FILE_NAME).write_bytes(data.read_bytes())
     async with running_bus(spec):
@@ -80,7 +80,7 @@ async def test_state_file_of_the_first_release_loads_with_its_slot_owners(spec: 
     assert [owner.config_epoch for owner in view.slot_owners] == [1, 2, 3]
 
 
-async def test_state_file_of_another_cluster_is_rejected(spec: BusSpec) -> None:
+async def test_state_file_from_another_cluster_is_rejected(spec: BusSpec) -> None:
     async with running_bus(spec):
         pass
     with pytest.raises(BusError, match=f"belongs to cluster {CLUSTER_ID}"):

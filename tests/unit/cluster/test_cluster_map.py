@@ -95,7 +95,7 @@ def test_first_of_two_conflicting_changes_wins():
     assert len(rejected) == 1
 
 
-def test_promoting_the_same_primary_again_bumps_the_entry_version_but_not_the_epoch():
+def test_repromoting_the_primary_does_not_bump_the_config_epoch():
     once, _ = apply_changes(CLUSTER_MAP, [promote(CLUSTER_MAP, 0)])
     twice, _ = apply_changes(once, [promote(once, 0)])
     assert twice.shards[0].entry_version == once.shards[0].entry_version + 1

@@ -41,7 +41,7 @@ def values(cluster_map: ClusterMap) -> dict[str, str]:
     return {each.name: each.value for each in cluster_map.settings.entries}
 
 
-def test_settings_persist_in_later_versions() -> None:
+def test_settings_carry_over_to_later_cluster_map_versions() -> None:
     first = apply_settings(CLUSTER_MAP, maxmemory="1gb", hz="20")
     second = apply_settings(first, hz="30")
     assert values(second) == {"hz": "30", "maxmemory": "1gb"}
@@ -106,7 +106,7 @@ def test_delta_stripped_of_its_settings_does_not_apply() -> None:
     )
 
 
-def test_messages_with_settings_use_a_protocol_version_that_older_hosts_ignore() -> None:
+def test_settings_messages_are_ignored_by_older_hosts() -> None:
     for cluster_map, version in (
         (CLUSTER_MAP, 1),
         (apply_settings(CLUSTER_MAP, hz="20"), VERSION_WITH_SETTINGS),

@@ -19,9 +19,7 @@ LATER_MS = 60_000
     [(1, None), (0, incarnation_of(1)), (None, incarnation_of(1))],
     ids=["acknowledged", "eventual", "earlier version"],
 )
-def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_host(
-    ack_replicas, expected_primary
-):
+def test_failover_uses_the_settings_of_the_failed_primarys_host(ack_replicas, expected_primary):
     cluster_map = planned_cluster_map(3, 2)
     (shard,) = cluster_map.shards
     primary_run_id = incarnation_of(0).run_id

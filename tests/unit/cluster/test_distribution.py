@@ -127,7 +127,7 @@ def test_diverged_or_far_behind_host_receives_the_full_map() -> None:
     assert sender.take_sent() == [CommittedMap(cluster_map=sender.cluster_map)] * 2
 
 
-def test_fallback_for_the_first_release_is_the_full_map() -> None:
+def test_first_release_hosts_receive_the_full_map_instead_of_a_delta() -> None:
     sender = FakeHost(HOST_ID, CLUSTER_MAP)
     sender.adopt(promote(CLUSTER_MAP, 1))
     sender.distributor.broadcast()

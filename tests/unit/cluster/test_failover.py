@@ -32,7 +32,7 @@ def report_fenced(world: HostHarness, index: int, offset: int, **data: object) -
     world.report_state(index, **state)  # type: ignore[arg-type]
 
 
-def test_replica_within_a_second_of_the_final_offset_is_promoted_immediately() -> None:
+def test_replica_lagging_under_a_second_is_promoted_immediately() -> None:
     world = served()
     world.exit_node(0, offset=200, counted=150)
     report_fenced(world, 1, 150)
@@ -61,7 +61,7 @@ def test_lagging_replica_is_promoted_if_the_restarted_primary_has_less_data() ->
     assert world.shard().primary == incarnation_of(1)
 
 
-def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_timeout() -> None:
+def test_failover_waits_for_replica_offsets_even_after_a_long_backoff() -> None:
     world, primary, replica = served(), (0, 1), (1, 1)
     for deaths in range(4):
         # The primary dies soon enough after its promotion to trigger the backoff, and restarts empty.
@@ -101,7 +101,7 @@ def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() ->
     assert world.shard().primary == incarnation_of(1)
 
 
-def test_cleanly_shut_down_primary_is_awaited_unless_a_replica_has_all_its_data() -> None:
+def test_failover_waits_for_a_cleanly_stopped_primary_if_replicas_lag() -> None:
     for offset, expected_primary in ((199, incarnation_of(0)), (200, incarnation_of(1))):
         world = served()
         world.host.nodes.handle_clean_shutdown(
@@ -137,7 +137,7 @@ def test_replica_with_a_write_error_is_promoted_only_if_no_other_is_up_to_date()
         assert world.shard().primary == expected_primary
 
 
-def test_no_failover_replica_yields_to_another_replica_or_the_restarted_primary() -> None:
+def test_nofailover_replica_is_skipped_in_favour_of_other_candidates() -> None:
     world = served(3)
     world.exit_node(0, offset=200, counted=150)
     report_fenced(world, 1, 200, no_failover=True)
@@ -154,7 +154,7 @@ def test_no_failover_replica_yields_to_another_replica_or_the_restarted_primary(
     assert world.shard().primary == incarnation_of(0, 2)
 
 
-def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_cleared() -> None:
+def test_nofailover_replica_is_promoted_if_forced_or_the_flag_is_cleared() -> None:
     for is_forced in (True, False):
         world = served()
         world.exit_node(0, offset=200, counted=150)
@@ -169,7 +169,7 @@ def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_clea
         assert world.shard().primary == incarnation_of(1)
 
 
-def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_replica() -> None:
+def test_stale_primary_is_not_preferred_over_a_nofailover_replica() -> None:
     world = served(ack_replicas=1)
     world.exit_node(0, offset=200, counted=200)
     report_fenced(world, 1, 200, no_failover=True, data_version=1)
@@ -180,7 +180,7 @@ def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_rep
     assert world.shard().primary == incarnation_of(1)
 
 
-def test_switchover_to_a_no_failover_replica_requires_an_explicit_target() -> None:
+def test_switchover_to_a_nofailover_replica_requires_an_explicit_target() -> None:
     for target, expected_primary, outcome in (
         (None, 0, SwitchoverOutcome.NO_FAILOVER_CONFIGURED),
         (incarnation_of(1).node_id, 1, SwitchoverOutcome.DONE),
@@ -209,7 +209,7 @@ def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> No
     )
 
 
-def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_writes() -> None:
+def test_acknowledged_mode_waits_for_a_dead_node_holding_acked_writes() -> None:
     """Both killed nodes have the writes on disk and restart quickly."""
     world = served(3, ack_replicas=1, fsync_always=True)
     world.exit_node(0, offset=200, counted=200)
@@ -222,7 +222,7 @@ def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_wri
     assert world.shard().in_sync_set == ()
 
 
-def test_acknowledged_mode_promotes_a_complete_replica_without_waiting_for_others() -> None:
+def test_acknowledged_mode_promotes_a_caught_up_replica_immediately() -> None:
     world = served(3, ack_replicas=1)
     world.exit_node(0, offset=200, counted=200)
     world.exit_node(1)
@@ -230,7 +230,7 @@ def test_acknowledged_mode_promotes_a_complete_replica_without_waiting_for_other
     assert world.shard().primary == incarnation_of(2)
 
 
-def test_acknowledged_mode_prefers_files_that_are_ahead_of_an_in_sync_replica() -> None:
+def test_acknowledged_mode_prefers_newer_on_disk_data_to_an_in_sync_replica() -> None:
     """The extra writes were either unacknowledged or acknowledged to clients that required no replica."""
     world = served(3, ack_replicas=1)
     world.exit_node(0, offset=200, counted=200)
@@ -250,7 +250,7 @@ def test_higher_data_version_wins_over_key_count_and_file_time() -> None:
     assert restarted.shard().primary == incarnation_of(0, 2)
 
 
-def test_out_of_sync_replica_is_promoted_if_its_files_are_newer_than_the_primary_files() -> None:
+def test_out_of_sync_replica_is_promoted_if_its_on_disk_data_is_newest() -> None:
     """A replica that was resyncing when the power failed has more data than the primary's last snapshot."""
     world = served()
     cluster_map = world.host.cluster_map

@@ -86,7 +86,7 @@ def test_anti_entropy_repairs_a_lost_update():
     assert [each.view_of(members[0]) for each in members[1:]] == [(Health.ONLINE, "a" * 40)] * 2
 
 
-def test_update_after_a_lost_one_delivers_both_changes():
+def test_next_update_also_delivers_the_changes_of_a_lost_update():
     sender, receiver = GossipHost(HOSTS[0]), GossipHost(HOSTS[1])
     exchange([sender, receiver], 0)
     sender.start_node("a")
@@ -96,7 +96,7 @@ def test_update_after_a_lost_one_delivers_both_changes():
     assert receiver.view_of(sender) == (Health.FAIL, None)
 
 
-def test_gossip_of_a_host_restored_to_an_older_incarnation_is_accepted():
+def test_gossip_from_a_host_restored_to_an_older_incarnation_is_accepted():
     others = [GossipHost(host_id) for host_id in HOSTS[1:]]
     exchange([GossipHost(HOSTS[0], incarnation=7), *others], 0)
     restored = GossipHost(HOSTS[0], incarnation=2)
@@ -107,7 +107,7 @@ def test_gossip_of_a_host_restored_to_an_older_incarnation_is_accepted():
 
 
 @pytest.mark.parametrize("started_ms", [1, 400])
-def test_gossip_of_a_restored_host_with_a_reused_incarnation_is_accepted(started_ms):
+def test_gossip_from_a_restored_host_with_a_reused_incarnation_is_accepted(started_ms):
     before, others = GossipHost(HOSTS[0]), [GossipHost(host_id) for host_id in HOSTS[1:]]
     before.start_node("a")
     exchange([before, *others], 0)

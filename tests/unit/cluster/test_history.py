@@ -79,7 +79,7 @@ def test_nodes_with_the_same_name_on_different_hosts_are_shown_by_address():
     assert record.offsets == {"10.0.0.2:7000": 12}
 
 
-def test_reason_after_a_full_cluster_restart_is_started():
+def test_full_cluster_restart_is_recorded_as_a_startup():
     world = HostHarness()
     world.start_all()
     restarted = HostHarness(cluster_map=world.host.cluster_map)
@@ -94,7 +94,7 @@ def test_reason_after_a_full_cluster_restart_is_started():
         assert primary_change_reason(other, None, restarted.host.cluster_map) == "stopped"
 
 
-def test_reason_is_not_exited_if_the_primary_host_is_fenced():
+def test_failover_from_a_fenced_host_is_recorded_as_unreachable():
     change, cluster_map = fail_over()
     assert primary_change_reason(change, None, cluster_map) == "exited"
     fenced = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_fenced=True),))

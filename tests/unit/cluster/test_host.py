@@ -48,7 +48,7 @@ def test_replica_joins_the_in_sync_set_once_it_has_synced():
     assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
-def test_replica_of_a_killed_primary_is_promoted_after_reporting_its_offset(world):
+def test_failover_promotes_the_replica_after_it_reports_its_offset(world):
     version = world.shard().entry_version
     world.exit_node(0)
     assert world.shard().primary == incarnation_of(0)
@@ -134,7 +134,7 @@ def test_failover_backs_off_if_the_new_primary_dies_immediately(world):
     assert world.shard().primary == incarnation_of(0, 2)
 
 
-def test_primary_promoted_before_the_bus_started_is_replaced_without_backoff(world):
+def test_first_failover_after_a_bus_restart_has_no_backoff(world):
     restarted = HostHarness(cluster_map=world.host.cluster_map)
     for index in range(6):
         restarted.start(index, upstream_run_id=run_id(index - 3) if index > 2 else None)
@@ -303,7 +303,7 @@ def test_switchover_does_not_pause_writes_for_a_lagging_replica(world):
     ]
 
 
-def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world):
+def test_switchover_is_not_blocked_by_another_shard_without_a_primary(world):
     world.exit_node(4)
     world.exit_node(1)
     version = world.shard().entry_version
@@ -420,7 +420,7 @@ def test_replica_joins_the_in_sync_set_only_with_all_acknowledged_writes():
     assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
-def test_added_node_becomes_primary_of_its_new_shard_and_a_removed_node_is_refused(world):
+def test_added_node_becomes_primary_and_is_refused_after_removal(world):
     first = world.host.cluster_map.members[0]
     joined = attrs.evolve(first, node_id=node_id(6), shard_id="5" * 40, port=7006)
     with pytest.raises(HelloRefusedError):
@@ -468,7 +468,7 @@ def test_replica_can_be_moved_while_it_is_down(world):
     assert world.shard(3) == world.shard(1)
 
 
-def test_in_sync_replica_is_not_removed_while_the_only_other_one_is_syncing():
+def test_last_in_sync_replica_is_not_removed_while_another_is_syncing():
     world = HostHarness(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)

@@ -11,7 +11,7 @@ from pycluster.cluster.messages.host_requests import RestartStatus
 from pycluster.runtime.processes import ProcessIdentity
 
 
-def test_request_during_a_restart_joins_it(tmp_path: Path) -> None:
+def test_concurrent_restart_request_joins_the_running_restart(tmp_path: Path) -> None:
     identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None
     record = RestartRecord(tmp_path, identity)
@@ -29,6 +29,6 @@ def test_restart_that_exits_early_reports_its_last_output(tmp_path: Path) -> Non
     assert restarts.state().problem == "the restart process exited early: no such module"
 
 
-def test_state_is_done_if_no_restart_was_requested(tmp_path: Path) -> None:
+def test_restart_state_defaults_to_done(tmp_path: Path) -> None:
     assert read_restart_progress(tmp_path) is None
     assert HostRestarter(tmp_path).state().is_done

@@ -35,7 +35,7 @@ def hang(world: HostHarness, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> Non
         world.settle()
 
 
-def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: HostHarness) -> None:
+def test_fully_hung_shard_resumes_without_a_failover(world: HostHarness) -> None:
     before = world.shard()
     hang(world, PRIMARY, REPLICA)
     assert list(world.host.shard_wait_reasons.values()) == [
@@ -47,7 +47,7 @@ def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: HostHarne
 
 
 @pytest.mark.parametrize("still_hung", [PRIMARY, REPLICA])
-def test_hung_node_is_killed_as_soon_as_the_other_one_resumes(world: HostHarness, still_hung: int) -> None:
+def test_hung_node_is_killed_once_its_shard_peer_resumes(world: HostHarness, still_hung: int) -> None:
     hang(world, PRIMARY, REPLICA)
     hang(world, still_hung, for_ms=CHECK_INTERVAL_MS)
     assert world.killed == [incarnation_of(still_hung)]
@@ -64,7 +64,7 @@ def test_primary_is_killed_first_even_if_the_replica_has_hung_longer(world: Host
     assert set(world.killed) == {incarnation_of(PRIMARY), incarnation_of(REPLICA)}
 
 
-def test_hung_primary_is_still_spared_after_its_replica_is_killed(world: HostHarness) -> None:
+def test_hung_primary_is_not_killed_after_its_replica_is_killed(world: HostHarness) -> None:
     hang(world, PRIMARY, REPLICA)
     world.exit_node(REPLICA)
     world.start(REPLICA, 2)
@@ -72,7 +72,7 @@ def test_hung_primary_is_still_spared_after_its_replica_is_killed(world: HostHar
     assert world.killed == []
 
 
-def test_hung_primary_is_still_spared_if_a_lagging_replica_resumes() -> None:
+def test_hung_primary_is_not_killed_if_only_a_lagging_replica_resumes() -> None:
     world = serving(HostHarness())
     world.report_state(PRIMARY, up_to_date_replicas=())
     hang(world, PRIMARY, REPLICA)
@@ -92,7 +92,7 @@ def test_restarted_primary_waits_for_a_hung_replica(world: HostHarness) -> None:
     assert world.shard().primary == incarnation_of(REPLICA)
 
 
-def test_files_of_a_killed_hung_replica_are_considered_in_the_failover(world: HostHarness) -> None:
+def test_failover_considers_on_disk_data_of_a_killed_hung_replica(world: HostHarness) -> None:
     world.exit_node(PRIMARY)
     world.start(PRIMARY, 2, replication_id="first", offset=1)
     hang(world, REPLICA, for_ms=REPLICA_KILL_GRACE_TIMEOUTS * TIMEOUT_MS)
@@ -108,7 +108,7 @@ def test_hung_primary_without_a_replica_is_killed_after_the_node_timeout(world: 
     assert world.killed == [incarnation_of(PRIMARY)]
 
 
-def test_no_hung_node_is_spared_with_fsync_always() -> None:
+def test_all_hung_nodes_are_killed_with_fsync_always() -> None:
     world = serving(HostHarness(fsync_always=True))
     hang(world, PRIMARY, REPLICA, for_ms=TIMEOUT_MS)
     assert world.killed == [incarnation_of(PRIMARY), incarnation_of(REPLICA)]

@@ -58,7 +58,7 @@ def decide(
     )
 
 
-def test_only_remote_replicas_acknowledge_while_there_are_enough_of_them() -> None:
+def test_in_sync_set_prefers_replicas_on_other_hosts() -> None:
     assert decide(two_host_map(incarnation_of(1), incarnation_of(2)), 1) == NodeDirective(
         incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(2),)
     )
@@ -86,7 +86,7 @@ def test_status_warns_if_only_the_primary_host_acknowledges_writes() -> None:
     assert line.startswith("0-16383: acknowledged writes exist only on the primary's host")
 
 
-def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
+def test_last_in_sync_replica_is_removable_only_from_an_empty_shard() -> None:
     cluster_map = two_host_map(incarnation_of(2))
     (shard,), incarnations, leaving = cluster_map.shards, IncarnationTable(), incarnation_of(2).node_id
 

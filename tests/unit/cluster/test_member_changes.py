@@ -34,7 +34,7 @@ def rejection_reason(cluster_map: ClusterMap, change: object) -> str:
     return refused[0][1]
 
 
-def test_first_node_creates_a_shard_without_slots_and_the_second_is_its_replica() -> None:
+def test_first_added_node_creates_a_shard_and_the_second_replicates_it() -> None:
     cluster_map = apply(CLUSTER_MAP, AddMember(member=new_member()), AddMember(member=new_member(7)))
     shard = cluster_map.shards_by_id[NEW_SHARD]
     assert (shard.primary_id, shard.slots, shard.plain_port, shard.is_new) == (node_id(6), (), 0, True)
@@ -78,7 +78,7 @@ def test_shard_is_removed_with_its_nodes_only_if_it_has_no_slots() -> None:
     assert rejection_reason(shrunk, RemoveShard(shard_id=NEW_SHARD)) == f"shard {NEW_SHARD} does not exist"
 
 
-def test_removing_a_plain_port_shard_requires_drops_data() -> None:
+def test_removing_a_plain_port_shard_requires_the_data_loss_flag() -> None:
     cluster_map = apply(CLUSTER_MAP, AddMember(member=new_member(), plain_port=6379))
     assert rejection_reason(cluster_map, RemoveShard(shard_id=NEW_SHARD)).endswith("still holds port 6379")
     shrunk = apply(cluster_map, RemoveShard(shard_id=NEW_SHARD, drops_data=True))

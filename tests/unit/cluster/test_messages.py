@@ -59,7 +59,7 @@ def test_invalid_message_is_rejected_with_an_error_that_names_the_field(
         decode({**HELLO, **change})
 
 
-def test_unknown_fields_of_a_later_version_are_ignored() -> None:
+def test_unknown_fields_from_a_newer_version_are_ignored() -> None:
     assert decode({**HELLO, "v": 2, "colour": "red"}) == decode(HELLO)
 
 

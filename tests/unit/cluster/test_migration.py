@@ -252,7 +252,7 @@ def test_migration_fails_if_the_target_shard_is_removed():
     assert requested.problem == "the source or target shard no longer exists"
 
 
-def test_cancelled_migration_leaves_no_import():
+def test_cancelled_migration_leaves_no_import_state():
     world = MigrationHarness()
     world.migrations[0].cancel()
     world.advance(500)
@@ -268,7 +268,7 @@ def test_new_coordinator_aborts_the_imports_of_its_predecessor():
     assert successor.shard(1).imports == ()
 
 
-def test_migrations_from_one_source_are_serialized_and_others_run_concurrently():
+def test_migrations_are_serialized_per_source_shard():
     world = MigrationHarness()
     queued = world.request_migration(0, 2, (SlotRange(200, 299),))
     concurrent = world.request_migration(2, 1, (SlotRange(16_000, 16_000),))
@@ -293,7 +293,7 @@ def test_invalid_migration_is_rejected_immediately(source, target, slots, proble
     assert MigrationHarness().request_migration(source, target, slots).problem == problem
 
 
-def test_migration_involving_a_node_of_an_older_release_is_rejected():
+def test_migration_is_rejected_if_a_node_runs_an_older_release():
     world = MigrationHarness()
     world.report_state(2, supports_migration=False)
     assert "older version" in world.request_migration(2, 1, (SlotRange(16_000, 16_000),)).problem

@@ -28,7 +28,7 @@ def run_checks(nodes: NodeHealth, responsive: set[str], *, since_ms: int, until_
     ]
 
 
-def test_member_is_loading_until_its_hello():
+def test_node_is_reported_as_loading_until_it_sends_hello():
     nodes = new_health()
     assert health(nodes, 0) is Health.LOADING
     nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=77)
@@ -46,7 +46,7 @@ def test_hello_from_an_unknown_node_is_refused():
         new_health().handle_hello(incarnation_of(7), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
-def test_exit_fails_the_node_until_a_new_incarnation_connects():
+def test_exited_node_is_marked_failed_until_it_restarts():
     nodes = new_health()
     nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_exited(incarnation_of(1), unix_ms=5)
@@ -57,7 +57,7 @@ def test_exit_fails_the_node_until_a_new_incarnation_connects():
     assert health(nodes, 1) is Health.ONLINE
 
 
-def test_incarnation_known_to_a_previous_bus_has_exited_once_the_next_one_starts():
+def test_new_incarnation_implies_that_the_previous_one_has_exited():
     nodes = new_health()
     assert not nodes.has_exited(incarnation_of(1))
     nodes.handle_started(incarnation_of(1, 2), 2, unix_ms=0)
@@ -74,7 +74,7 @@ def test_hello_from_an_exited_incarnation_is_refused():
         nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
-def test_late_events_of_an_old_incarnation_do_not_affect_the_current_one():
+def test_late_events_from_an_old_incarnation_are_ignored():
     nodes = new_health()
     nodes.handle_hello(incarnation_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_started(incarnation_of(1), 1, unix_ms=0)
@@ -113,14 +113,14 @@ def test_node_that_resumes_within_the_timeout_is_not_suspected():
     assert run_checks(nodes, set(), since_ms=TIMEOUT_MS + CHECK_INTERVAL_MS, until_ms=2 * TIMEOUT_MS) == []
 
 
-def test_check_delayed_by_an_hour_suspects_no_node():
+def test_delayed_health_check_marks_no_node_as_pfail():
     nodes = new_health()
     nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     assert nodes.check(set(), now_ms=3_600_000, unix_ms=0) == []
     assert health(nodes, 1) is Health.ONLINE
 
 
-def test_disconnected_node_with_heartbeats_becomes_pfail_but_is_not_killed():
+def test_disconnected_but_live_node_becomes_pfail_and_is_not_killed():
     nodes = new_health()
     nodes.handle_started(incarnation_of(1), 1, unix_ms=0)
     assert run_checks(nodes, {node_id(1)}, since_ms=0, until_ms=2 * TIMEOUT_MS) == []

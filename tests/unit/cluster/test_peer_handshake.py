@@ -44,7 +44,7 @@ def test_handshake_gives_each_side_the_identity_of_the_other() -> None:
     assert (client.peer, server.peer) == (SERVER, CLIENT)
 
 
-def test_frames_are_decoded_in_both_directions_from_single_bytes() -> None:
+def test_frames_received_byte_by_byte_are_decoded_in_both_directions() -> None:
     client, server = new_handshakes()
     complete_handshake(client, server)
     for sender, receiver in ((client, server), (server, client)):

@@ -135,7 +135,7 @@ async def test_both_sides_report_a_mismatch_between_tls_and_plaintext(settings: 
         assert await until_refused(refused) == UNEXPECTED_TLS
 
 
-async def test_hosts_stay_connectable_during_a_rolling_switch_to_tls(settings: dict[str, str]) -> None:
+async def test_hosts_stay_reachable_during_a_rolling_switch_to_tls(settings: dict[str, str]) -> None:
     steps = [{}, {**settings, "tls-cluster": "no"}, {**settings, "tls-required": "no"}, settings]
     # During the rollout, hosts are at most one step apart.
     for before, after in pairwise(steps):

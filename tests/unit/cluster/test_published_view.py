@@ -26,7 +26,7 @@ def views(**old_primary_changes):
     return before, attrs.evolve(before, nodes=tuple(changed.values()))
 
 
-def test_nodes_of_a_shard_are_notified_first_after_a_switchover():
+def test_switchover_participants_are_notified_first():
     before, after = views()
     old = before.node(node_id(0))
     shard = {old.node_id, *(replica.node_id for replica in before.replicas_of(old))}
@@ -35,6 +35,6 @@ def test_nodes_of_a_shard_are_notified_first_after_a_switchover():
 
 
 @pytest.mark.parametrize("changes", [{"health": Health.FAIL}, {"run_id": run_id(0, 2)}])
-def test_no_node_is_notified_first_after_a_crash(changes):
+def test_crash_failover_has_no_priority_notifications(changes):
     before, after = views(**changes)
     assert not switchover_participants(changed_nodes(before, after), after)

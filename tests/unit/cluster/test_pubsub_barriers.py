@@ -113,7 +113,7 @@ def test_new_bus_waits_for_expected_hosts_to_connect() -> None:
     assert barriers.take_ack(A) == 7
 
 
-def test_barrier_from_a_host_that_is_not_connected_yet_is_acked_on_connect() -> None:
+def test_barrier_from_an_unconnected_host_is_acked_on_connect() -> None:
     barriers = connected(A)
     assert barriers.handle_barrier(B, 5) == {A}
     seq = barriers.take_barrier(A)

@@ -85,7 +85,7 @@ async def test_reconnect_backoff_resets_when_the_remote_host_connects(
     nursery.cancel_scope.cancel()
 
 
-async def test_connection_survives_nodes_that_are_not_in_the_cluster_map(
+async def test_connection_tolerates_nodes_missing_from_the_cluster_map(
     tmp_path: Path, nursery: trio.Nursery
 ) -> None:
     calls: list[str] = []

@@ -20,7 +20,7 @@ async def test_messages_for_the_same_nodes_are_merged_up_to_the_chunk_size() -> 
     assert taken == [(A, b"12"), (B, b"3"), (A, half + half), (A, b"4")]
 
 
-async def test_take_blocks_until_a_message_is_queued(nursery: trio.Nursery) -> None:
+async def test_dequeue_blocks_until_a_message_is_queued(nursery: trio.Nursery) -> None:
     queue = MessageQueue("host a")
     taken: list[tuple[tuple[str, ...], bytes]] = []
 

@@ -73,7 +73,7 @@ async def test_invalid_frame_closes_only_that_link(
         nursery.cancel_scope.cancel()
 
 
-async def test_messages_are_delivered_to_a_local_node_also_after_it_restarts(
+async def test_delivery_to_a_local_node_resumes_after_it_restarts(
     relay: RelayHarness, nursery: trio.Nursery
 ) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):

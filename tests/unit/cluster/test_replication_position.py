@@ -12,13 +12,13 @@ def position(version: int, replication_id: str, offset: int) -> ReplicationPosit
     return ReplicationPosition(version=version, replication_id=replication_id, offset=offset)
 
 
-def test_offset_decides_within_one_replication_id() -> None:
+def test_positions_with_the_same_replication_id_are_ordered_by_offset() -> None:
     older_version = position(3, "a", 200)
     assert older_version.is_ahead_of(position(5, "a", 100))
     assert not position(5, "a", 100).is_ahead_of(older_version)
 
 
-def test_newer_version_is_ahead_regardless_of_offset_across_replication_ids() -> None:
+def test_positions_with_different_replication_ids_are_ordered_by_version() -> None:
     emptied = position(7, "b", 10)
     assert emptied.is_ahead_of(position(5, "a", 1_000_000))
     assert not position(5, "a", 1_000_000).is_ahead_of(emptied)

@@ -39,7 +39,7 @@ def test_report_is_resent_for_a_new_ballot_even_from_the_same_host() -> None:
     assert reports.sent_at(30_000, ballot=2) == []
 
 
-def test_sequence_number_jumps_past_a_higher_acknowledged_one() -> None:
+def test_sequence_number_skips_ahead_of_a_higher_ack() -> None:
     reports = ReporterHarness()
     reports.sent_at(0)
     reports.reporter.handle_ack(700)

@@ -66,7 +66,7 @@ async def connect_primaries(spec: BusSpec) -> list[FrameStream]:
     return nodes
 
 
-async def test_slots_are_reassigned_in_one_version(spec: BusSpec) -> None:
+async def test_slots_are_reassigned_in_one_cluster_map_version(spec: BusSpec) -> None:
     node, _ = await join(spec, 0)
     change = ChangeSlots(
         request_id=1,

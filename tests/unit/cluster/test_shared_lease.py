@@ -38,7 +38,7 @@ def test_only_the_sole_voter_has_an_unlimited_lease(tmp_path: Path, voter: str, 
     assert read_page(tmp_path)[0] == until_ms
 
 
-def test_new_lease_after_expiry_is_delayed_until_nodes_have_the_latest_map(tmp_path: Path) -> None:
+def test_expired_lease_is_renewed_only_after_nodes_get_the_latest_map(tmp_path: Path) -> None:
     nodes = NodeHealth([node_id(0)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
 
     def update(until_ms: int, *, now_ms: int) -> int | None:
@@ -89,7 +89,7 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
     assert update(deposed, 1_300) == 1_300
 
 
-def test_reopening_the_page_preserves_its_contents(tmp_path: Path) -> None:
+def test_reopening_the_lease_page_preserves_its_contents(tmp_path: Path) -> None:
     page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(LEASE_DURATION_MS)
     for text in ("first", "second"):

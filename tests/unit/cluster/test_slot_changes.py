@@ -113,7 +113,7 @@ def test_import_is_aborted_when_either_primary_changes(index):
 
 
 @pytest.mark.parametrize("index", [0, 1, 2, 5])
-def test_import_survives_reinstated_primaries_and_failovers_of_other_shards(index):
+def test_import_survives_primary_repromotion_and_unrelated_failovers(index):
     cluster_map = importing()
     changed = apply(cluster_map, promote(index, cluster_map))
     assert changed.shards[1].imports == cluster_map.shards[1].imports
@@ -273,7 +273,7 @@ def test_open_slot_points_to_the_current_primary_of_the_other_shard():
     assert (slot, topology.endpoints[index], is_import) == (7, ("127.0.0.1", 7003), True)
 
 
-def test_empty_migration_fields_are_omitted_for_first_release_compatibility():
+def test_empty_migration_fields_are_omitted_for_backward_compatibility():
     assert not {"imports", "open_slots"} & to_plain(served().shards[0]).keys()
     cluster_map = importing()
     assert from_plain(ClusterMap, to_plain(cluster_map), "cluster_map") == cluster_map

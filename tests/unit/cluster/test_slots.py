@@ -54,7 +54,7 @@ def test_compressed_ranges_hold_exactly_the_slots(slots: set[int]) -> None:
     assert are_normalized(ranges)
 
 
-def test_adjacent_overlapping_or_unsorted_ranges_are_not_normalized() -> None:
+def test_adjacent_overlapping_or_unsorted_ranges_fail_the_normalized_check() -> None:
     assert not are_normalized((SlotRange(0, 1), SlotRange(2, 3)))
     assert not are_normalized((SlotRange(0, 5), SlotRange(5, 9)))
     assert not are_normalized((SlotRange(8, 9), SlotRange(0, 1)))

@@ -31,7 +31,7 @@ def test_sole_voter_may_vote_immediately():
     assert start_check(planned_cluster_map()).may_vote
 
 
-def test_voter_may_vote_once_the_others_know_no_newer_promise():
+def test_voter_may_vote_once_peers_confirm_its_promise_is_current():
     cluster_map = two_voters()
     voter = start_check(cluster_map)
     voter.handle_time(cluster_map, now_ms=0)

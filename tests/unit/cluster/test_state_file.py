@@ -32,7 +32,7 @@ def path(tmp_path):
     return tmp_path / "bus.state"
 
 
-def test_load_returns_the_latest_state_and_saving_continues_from_it(path):
+def test_load_returns_the_most_recently_saved_state(path):
     file = StateFile(path)
     for number in range(5):
         file.save(nth_state(number))
@@ -85,7 +85,7 @@ def test_truncation_is_detected(path):
 
 @settings(deadline=None, max_examples=200)
 @given(position=st.integers(0, 40_000), flip=st.integers(1, 255))
-def test_corrupted_byte_in_the_only_state_is_detected(position, flip):
+def test_corruption_is_detected_when_only_one_state_is_saved(position, flip):
     body = state_format.encode_body(nth_state(1))
     good = (
         state_format.encode_header(65_536)

@@ -128,7 +128,7 @@ def test_changes_during_a_long_listing_converge(state: SubscriptionTable) -> Non
     assert messages.count(PeerListingComplete(node_id=A)) == 1
 
 
-def test_subscriptions_of_a_lost_node_are_withdrawn_and_freed_incrementally(
+def test_subscriptions_from_a_lost_node_are_removed_incrementally(
     state: SubscriptionTable,
 ) -> None:
     for chunk in chunk_names(b"%d" % number for number in range(10_000)):
@@ -144,7 +144,7 @@ def test_subscriptions_of_a_lost_node_are_withdrawn_and_freed_incrementally(
     assert drain(state, B) == []
 
 
-def test_new_listing_replaces_the_old_one_and_completes_on_request(state: SubscriptionTable) -> None:
+def test_full_subscription_resync_replaces_the_previous_list(state: SubscriptionTable) -> None:
     subscribe(state, A, b"old")
     drain(state, B)
     state.handle_listing_begin(A, SubscriptionsBegin(link="elsewhere.sock"))
@@ -156,7 +156,7 @@ def test_new_listing_replaces_the_old_one_and_completes_on_request(state: Subscr
     assert names_known(drain(state, C), A) == {b"new"}
 
 
-def test_names_beyond_the_limit_are_rejected(
+def test_subscriptions_beyond_the_limit_are_rejected(
     state: SubscriptionTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(subscription_table, "NAMES_PER_NODE_MAX", 1)

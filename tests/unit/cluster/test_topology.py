@@ -64,7 +64,7 @@ def test_require_full_coverage_marks_the_cluster_down_if_a_primary_fails() -> No
     assert build_topology(view, node_id(0), require_full_coverage=True).down_reason == "The cluster is down"
 
 
-def test_non_member_owns_nothing_and_the_empty_topology_is_down() -> None:
+def test_non_member_node_owns_no_slots() -> None:
     assert build_topology(planned_view(), "f" * 40).mine is None
     assert set(owners(EMPTY_TOPOLOGY)) == {NO_OWNER}
     assert EMPTY_TOPOLOGY.down_reason is not None

@@ -11,13 +11,13 @@ CHANGE = ChangeSettings(since=0, given={"user ada": "off"})
 AFTER, _ = apply_changes(BEFORE, [CHANGE])
 
 
-def test_other_settings_cause_no_user_update() -> None:
+def test_non_acl_settings_cause_no_user_update() -> None:
     later, _ = apply_changes(AFTER, [ChangeSettings(since=AFTER.settings.version, given={"hz": "20"})])
     assert ValidatedChanges().user_update(None, BEFORE, node_id(0), now_ms=0) is None
     assert ValidatedChanges().user_update(AFTER.settings, later, node_id(0), now_ms=0) is None
 
 
-def test_update_is_marked_missed_unless_the_host_recently_validated_that_change() -> None:
+def test_user_change_counts_as_missed_unless_recently_validated() -> None:
     def is_missed(change: ChangeSettings, *, now_ms: int = 0, is_new_node: bool = False) -> bool:
         validated = ValidatedChanges()
         validated.record(change, now_ms=0)

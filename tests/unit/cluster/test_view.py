@@ -67,7 +67,7 @@ def test_lookups_find_the_primary_and_replicas_of_a_shard() -> None:
     assert view.slots_assigned_count == 16_384
 
 
-def test_primary_of_returns_none_for_a_shard_without_a_primary() -> None:
+def test_primary_lookup_returns_none_for_a_shard_without_a_primary() -> None:
     view = planned_view()
     orphan = attrs.evolve(view.nodes[3], shard_id="f" * 40)
     assert view.with_node(orphan).primary_of(orphan) is None

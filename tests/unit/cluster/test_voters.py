@@ -47,7 +47,7 @@ def test_fenced_host_is_not_made_a_voter() -> None:
     assert decide(attrs.evolve(cluster_map, hosts=hosts), OTHERS[0], OTHERS[1]) is None
 
 
-def test_coordinator_stays_a_voter_when_there_are_too_many() -> None:
+def test_coordinator_is_kept_when_excess_voters_are_removed() -> None:
     leaving = ChangeVoter(host_id=OTHERS[0], is_voter=False)
     assert decide(cluster_map_of(2, HOST_ID, OTHERS[0]), OTHERS[0]) == leaving
 

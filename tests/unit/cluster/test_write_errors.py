@@ -56,7 +56,7 @@ def controller() -> Controller:
     return controller
 
 
-def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(controller):
+def test_write_error_switchover_waits_for_replica_error_reports(controller):
     assert not starts_switchover(controller, 1, now_ms=0, primary=WRITE_ERROR, replica="")
     assert controller.next_deadline_ms() == WRITE_ERROR_GRACE_MS
     _changes, directives = controller.reconcile(now_ms=WRITE_ERROR_GRACE_MS)
@@ -77,7 +77,7 @@ def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(con
     ],
     ids=["no errors", "replica has an error", "both have errors", "replica has no-failover"],
 )
-def test_no_switchover_unless_only_the_primary_has_an_error_and_the_replica_is_eligible(controller, state):
+def test_write_error_switchover_requires_a_healthy_eligible_replica(controller, state):
     assert not starts_switchover(controller, 1, now_ms=0, **state)
     assert not starts_switchover(controller, 2, now_ms=WRITE_ERROR_GRACE_MS, **state)
 

@@ -58,7 +58,7 @@ def run(handler: Handler, *args: bytes) -> CommandReply:
         ((b"SAVE", b"FORCE"), ShutdownRequest(save=True, force=True)),
     ],
 )
-def test_shutdown_passes_on_its_options_and_sends_no_reply(
+def test_shutdown_forwards_its_options_and_sends_no_reply(
     args: tuple[bytes, ...], expected: ShutdownRequest, shutdown: Handler, shutdowns: FakeShutdown
 ) -> None:
     assert run(shutdown, *args) == NO_REPLY

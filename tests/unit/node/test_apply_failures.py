@@ -3,7 +3,7 @@
 from pycluster.node.replication.apply_failures import FULL_SYNCS_MAX, ApplyFailures
 
 
-def test_same_command_triggers_only_one_full_sync() -> None:
+def test_repeatedly_failing_command_triggers_only_one_full_sync() -> None:
     failures = ApplyFailures()
     failures.record("VADD")
     assert (failures.needs_full_sync, failures.has_given_up) == (True, False)
@@ -15,7 +15,7 @@ def test_same_command_triggers_only_one_full_sync() -> None:
     assert (failures.needs_full_sync, failures.has_given_up) == (True, True)
 
 
-def test_full_syncs_for_different_commands_are_bounded() -> None:
+def test_full_syncs_caused_by_failing_commands_are_bounded() -> None:
     failures = ApplyFailures()
     syncs = 0
     while not failures.has_given_up:

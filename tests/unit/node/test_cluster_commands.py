@@ -46,12 +46,12 @@ def test_each_subcommand_returns_its_rendered_reply() -> None:
 
 
 @pytest.mark.parametrize("subcommand", ["REPLICAS", "SLAVES"])
-def test_replicas_of_a_primary_are_listed(subcommand: str) -> None:
+def test_cluster_replicas_lists_a_primarys_replicas(subcommand: str) -> None:
     listed = REPLIES.replicas(REPLIES.view.nodes[0], "127.0.0.1")
     assert execute(subcommand, node_id(0).encode()) == listed != []
 
 
-def test_replicas_of_a_replica_is_an_error() -> None:
+def test_cluster_replicas_rejects_a_replica_id() -> None:
     with pytest.raises(CommandError, match=r"^ERR The specified node is not a master$"):
         execute("REPLICAS", node_id(3).encode())
 
@@ -62,7 +62,7 @@ def test_unknown_node_error_includes_the_id(subcommand: str) -> None:
         execute(subcommand, b"x\xffy")
 
 
-def test_failure_report_count_is_one_for_a_failed_node_and_zero_otherwise() -> None:
+def test_failure_report_count_is_nonzero_only_for_a_failed_node() -> None:
     view = REPLIES.view.with_node(attrs.evolve(REPLIES.view.nodes[1], health=Health.FAIL))
     state = attrs.evolve(STATE, replies=ClusterReplies(view, node_id(0)))
     reports = [execute("COUNT-FAILURE-REPORTS", node_id(index).encode(), state=state) for index in (1, 2)]

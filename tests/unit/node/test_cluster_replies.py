@@ -40,7 +40,7 @@ def shards(view: ClusterView) -> Any:
     return replies(view).shards(LOCAL_ADDRESS, {node_id(0): 42})
 
 
-def test_slots_lists_ranges_with_primary_and_replicas() -> None:
+def test_cluster_slots_lists_ranges_with_primary_and_replicas() -> None:
     assert slots(online_view()) == [
         [0, 5460, ["127.0.0.1", 7000, node_id(0), {}], ["127.0.0.1", 7003, node_id(3), {}]],
         [5461, 10922, ["127.0.0.1", 7001, node_id(1), {}], ["127.0.0.1", 7004, node_id(4), {}]],
@@ -48,7 +48,7 @@ def test_slots_lists_ranges_with_primary_and_replicas() -> None:
     ]
 
 
-def test_slots_sorts_scattered_ranges() -> None:
+def test_cluster_slots_sorts_scattered_ranges() -> None:
     view = with_change(online_view(), 0, slots=())
     view = with_change(view, 1, slots=compress_to_ranges([5, 6, 9]))
     view = with_change(view, 2, slots=compress_to_ranges([0, 7, 16383]))
@@ -61,7 +61,7 @@ def test_slots_sorts_scattered_ranges() -> None:
     ]
 
 
-def test_slots_omits_a_failing_replica_but_not_a_failing_primary() -> None:
+def test_cluster_slots_omits_failing_replicas_but_not_failing_primaries() -> None:
     view = with_change(with_change(online_view(), 3, health=Health.FAIL), 4, health=Health.PFAIL)
     view = with_change(view, 1, health=Health.FAIL)
     ports = [[port for _, port, *_ in members] for _, _, *members in slots(view)]
@@ -114,7 +114,7 @@ def test_rendered_replies_are_cached_and_the_cache_is_bounded() -> None:
     assert len(wild._cache) <= CACHED_REPLIES_MAX
 
 
-def test_shards_lists_every_member_with_its_health() -> None:
+def test_cluster_shards_lists_every_node_with_its_health() -> None:
     view = with_change(with_change(online_view(), 3, health=Health.LOADING), 1, health=Health.FAIL)
     shard = shards(view)[0]
     assert list(shard) == ["slots", "nodes", "id"]
@@ -132,12 +132,12 @@ def test_shards_lists_every_member_with_its_health() -> None:
     assert shards(view)[1]["nodes"][0]["health"] == "fail"
 
 
-def test_shards_lists_the_bounds_of_every_slot_range() -> None:
+def test_cluster_shards_lists_the_bounds_of_every_slot_range() -> None:
     view = with_change(online_view(), 2, slots=(SlotRange(10923, 16000), SlotRange(16002, 16002)))
     assert shards(view)[2]["slots"] == [10923, 16000, 16002, 16002]
 
 
-def test_shards_includes_shards_without_slots_or_primary() -> None:
+def test_cluster_shards_includes_shards_without_slots_or_primary() -> None:
     view = with_change(with_change(online_view(), 2, slots=()), 5, shard_id="e" * 40)
     assert [(shard["slots"], len(shard["nodes"])) for shard in shards(view)] == [
         ([0, 5460], 2),
@@ -147,7 +147,7 @@ def test_shards_includes_shards_without_slots_or_primary() -> None:
     ]
 
 
-def test_nodes_has_one_line_per_node_in_redis_format() -> None:
+def test_cluster_nodes_has_one_line_per_node_in_redis_format() -> None:
     lines = replies().nodes(LOCAL_ADDRESS).split("\n")
     assert lines[0] == f"{node_id(0)} 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460"
     assert lines[1] == f"{node_id(1)} 127.0.0.1:7001@17000 master - 0 1234 2 connected 5461-10922"
@@ -155,7 +155,7 @@ def test_nodes_has_one_line_per_node_in_redis_format() -> None:
     assert lines[6:] == [""]
 
 
-def test_nodes_shows_open_slots_only_for_myself() -> None:
+def test_cluster_nodes_shows_open_slots_only_for_myself() -> None:
     opened = (
         OpenSlot(slot=7, peer_id=node_id(1), is_import=False),
         OpenSlot(slot=9000, peer_id=node_id(2), is_import=True),
@@ -166,7 +166,7 @@ def test_nodes_shows_open_slots_only_for_myself() -> None:
     assert marks not in replies(view, me=1).nodes(LOCAL_ADDRESS)
 
 
-def test_nodes_flags_failing_nodes() -> None:
+def test_cluster_nodes_flags_failing_nodes() -> None:
     view = with_change(online_view(), 1, health=Health.PFAIL, link=LinkState.DISCONNECTED)
     view = with_change(view, 4, health=Health.FAIL, link=LinkState.DISCONNECTED)
     lines = replies(view).nodes(LOCAL_ADDRESS).split("\n")
@@ -174,23 +174,23 @@ def test_nodes_flags_failing_nodes() -> None:
     assert lines[4].endswith(f"7004@17000 slave,fail {node_id(1)} 1234 1234 2 disconnected")
 
 
-def test_nodes_never_flags_myself_as_failing() -> None:
+def test_cluster_nodes_never_flags_myself_as_failing() -> None:
     view = with_change(online_view(), 1, health=Health.FAIL, link=LinkState.DISCONNECTED)
     assert " myself,master - 0 0 2 connected " in replies(view, me=1).nodes(LOCAL_ADDRESS)
 
 
-def test_nodes_shows_a_single_slot_without_a_range() -> None:
+def test_cluster_nodes_shows_a_single_slot_without_a_range() -> None:
     view = with_change(online_view(), 2, slots=compress_to_ranges([10923, 10924, 16002]))
     assert replies(view).nodes(LOCAL_ADDRESS).split("\n")[2].endswith(" connected 10923-10924 16002")
 
 
-def test_replicas_returns_node_lines_without_line_feeds() -> None:
+def test_cluster_replicas_returns_node_lines_without_line_feeds() -> None:
     view = online_view()
     line = f"{node_id(4)} 127.0.0.1:7004@17000 slave {node_id(1)} 0 1234 2 connected"
     assert replies(view).replicas(view.nodes[1], LOCAL_ADDRESS) == [line]
 
 
-def test_links_lists_both_directions_for_each_connected_node() -> None:
+def test_cluster_links_lists_both_directions_for_each_connected_node() -> None:
     links: Any = replies(with_change(online_view(), 1, link=LinkState.DISCONNECTED)).links()
     assert [(link["direction"], link["node"]) for link in links] == [
         (direction, node_id(index)) for index in (2, 3, 4, 5) for direction in ("to", "from")

@@ -53,7 +53,7 @@ def _exchange(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes
             return client.recv(1_000)
 
 
-def test_missed_change_of_the_default_user_closes_its_connections(engine: Engine) -> None:
+def test_missed_default_user_change_closes_its_connections(engine: Engine) -> None:
     address = ("127.0.0.1", engine.listen("127.0.0.1", 0))
     with socket.create_connection(address) as default_user, socket.create_connection(address) as ada:
         assert _exchange(engine, default_user, b"PING\r\n") == b"+PONG\r\n"

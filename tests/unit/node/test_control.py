@@ -112,7 +112,7 @@ async def test_handler_results_are_converted_to_replies(
     assert replies.sent == [(1, sent)]
 
 
-async def test_no_reply_sends_nothing(make: MakeControl, replies: Replies) -> None:
+async def test_handler_can_suppress_its_reply(make: MakeControl, replies: Replies) -> None:
     make({"SHUTDOWN": lambda _call: NO_REPLY}).handle(request(b"SHUTDOWN"))
     assert replies.sent == []
 

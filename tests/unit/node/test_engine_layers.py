@@ -73,10 +73,10 @@ def test_module_imports_only_from_its_own_layer_and_below(module: str) -> None:
     assert above - set(EXCEPTIONS) == set()
 
 
-def test_every_module_has_its_layer() -> None:
+def test_every_module_is_assigned_to_a_layer() -> None:
     modules = re.findall(r"^(?:pub )?mod (\w+);", (SOURCE / "lib.rs").read_text(), flags=re.MULTILINE)
     assert sorted(modules) == sorted(HEIGHTS)
 
 
-def test_exceptions_are_still_needed() -> None:
+def test_layering_exceptions_are_still_needed() -> None:
     assert all(module in set(imports(SOURCE / path)) for path, module in EXCEPTIONS)

@@ -62,7 +62,7 @@ def test_replica_with_data_requests_the_next_offset() -> None:
     assert handshake.start == SyncStart(full=False, replication_id=ID, offset=41, received=b"*1\r\n")
 
 
-def test_continue_may_carry_a_new_replication_id() -> None:
+def test_psync_continue_reply_may_carry_a_new_replication_id() -> None:
     _, handshake = run_handshake(
         ReplicaInfo(replication_id=ID, offset=41),
         b"+PONG\r\n+OK\r\n+OK\r\n+CONTINUE %b\r\n" % OTHER_ID.encode(),
@@ -182,9 +182,7 @@ def test_password_is_not_sent_to_a_server_that_fails_the_challenge(reply: bytes)
 
 
 @given(cuts=st.lists(st.integers(0, 60), max_size=20), stream=st.binary(max_size=50))
-def test_bytes_after_the_psync_reply_are_preserved_however_input_is_split(
-    cuts: list[int], stream: bytes
-) -> None:
+def test_bytes_after_the_psync_reply_are_preserved_for_any_chunking(cuts: list[int], stream: bytes) -> None:
     replies = REPLIES + b"+FULLRESYNC %b 5\r\n" % ID.encode()
     handshake = Handshake(REPLICA_INFO, "9.0.0")
     sent, rest = handshake.begin(), replies + stream

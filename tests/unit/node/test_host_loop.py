@@ -39,7 +39,7 @@ def engine() -> PipeEngine:
     return PipeEngine()
 
 
-def test_engine_turns_and_trio_tasks_run_concurrently(engine: PipeEngine) -> None:
+def test_engine_loop_and_trio_tasks_run_concurrently(engine: PipeEngine) -> None:
     loop = HostLoop()
     turned = trio.Event()
 
@@ -78,7 +78,7 @@ def test_serving_stops_when_should_continue_returns_false(engine: PipeEngine) ->
     engine.close()
 
 
-def test_exception_in_a_turn_propagates_to_the_task(engine: PipeEngine) -> None:
+def test_exception_in_an_engine_iteration_propagates_to_the_task(engine: PipeEngine) -> None:
     loop = HostLoop()
 
     def fail() -> None:

@@ -13,7 +13,7 @@ from pycluster.node.kept_settings import drop_kept, follow_password, read_kept, 
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 
 
-def test_only_settings_changed_by_clients_differ_from_the_baseline() -> None:
+def test_only_config_set_changes_count_as_overrides() -> None:
     engine = Engine(config={"maxmemory": "1mb", "hz": "20"})
     initial = engine.config_get("*")
     baseline = SettingsBaseline(initial, initial)
@@ -26,7 +26,7 @@ def test_only_settings_changed_by_clients_differ_from_the_baseline() -> None:
     assert baseline.changed_settings(engine.config_get("*")) == {"hz": "10", "maxclients": "9"}
 
 
-def test_settings_file_is_saved_updated_and_pruned_by_name_or_alias(tmp_path: Path) -> None:
+def test_settings_file_tracks_changes_by_name_or_alias(tmp_path: Path) -> None:
     path = tmp_path / KEPT_NAME
     assert read_kept(tmp_path) == {}
     save(tmp_path, {})

@@ -37,7 +37,7 @@ def test_all_addresses_get_the_same_port() -> None:
     assert engine.bound == [("127.0.0.1", 7000), ("::1", 7000)]
 
 
-def test_an_optional_address_may_be_missing_but_not_in_use() -> None:
+def test_optional_bind_address_may_be_unavailable_but_not_in_use() -> None:
     engine = FakeEngine({"::1": errno.EADDRNOTAVAIL})
     listen(engine, "127.0.0.1 -::1", 7000)  # type: ignore[arg-type]
     assert engine.bound == [("127.0.0.1", 7000)]

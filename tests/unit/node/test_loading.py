@@ -89,7 +89,7 @@ def test_only_a_cluster_member_loads_the_restart_file(tmp_path: Path) -> None:
     assert last.name == DUMP
 
 
-def test_data_of_a_former_shard_is_loaded_if_there_is_nothing_else(tmp_path: Path) -> None:
+def test_data_from_a_former_shard_is_loaded_as_a_last_resort(tmp_path: Path) -> None:
     write_snapshot(tmp_path / DUMP, (3, FIRST, 9, FORMER_SHARD))
     found = loading.find_stored_data(FakeEngine(), tmp_path, is_member=True, former_shards={FORMER_SHARD})
     assert found is not None

@@ -194,7 +194,7 @@ def test_removed_node_redirects_clients_to_the_remaining_nodes() -> None:
         assert [line.split()[2] for line in lines] == ["master", "master", "master", "myself,master"]
 
 
-def test_lease_page_is_reopened_with_each_welcome(tmp_path: Path) -> None:
+def test_lease_page_is_reopened_on_each_bus_connection(tmp_path: Path) -> None:
     engine = FakeEngine()
     member = Member(node_spec(0, tmp_path), 1, engine, FakeReplication(), FakeShardState())
     member.apply(served_view())
@@ -221,7 +221,7 @@ def test_replica_follows_address_changes_of_its_primary() -> None:
     ]
 
 
-def test_primary_does_not_replicate() -> None:
+def test_primary_opens_no_upstream_replication_link() -> None:
     replication = FakeReplication()
     Member(node_spec(0), 1, FakeEngine(), replication, FakeShardState()).apply(served_view())
     assert replication.primaries == [None]
@@ -257,14 +257,14 @@ def test_primary_reports_the_offsets_of_its_replicas() -> None:
     assert member.cluster_state(COUNTERS).offsets() == {node_id(0): 42, node_id(3): 40}
 
 
-def test_hello_and_stats_describe_this_process() -> None:
+def test_hello_and_stats_messages_describe_the_node_process() -> None:
     member = Member(node_spec(1), 1001, FakeEngine(), FakeReplication(), FakeShardState())
     assert member.hello == attrs.evolve(hello(1, pid=1001), heartbeat_page_fd=3)
     status = member.status
     assert (status.keys_count, status.memory_used_bytes, status.clients_count) == (7, 1000, 3)
 
 
-def test_down_reason_includes_the_wait_reason_of_the_shard() -> None:
+def test_clusterdown_reason_includes_what_the_shard_is_waiting_for() -> None:
     engine, view = FakeEngine(), planned_view()
     member = Member(node_spec(0), 1, engine, FakeReplication(), FakeShardState())
     member.apply(view.with_node(attrs.evolve(view.nodes[0], waits_for="the offsets of 7003")))

@@ -20,7 +20,7 @@ signal.pause()
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="a node needs Linux")
-def test_memory_holder_keeps_only_a_pidfd_and_exits_after_the_node_is_killed() -> None:
+def test_memory_holder_process_exits_after_the_node_is_killed() -> None:
     with subprocess.Popen([sys.executable, "-c", NODE], stdout=subprocess.PIPE, text=True) as node:
         assert node.stdout is not None
         holder_pid = int(node.stdout.readline())

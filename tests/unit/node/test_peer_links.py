@@ -77,7 +77,7 @@ async def test_link_is_opened_once_and_only_on_demand(
     other.close()
 
 
-async def test_nodes_on_one_socket_share_a_link_until_the_last_is_forgotten(
+async def test_nodes_behind_one_socket_share_a_reference_counted_link(
     engine: RecordingEngine, links: PeerLinks, other: socket.socket
 ) -> None:
     for node_id in "abc":

@@ -8,7 +8,7 @@ from pycluster.cluster.messages.incarnations import ProbeReport
 from pycluster.node.replication.reachability import ReachabilityProber
 
 
-def test_probe_reaches_a_node_that_is_too_busy_to_accept_but_not_a_closed_port() -> None:
+def test_probe_distinguishes_a_busy_node_from_a_closed_port() -> None:
     reachability = ReachabilityProber()
 
     async def probe(peers: dict[str, tuple[str, int]]) -> None:

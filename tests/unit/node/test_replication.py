@@ -245,7 +245,7 @@ async def test_flapping_link_is_logged_once_and_shown_in_info(
     nursery.cancel_scope.cancel()
 
 
-async def test_unappliable_command_triggers_one_full_sync_and_then_stops_replication(
+async def test_replication_stops_if_a_command_still_fails_after_a_full_sync(
     engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
     requested_ids: list[bytes] = []

@@ -82,7 +82,7 @@ def execute_with_state(command: str, state: ClusterState, local_address: str = "
 
 
 @pytest.mark.parametrize("node_index", [0, 1])
-def test_any_master_name_resolves_to_the_plain_port_at_the_address_the_client_used(node_index: int) -> None:
+def test_any_master_name_resolves_to_the_plain_port(node_index: int) -> None:
     assert execute("GET-MASTER-ADDR-BY-NAME any", node_index=node_index) == ["192.0.2.1", "6379"]
     primary = execute("MASTER any", node_index=node_index)
     assert (primary["name"], primary["ip"], primary["port"]) == (b"any", "192.0.2.1", "6379")
@@ -94,7 +94,7 @@ def test_announced_address_takes_precedence() -> None:
     assert execute("GET-MASTER-ADDR-BY-NAME any", announced) == ["198.51.100.7", "6379"]
 
 
-def test_masters_lists_the_configured_names() -> None:
+def test_sentinel_masters_lists_the_configured_names() -> None:
     assert [each["name"] for each in execute("MASTERS")] == ["mymaster", "jobs"]
 
 
@@ -126,7 +126,7 @@ def test_other_hosts_are_listed_as_sentinels() -> None:
     assert execute("CKQUORUM any", THREE_HOSTS) == SimpleString(expected)
 
 
-def test_without_a_primary_the_master_is_down() -> None:
+def test_sentinel_reports_master_down_when_there_is_no_primary() -> None:
     vacant = execute("MASTER any", view(record(1)), node_index=1)
     assert (vacant["flags"], vacant["runid"], vacant["num-slaves"]) == ("s_down,o_down,master", "", "1")
 

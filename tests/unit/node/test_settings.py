@@ -17,7 +17,7 @@ def test_settings_without_effect_are_documented() -> None:
     assert documented == sorted(facts["name"] for facts in settings() if not facts["has_effect"])
 
 
-def test_each_is_named_once_for_every_value(caplog: pytest.LogCaptureFixture) -> None:
+def test_no_op_setting_logs_one_warning_per_value(caplog: pytest.LogCaptureFixture) -> None:
     ineffective = NoOpSettingsWarner()
     for threads in ("1", "4", "4", "8", "1"):
         ineffective.check({"io-threads": threads, "maxmemory": "100"})

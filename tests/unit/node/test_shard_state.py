@@ -110,7 +110,7 @@ class NodeHarness:
         self.shard_state.report_state_change()
 
 
-def test_data_of_a_previous_shard_is_not_reported_until_the_node_has_synced(tmp_path: Path) -> None:
+def test_data_from_a_previous_shard_is_not_reported_until_resync(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, None)
     node.assign(SHARD)
     node.sync()
@@ -134,7 +134,7 @@ def test_files_written_before_a_move_are_not_reported_after_a_restart(
     assert NodeHarness(tmp_path, 1_100).report().keys_count == 3
 
 
-def test_shard_id_in_the_files_decides_whether_they_are_reported(tmp_path: Path) -> None:
+def test_on_disk_data_is_reported_only_for_its_own_shard(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, 1, shard_id=SHARD)
     for shard_id in (SHARD, OTHER_SHARD):
         node.assign(shard_id)
@@ -162,7 +162,7 @@ def test_node_moved_while_down_reports_no_data_for_its_new_shard(tmp_path: Path)
     assert node.report().keys_count == 3
 
 
-def test_unmoved_node_writes_no_origin_file_and_a_primary_always_reports_its_data(
+def test_origin_file_is_not_written_for_an_unmoved_node(
     tmp_path: Path,
 ) -> None:
     node = NodeHarness(tmp_path, None)
@@ -184,7 +184,7 @@ def test_engine_and_controller_use_the_same_lag_limit() -> None:
     assert _engine.IN_SYNC_LAG_MAX_MS == MAX_REPLICA_LAG_MS
 
 
-def test_only_a_changed_entry_triggers_a_new_report(tmp_path: Path) -> None:
+def test_only_a_changed_shard_entry_triggers_a_new_report(tmp_path: Path) -> None:
     shard_state = NodeHarness(tmp_path, None).shard_state
     shard_state.apply_shard_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     before = shard_state.changed
@@ -205,14 +205,14 @@ def test_persistence_failures_are_reported_as_write_errors(tmp_path: Path) -> No
     assert node.report().write_error == "it cannot write its append-only file"
 
 
-def test_no_failover_setting_is_reported(tmp_path: Path) -> None:
+def test_nofailover_flag_is_reported(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, None)
     assert not node.report().no_failover
     node.engine.settings[NO_FAILOVER_SETTING] = "yes"
     assert node.report().no_failover
 
 
-def test_position_has_the_last_version_in_which_the_data_matched_the_primary(tmp_path: Path) -> None:
+def test_data_version_advances_only_while_synced_with_the_primary(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, None)
     node.assign(SHARD)
     assert node.report().position == ReplicationPosition(version=0, replication_id="history", offset=7)
@@ -230,14 +230,14 @@ def test_position_has_the_last_version_in_which_the_data_matched_the_primary(tmp
     assert node.report().position.version == 3
 
 
-def test_primary_of_an_older_release_without_a_run_id_is_identified_by_address(tmp_path: Path) -> None:
+def test_legacy_primary_without_a_run_id_is_identified_by_address(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, None)
     node.assign(SHARD)
     node.sync(run_id="")
     assert node.report().position.version == 1
 
 
-async def test_replica_is_not_fenced_in_a_switchover_until_it_reaches_the_target_offset(tmp_path):
+async def test_switchover_fences_a_replica_only_at_the_target_offset(tmp_path):
     node = NodeHarness(tmp_path, None)
     node.assign(SHARD)
     directive = NodeDirective(

@@ -150,7 +150,7 @@ def test_nosave_skips_the_restart_file() -> None:
     assert (engine.saved, cluster.exit_notices) == ([], [(42, False)])
 
 
-def test_now_skips_the_switchover_and_saves_a_restart_file() -> None:
+def test_shutdown_now_skips_the_switchover_and_saves_a_restart_file() -> None:
     engine = FakeEngine()
     cluster = FakeCluster(engine, problem="")
     assert shut_down(engine, cluster, ShutdownRequest(now=True))

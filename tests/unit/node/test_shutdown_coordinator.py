@@ -85,7 +85,7 @@ async def test_wait_for_a_replica_is_bounded(
     assert expected_wait_s <= fake.now_s < expected_wait_s + 0.5
 
 
-async def test_no_wait_if_not_requested_or_if_the_cluster_is_stopping(
+async def test_shutdown_skips_the_replica_wait_if_unrequested_or_cluster_wide(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     shard = FakeShard(load_s=15)

@@ -162,7 +162,7 @@ class ExportHarness:
                 await self.engine.changed.wait()
 
 
-async def test_export_starts_only_with_both_a_directive_and_an_import_in_the_map(
+async def test_export_requires_a_directive_and_a_cluster_map_import_entry(
     target: FakeTarget, nursery: trio.Nursery
 ) -> None:
     harness = ExportHarness(target, nursery)

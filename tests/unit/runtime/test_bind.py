@@ -19,7 +19,7 @@ def test_zero_or_too_many_addresses_are_rejected(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "host"), [("::1", "::1"), ("-::1 10.0.0.1", "10.0.0.1"), ("-::1", "::1"), ("*", "0.0.0.0")]
 )
-def test_main_host_prefers_first_required_address(text: str, host: str) -> None:
+def test_main_address_is_the_first_required_bind_address(text: str, host: str) -> None:
     assert main_host(text) == host
 
 

@@ -45,7 +45,7 @@ def test_standard_streams_escape_text_but_not_bytes(monkeypatch, name, encoding)
     assert stream.buffer.getvalue() == b"\\x1b]0;a\\x07\n\\u009b\\u202e\n\x1b"
 
 
-def test_terminal_keeps_its_own_styles_and_prints_cells_literally(monkeypatch):
+def test_terminal_output_keeps_styles_but_escapes_cell_contents(monkeypatch):
     output = io.StringIO()
     monkeypatch.setattr(sys, "stdout", output)
     monkeypatch.setattr(sys, "stderr", io.StringIO())

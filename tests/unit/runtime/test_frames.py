@@ -80,7 +80,7 @@ def test_oversized_length_is_rejected_before_body_arrives() -> None:
         pytest.param(b"", id="empty"),
     ],
 )
-def test_body_other_than_plain_map_is_rejected(body: bytes) -> None:
+def test_non_map_frame_body_is_rejected(body: bytes) -> None:
     decoder = FrameDecoder()
     decoder.feed(_framed(body))
     with pytest.raises(FrameError):

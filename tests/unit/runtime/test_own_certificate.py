@@ -103,6 +103,6 @@ def test_missing_or_corrupt_files_are_regenerated(tmp_path: Path, name: str, is_
     handshake(tmp_path / "hurt", "localhost", tmp_path / "whole" / "ca.crt")
 
 
-def test_is_certifiable_accepts_only_host_names_and_ip_addresses() -> None:
+def test_certificate_names_must_be_host_names_or_ip_addresses() -> None:
     assert all(map(is_certifiable, ("localhost", "*.example.org", "10.0.0.1", "fe80::1", "my_host")))
     assert not any(map(is_certifiable, ("", "a b", "-a", "http://a", "a\n", "*", "münchen")))

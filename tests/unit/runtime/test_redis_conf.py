@@ -41,7 +41,7 @@ def test_lines_are_parsed_like_redis(data: bytes, settings: dict[str, str]) -> N
         (b'hz "10"x', "Unbalanced quotes in configuration line"),
     ],
 )
-def test_syntax_error_reports_line_and_number(line: bytes, reason: str) -> None:
+def test_syntax_error_reports_the_line_text_and_number(line: bytes, reason: str) -> None:
     with pytest.raises(ConfigFileError) as caught:
         read(b"# first\n" + line + b"\r\nhz 10\n")
     shown = f">>> '{line.decode()}'"

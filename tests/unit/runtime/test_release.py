@@ -23,7 +23,7 @@ def test_version_matches_package_metadata() -> None:
     assert importlib.metadata.version("pycluster") == release.VERSION
 
 
-def test_first_distribution_on_path_wins_and_client_package_is_ignored(
+def test_version_comes_from_the_first_server_distribution_on_the_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _install(tmp_path / "a", "pycluster_client-7.0.dist-info/METADATA", "pycluster-client", "7.0")

@@ -13,7 +13,7 @@ tokens = st.text(
 
 
 @given(rules=st.lists(tokens.filter(str.strip), min_size=1, max_size=4))
-def test_user_rules_round_trip_through_line(rules: list[str]) -> None:
+def test_user_rules_round_trip_through_a_config_line(rules: list[str]) -> None:
     assert split_args(user_line(["ada", *rules])) == ["ada", *rules]
 
 

@@ -77,7 +77,9 @@ def test_build_prints_log_path_and_progress_and_runs_only_once(
     assert run("pycluster", "up").stderr == ""
 
 
-def test_failed_build_prints_cause_last(checkout: Path, run: Run, builder: Callable[..., None]) -> None:
+def test_failed_build_output_ends_with_the_cause(
+    checkout: Path, run: Run, builder: Callable[..., None]
+) -> None:
     builder(FAILURE, status=1)
     result = run("pycluster", "up")
     assert result.returncode == 2
@@ -142,7 +144,7 @@ USES_ENGINE = {
 }
 
 
-def test_uses_engine_table_covers_every_command() -> None:
+def test_every_command_declares_whether_it_needs_the_engine() -> None:
     assert COMMANDS.keys() == USES_ENGINE.keys()
 
 

@@ -38,7 +38,7 @@ def build(root: Path, revision: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_commit_is_built_in_own_directory_shared_by_all_worktrees(checkout: Path) -> None:
+def test_each_commit_has_one_build_directory_across_worktrees(checkout: Path) -> None:
     before = git(checkout, "rev-parse", "HEAD~1")
     build_dir = checkout / "build" / "commits" / before
     assert build(checkout, "HEAD~1").stdout.strip() == str(build_dir)

@@ -39,7 +39,7 @@ def test_options_are_converted_to_config_lines(args: list[str], arguments: Argum
     assert parse_arguments(args) == arguments
 
 
-def test_later_lines_and_options_override_but_save_rules_accumulate(tmp_path: Path) -> None:
+def test_later_settings_override_earlier_ones_except_save_rules(tmp_path: Path) -> None:
     (tmp_path / "a.inc").write_text("hz 20\nmaxmemory 1gb\n")
     (tmp_path / "b.inc").write_text("hz 30\n")
     (tmp_path / "data").mkdir()
@@ -149,7 +149,7 @@ def test_redis_8_only_value_is_replaced_by_closest_equivalent(
     "line",
     ["maxmemory-policy lrm", "notify-keyspace-events Eoq", "cluster-slot-stats-enabled cpu disk", "hz 1 2"],
 )
-def test_value_invalid_in_redis_8_too_is_rejected(tmp_path: Path, line: str) -> None:
+def test_value_that_redis_8_also_rejects_is_rejected(tmp_path: Path, line: str) -> None:
     with pytest.raises(ConfigFileError):
         read(tmp_path, f"{line}\n".encode())
 

@@ -56,7 +56,7 @@ def test_copied_directory_has_no_processes(directory: ClusterDirectory) -> None:
     assert adoption.processes_in_other_namespace(copy, CONFIG) == []
 
 
-def test_lock_holder_without_local_pid_is_in_another_namespace(directory: ClusterDirectory) -> None:
+def test_lock_holder_without_a_local_pid_is_treated_as_another_namespace(directory: ClusterDirectory) -> None:
     assert adoption.processes_in_other_namespace(directory, CONFIG) == []
     directory.node_record_file(NODE).write_text('{"pid": 1, "start_ticks": 0}')
     assert adoption.processes_in_other_namespace(directory, CONFIG) == [NODE.name]

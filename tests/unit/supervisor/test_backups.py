@@ -66,7 +66,7 @@ def autojump_clock() -> MockClock:
     return MockClock(autojump_threshold=0.01)
 
 
-async def test_first_backup_runs_immediately_and_newest_are_retained(
+async def test_backups_start_immediately_and_only_the_newest_are_retained(
     harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     await harness.run(3.5 * 3_600)
@@ -74,7 +74,7 @@ async def test_first_backup_runs_immediately_and_newest_are_retained(
     assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.attempts_s[-2:]]
 
 
-async def test_backup_missed_while_supervisor_was_down_is_caught_up_once(
+async def test_missed_backup_runs_once_after_a_supervisor_restart(
     harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     await harness.run(60)

@@ -115,7 +115,7 @@ def stopped(sleeping: subprocess.Popen[bytes]) -> subprocess.Popen[bytes]:
     return sleeping
 
 
-async def test_bus_survives_move_of_its_directory(
+async def test_bus_survives_its_directory_being_moved(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)

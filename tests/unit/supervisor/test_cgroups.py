@@ -86,7 +86,7 @@ def system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeSystem:
         ("", "garbage", {}, None),
     ],
 )
-def test_lowest_limit_on_the_path_applies(
+def test_lowest_memory_limit_in_the_cgroup_hierarchy_applies(
     system: FakeSystem, mounts: str, membership: str, files: dict[str, object], expected: int | None
 ) -> None:
     system.write(mounts, membership, files)

@@ -7,7 +7,7 @@ from pycluster.supervisor.directory.change_lock import change_lock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
-def test_second_change_reports_waiting_and_runs_after_first(tmp_path: Path) -> None:
+def test_concurrent_change_waits_for_the_lock_and_reports_it(tmp_path: Path) -> None:
     directory, order, waits = ClusterDirectory(tmp_path), list[str](), threading.Event()
 
     def change() -> None:

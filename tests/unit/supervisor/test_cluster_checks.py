@@ -69,7 +69,7 @@ def kinds(findings: list[Finding]) -> list[tuple[str, str]]:
     return [(finding.kind, finding.where) for finding in findings]
 
 
-def test_healthy_cluster_has_no_findings() -> None:
+def test_healthy_cluster_passes_all_checks() -> None:
     cluster, probe = context_of(), probe_with()
     assert [
         *check_shards(cluster, format_command),
@@ -122,12 +122,12 @@ def test_unresponsive_outdated_or_disagreeing_process_is_reported(
     assert kinds(list(check_replies(context_of(), probe, format_command))) == [expected]
 
 
-def test_wait_for_an_unknown_shard_is_reported() -> None:
+def test_blocked_shard_missing_from_the_view_is_reported() -> None:
     probe = probe_with(waits=[ShardWait(slots=(SlotRange(0, 9),), waits_for="7002")])
     assert kinds(list(check_replication(context_of(), probe, format_command))) == [("waits", "slots 0-9")]
 
 
-def test_remedy_of_a_wait_addresses_its_cause() -> None:
+def test_suggested_fix_for_a_blocked_shard_matches_the_cause() -> None:
     def command(cluster: CheckContext, waits_for: str, silent: int | None = None) -> str:
         probe = probe_with(silent, None, waits=[ShardWait(slots=FIRST.slots, waits_for=waits_for)])
         [finding] = check_replication(cluster, probe, format_command)
@@ -160,7 +160,7 @@ def test_stalled_replica_is_reported_once(probe: ClusterProbe, where: str) -> No
     assert (finding.kind, finding.where, finding.command) == ("replication", where, "pycluster restart 7002")
 
 
-def test_stall_between_hosts_names_the_connection_to_allow() -> None:
+def test_cross_host_replication_stall_suggests_a_firewall_rule() -> None:
     view = view_with(2, host="10.0.0.2", bus_host="10.0.0.2", bus_port=17000)
     cluster = CheckContext(view=view, names={FIRST.node_id: "7000"}, wants_replicas=True)
     [finding] = check_replication(cluster, probe_with(stalls=[STALL]), format_command)

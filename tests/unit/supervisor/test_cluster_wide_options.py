@@ -48,7 +48,7 @@ def apply_options(config: ClusterConfig, **given: str) -> list[str]:
     return cluster_wide_options.apply_to_all_hosts(ClusterDirectory(Path("here")), config, settings)
 
 
-def test_path_address_and_bus_settings_remain_per_host(requested: list[dict[str, str]]) -> None:
+def test_paths_addresses_and_bus_settings_remain_per_host(requested: list[dict[str, str]]) -> None:
     messages = apply_options(
         config_with(maxmemory="1gb"),
         maxmemory="2gb",

@@ -116,7 +116,7 @@ def test_positional_config_file_suggests_config_option() -> None:
 
 
 @pytest.mark.parametrize("value", ["= 61mb", "62mb # a comment", "5x"])
-def test_setting_that_is_also_an_option_is_reported_with_line_number(file: Path, value: str) -> None:
+def test_invalid_maxmemory_in_config_file_is_reported_with_line_number(file: Path, value: str) -> None:
     file.write_text(f"nodes 3\nmaxmemory {value}\n")
     with pytest.raises(InputError) as error:
         up.main(["--config", str(file)], standalone_mode=False)

@@ -48,7 +48,7 @@ def sample_of(*node_stats: NodeStats | None) -> Sample[NodeStats]:
     return Sample(config=CONFIG, results=tuple(results), bus=None)
 
 
-def test_point_aggregates_primary_activity_since_previous_sample() -> None:
+def test_timeline_point_aggregates_activity_since_the_previous_sample() -> None:
     first, second = (plan.node_id for plan in CONFIG.nodes)
     before = {first: node_stats(calls=100, hits=50), second: node_stats("slave", calls=100)}
     now = sample_of(node_stats(calls=300, hits=150), node_stats("slave", calls=300))
@@ -67,7 +67,7 @@ def test_point_aggregates_primary_activity_since_previous_sample() -> None:
     assert 1 <= (point.p50_us or 0) < (point.p99_us or 0) <= 2
 
 
-def test_point_is_empty_when_no_primary_responds() -> None:
+def test_timeline_point_is_empty_when_no_primary_responds() -> None:
     assert point_between({}, sample_of(None, node_stats("slave")), 10, unix_s=5) == Point(unix_s=5)
 
 
@@ -148,7 +148,7 @@ def test_older_node_provides_only_slow_log() -> None:
         ("primary", "7001 exited in GET", "7001 exited in GET"),
     ],
 )
-def test_events_do_not_quote_logs(kind: str, reason: str, expected: str) -> None:
+def test_events_contain_no_log_excerpts(kind: str, reason: str, expected: str) -> None:
     assert event_fields(ClusterEvent(unix_ms=1, kind=kind, text="", reason=reason))["reason"] == expected
 
 

@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
-def test_down_waits_for_concurrent_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_second_down_command_waits_for_the_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     reads: list[Path] = []
 
     def read_record(path: Path) -> dict[str, object]:

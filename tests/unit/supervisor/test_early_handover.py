@@ -38,7 +38,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
         (REPLICA, 1, None, False),
     ],
 )
-def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
+def test_switchover_promotes_only_an_in_sync_replica(
     directory: ClusterDirectory,
     monkeypatch: pytest.MonkeyPatch,
     node: NodePlan,
@@ -63,7 +63,7 @@ def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
     assert contacted_ports == ([] if reply is None else [REPLICA.port])
 
 
-def test_node_record_without_current_formats_means_legacy_version(directory: ClusterDirectory) -> None:
+def test_node_record_with_old_formats_is_detected_as_a_legacy_version(directory: ClusterDirectory) -> None:
     record = directory.node_record_file(PRIMARY)
     record.write_text('{"formats": {"bus.state": 1}}')
     assert runs_legacy_version(directory, PRIMARY)

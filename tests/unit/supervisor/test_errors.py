@@ -12,7 +12,7 @@ SYSTEM_ERRNOS = ("ENOSPC", "EDQUOT", "EROFS", "EACCES", "EPERM", "EMFILE", "ENFI
 
 
 @pytest.mark.parametrize("name", [*PATH_ERRNOS, *SYSTEM_ERRNOS])
-def test_only_invalid_path_is_input_error(name: str) -> None:
+def test_file_error_is_an_input_error_only_for_an_invalid_path(name: str) -> None:
     number = getattr(errno, name)
     error = file_error("cannot write to data", OSError(number, os.strerror(number)))
     assert str(error) == f"cannot write to data: {os.strerror(number)}"

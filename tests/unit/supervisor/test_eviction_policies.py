@@ -70,7 +70,7 @@ def test_explicit_port_policy_applies(tmp_path: Path) -> None:
         assert eviction_policy(up(tmp_path, make_config("120mb", LRU), options), QUEUE_PORT) == policy
 
 
-def test_indirect_policy_change_is_reported(tmp_path: Path) -> None:
+def test_eviction_policy_change_caused_by_the_cache_option_is_reported(tmp_path: Path) -> None:
     before = make_config("120mb", {})
     after = up(tmp_path, before, UpOptions(cache="0"))
     assert not after.port_settings

@@ -43,7 +43,7 @@ async def test_console_keeps_polling_after_exception(
     assert len(polls) > 1
 
 
-async def test_metrics_report_only_the_outage_when_no_node_can_authenticate(tmp_path, monkeypatch):
+async def test_metrics_report_only_redis_up_0_when_no_node_responds(tmp_path, monkeypatch):
     async def failing_query(*_args, **_options):
         raise ProbeError("no answer")
 

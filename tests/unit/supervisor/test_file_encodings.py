@@ -39,7 +39,7 @@ def save(request: pytest.FixtureRequest, tmp_path: Path) -> Save:
     return write
 
 
-def test_password_secret_and_configuration_are_independent_of_the_encoding(save: Save) -> None:
+def test_password_secret_and_config_files_load_in_any_encoding(save: Save) -> None:
     assert read_password(save("sécret€\nsecond line\n")) == read_password(save("sécret€")) == "sécret€"
     assert read_secret(save("0123456789abcdef\n")) == "0123456789abcdef"
     assert settings_of(parse(decode(save("hz 20\n# note\n").read_bytes()))) == {"hz": "20"}
@@ -96,7 +96,7 @@ def test_suspicious_password_is_kept_with_a_warning(
     assert warning in caplog.text
 
 
-def test_client_loads_every_certificate_of_a_bundle_or_names_the_encoding(tmp_path: Path) -> None:
+def test_client_loads_a_ca_bundle_fully_or_reports_its_encoding(tmp_path: Path) -> None:
     authority, bundle = Authority.make(tmp_path / "ca"), tmp_path / "bundle.pem"
     first = authority.certificate.read_bytes()
     second = Path(authority.issue("other")["tls-cert-file"]).read_bytes()

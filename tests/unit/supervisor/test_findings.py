@@ -39,7 +39,7 @@ def finding_locations(files: ClusterFiles) -> list[tuple[str, str]]:
     return [(finding.kind, finding.where) for finding in check_files(files, format_command)]
 
 
-def test_intact_files_have_no_findings(directory: ClusterDirectory) -> None:
+def test_intact_files_pass_all_checks(directory: ClusterDirectory) -> None:
     assert run_checks(directory, CONFIG, format_command) == []
 
 
@@ -106,7 +106,7 @@ def test_corrupt_saved_view_is_reported(directory: ClusterDirectory) -> None:
     assert finding_locations(read_cluster_files(directory, CONFIG)) == [("kept-view", "7001")]
 
 
-def test_only_findings_from_both_passes_are_persistent() -> None:
+def test_problem_is_persistent_only_if_found_in_both_passes() -> None:
     remedy = Remedy("wait")
     first = [
         Finding(kind="old-version", where="7000", problem="version 5", remedy=remedy),
@@ -120,7 +120,7 @@ def test_only_findings_from_both_passes_are_persistent() -> None:
 
 
 @pytest.mark.parametrize("remedy", [{}, {"remedy": None}, {"remedy": ""}])
-def test_finding_requires_a_remedy(remedy: dict[str, Any]) -> None:
+def test_failed_check_requires_a_remedy(remedy: dict[str, Any]) -> None:
     with pytest.raises(TypeError, match="remedy"):
         Finding(kind="a", where="b", problem="c", **remedy)
 
@@ -135,7 +135,7 @@ def test_remedy_starts_a_stopped_cluster_first(directory: ClusterDirectory) -> N
     assert finding.command.startswith("pycluster up --detach && redis-cli ")
 
 
-def test_redis_cli_gets_the_login_and_tls_options() -> None:
+def test_suggested_redis_cli_command_includes_auth_and_tls_options() -> None:
     settings = {
         "requirepass": "secret",
         "tls-cert-file": "/c",

@@ -40,7 +40,7 @@ def test_rarely_needed_modules_are_not_preloaded(output_lines: list[str]) -> Non
     assert FORBIDDEN_MODULES & {*output_lines[0].split()} == set()
 
 
-def test_bus_and_node_modules_are_preloaded_before_upgrade_can_replace_them(output_lines: list[str]) -> None:
+def test_bus_and_node_modules_are_preloaded_to_survive_an_upgrade(output_lines: list[str]) -> None:
     assert {"pycluster.bus.process", "pycluster.node.member.process"} <= {*output_lines[0].split()}
 
 

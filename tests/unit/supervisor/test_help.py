@@ -87,7 +87,7 @@ def test_main_help_imports_no_command_module() -> None:
     assert result.stdout.splitlines()[-1] == "[]"
 
 
-def test_every_option_of_up_is_in_exactly_one_group() -> None:
+def test_every_up_option_is_in_exactly_one_group() -> None:
     visible = [
         max(parameter.opts, key=len)
         for parameter in up.get_params(click.Context(up))

@@ -51,7 +51,7 @@ async def exchange(data):
         pytest.param(GET + b"Long: " + b"x" * HEAD_BYTES_MAX + b"\r\n\r\n", [431], id="oversized"),
     ],
 )
-async def test_status_codes(data, statuses, autojump_clock):
+async def test_requests_get_the_expected_http_status_codes(data, statuses, autojump_clock):
     assert [int(each) for each in re.findall(rb"HTTP/1.1 (\d+) \w", await exchange(data))] == statuses
 
 

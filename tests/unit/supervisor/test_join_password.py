@@ -32,7 +32,7 @@ NOPASS_USER = user(flags=("on", "nopass"))
         ({"primaryauth": "b"}, user(flags=("off",)), "b"),
     ],
 )
-def test_join_password_is_one_that_grants_full_access(
+def test_join_uses_a_password_with_full_access(
     settings: dict[str, str], default: dict[str, object], password: str
 ) -> None:
     assert derive_join_password(settings, default, "10.0.0.2") == password

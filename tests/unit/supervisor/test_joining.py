@@ -145,7 +145,7 @@ def test_status_warns_about_the_only_voter() -> None:
     ]
 
 
-def test_host_is_needed_if_remaining_voters_lack_majority() -> None:
+def test_host_is_needed_for_quorum_if_remaining_voters_lack_a_majority() -> None:
     cluster_map = planned_cluster_map()
     assert not is_needed_for_quorum(cluster_map, HOST_ID), "there are no other hosts"
     second, third = (HostRecord(host_id=digit * 40) for digit in "bc")

@@ -49,7 +49,7 @@ def test_user_passwords_are_hashed_on_write_and_on_load(tmp_path: Path) -> None:
     assert loaded.settings["user"] == users
 
 
-def test_plain_port_adds_nodes_and_is_omitted_from_file_when_unused(tmp_path: Path) -> None:
+def test_plain_port_adds_nodes_and_is_saved_only_when_used(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path / "data")
     directory.make_directory()
     directory.create_cluster_files(_config())
@@ -74,7 +74,7 @@ def test_host_relays_plain_port_without_local_replica(tmp_path: Path) -> None:
     assert directory.load_config() == left
 
 
-def test_new_cluster_has_redis_save_points_but_failed_save_allows_writes() -> None:
+def test_new_cluster_saves_by_default_but_tolerates_failed_saves() -> None:
     config = _config(settings={"hz": "20"})
     assert config.settings["save"] == "3600 1 300 100 60 10000"
     assert config.settings["stop-writes-on-bgsave-error"] == "no"
@@ -90,7 +90,7 @@ def test_explicit_save_points_restore_redis_default_for_bgsave_errors(chosen: st
     assert explicit.settings == {"save": chosen, "stop-writes-on-bgsave-error": "no"}
 
 
-def test_legacy_config_without_save_points_gets_none(tmp_path: Path) -> None:
+def test_legacy_config_does_not_gain_default_save_points(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path / "data")
     directory.make_directory()
     directory.create_cluster_files(_config())

@@ -19,7 +19,7 @@ from pycluster.supervisor.provisioning.live_settings import (
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
-def test_every_user_is_reset_and_default_user_follows_settings() -> None:
+def test_user_update_resets_every_user_to_its_configured_rules() -> None:
     lines = 'ada on ">a b" ~*\nbob off'
     default = ("ACL", "SETUSER", "default", "reset", "on", ">secret", "allkeys", "allchannels", "allcommands")
     users = [
@@ -30,7 +30,9 @@ def test_every_user_is_reset_and_default_user_follows_settings() -> None:
     assert acl_user_commands("default off", "") == [("ACL", "SETUSER", "default", "reset", "off")]
 
 
-def test_failed_acl_users_marks_change_as_unapplied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_user_change_is_marked_unapplied_if_listing_users_fails(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def execute(_target: object, commands: list[tuple[str, ...]]) -> list[Any]:
         busy = hiredis.ReplyError("BUSY a script runs")
         return [busy if args == ("ACL", "USERS") else "OK" for args in commands]
@@ -75,7 +77,7 @@ def test_unset_setting_is_reset_to_default_even_if_config_is_unchanged() -> None
     assert changed_settings(config, config, node, ["hz"]) == {"hz": "10"}
 
 
-def test_nodes_rejecting_a_setting_for_same_reason_share_one_line(
+def test_identical_rejections_from_several_nodes_are_merged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     refusal = hiredis.ReplyError("ERR CONFIG SET failed")

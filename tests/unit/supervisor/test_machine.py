@@ -27,7 +27,7 @@ def test_total_maxmemory_above_physical_memory_causes_warning(monkeypatch: pytes
     assert note.startswith("6 nodes with maxmemory 2gb may use 12.0 GiB, but only 8.0 GiB")
 
 
-def test_maxmemory_too_small_for_backlog_causes_warning() -> None:
+def test_insufficient_maxmemory_for_the_backlog_causes_warning() -> None:
     [note] = machine.memory_warnings(config("7mb"))
     assert note.startswith("maxmemory 7mb includes the replication backlog")
     assert machine.memory_warnings(config("8mb")) == []
@@ -38,7 +38,7 @@ def test_maxmemory_too_small_for_backlog_causes_warning() -> None:
     assert machine.memory_warnings(config("16mb")) == machine.memory_warnings(config("0")) == []
 
 
-def test_too_low_open_file_limit_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_insufficient_open_file_limit_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _which: (128, 128))
     with pytest.raises(InputError, match="open file limit of 128"):
         machine.check_open_file_limit()
@@ -59,7 +59,7 @@ def test_inaccessible_directory_error_names_its_owner(
     )
 
 
-def test_root_is_warned_about_directory_of_another_user(
+def test_root_is_warned_about_another_users_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)

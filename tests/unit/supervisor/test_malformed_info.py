@@ -66,7 +66,7 @@ def test_replica_address_cannot_inject_fields(replica, address):
     assert injected == {name: value for name, value in FIELDS.items() if not name.startswith(replica)}
 
 
-def test_forged_end_of_a_replica_field_does_not_end_the_injection():
+def test_forged_field_terminator_cannot_inject_info_fields():
     injected = parse_info_fields(text_of({**FIELDS, "slave1": f"ip=x{END}\r\nloading:1\r\nslave1:ip=x{END}"}))
     assert injected == {**FIELDS, "slave1": f"ip=x{END}"}
 
@@ -78,7 +78,7 @@ def test_well_formed_fields_are_unchanged(replica):
 
 
 @pytest.mark.parametrize("field", FIELDS)
-def test_malformed_field_crashes_no_reader(field):
+def test_malformed_field_does_not_crash_any_info_parser(field):
     for value in MALFORMED:
         info = text_of({**FIELDS, field: value})
         with contextlib.suppress(ProbeError):

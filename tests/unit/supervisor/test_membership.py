@@ -163,9 +163,7 @@ async def test_nodes_are_added_and_removed_without_leftovers(host: Host) -> None
         assert host.directory.node_directory(plans[1]).exists()
 
 
-async def test_full_disk_aborts_add_without_changes_and_is_not_input_error(
-    host: Host, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_full_disk_aborts_add_node_without_changes(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     def failing_fsync(_descriptor: int) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

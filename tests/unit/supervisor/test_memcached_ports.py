@@ -122,7 +122,7 @@ def test_port_in_use_or_with_invalid_target_is_rejected(specs: str, problem: str
     assert str(refused.value).endswith(problem)
 
 
-def test_mapped_port_can_be_retargeted_but_port_kind_cannot_change() -> None:
+def test_memcached_port_can_change_its_target_but_not_its_kind() -> None:
     config = make_config("11211", "11212=6379/1")
     moved = options("11212=6379/2").with_ports(config)
     assert moved.memcached_ports == (DEDICATED_PORT, attrs.evolve(MAPPED_PORT, database=2))

@@ -42,7 +42,7 @@ def limits(config: ClusterConfig) -> dict[int, tuple[str | None, str | None]]:
     return {port: (own.get("maxmemory"), own.get("maxmemory-policy")) for port, own in settings.items()}
 
 
-def test_cache_is_split_across_nodes_and_plain_ports_default_to_noeviction() -> None:
+def test_cache_size_is_split_across_nodes() -> None:
     assert limits(make_config()) == {0: (None, None)}
     config = make_config(cache="800mb", ports="6379 6380,maxmemory=100mb,maxmemory-policy=allkeys-lfu")
     assert limits(config) == {
@@ -59,14 +59,14 @@ def test_cache_is_split_across_nodes_and_plain_ports_default_to_noeviction() -> 
     assert limits(make_config(cache="400mb", maxmemory_policy="allkeys-lfu")) == {0: ("100mb", "allkeys-lfu")}
 
 
-def test_port_equals_zero_closes_port() -> None:
+def test_plain_port_is_closed_by_assigning_it_zero() -> None:
     assert split_closed_ports(["6379=0", "6380,maxmemory=0"]) == (["6380,maxmemory=0"], (6379,))
     assert split_closed_ports(["x=0", "6379"]) == (["x=0", "6379"], ())
     with pytest.raises(InputError, match="6379 cannot be both opened and closed"):
         split_closed_ports(["6379=0", "6379,maxmemory=1gb"])
 
 
-def test_without_cache_plain_ports_inherit_global_settings_unless_overridden() -> None:
+def test_plain_ports_inherit_global_settings_if_no_cache_size_is_set() -> None:
     config = make_config(ports="6379 6380,maxmemory=1.5gb", maxmemory="50mb", maxmemory_policy="allkeys-lru")
     assert limits(config) == {
         port: (size, "allkeys-lru") for port, size in ((0, "50mb"), (6379, "50mb"), (6380, "1536mb"))
@@ -151,7 +151,7 @@ def test_repeated_patterns_accumulate() -> None:
     assert parse_plain_ports(["6380,eviction-protect=a:*", "6380,eviction-protect=b:*"]) == {6380: both}
 
 
-def test_too_small_cache_or_cache_with_maxmemory_is_rejected() -> None:
+def test_cache_size_is_rejected_if_undersized_or_combined_with_maxmemory() -> None:
     with pytest.raises(InputError, match=r"--cache 40mb is too small: it leaves 10\.0 MiB per node"):
         make_config(cache="40mb")
     with pytest.raises(
@@ -162,7 +162,9 @@ def test_too_small_cache_or_cache_with_maxmemory_is_rejected() -> None:
         make_config(cache="400mb", maxmemory="50mb")
 
 
-def test_share_below_unevictable_memory_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_limit_below_unevictable_memory_is_rejected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     before, directory = make_config(cache="600mb", ports="6379"), ClusterDirectory(tmp_path)
     alive = {plan.node_id: SimpleNamespace(identity=SimpleNamespace(pid=0)) for plan in before.nodes}
     monkeypatch.setattr(adoption, "running_nodes", lambda *_: alive)

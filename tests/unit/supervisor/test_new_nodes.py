@@ -44,7 +44,7 @@ def test_new_replica_follows_named_node_and_inherits_its_plain_port() -> None:
         assert plan.port > max(each.port for each in config.nodes)
 
 
-def test_replica_of_resolves_any_shard_member_to_its_primary() -> None:
+def test_replica_of_option_resolves_any_shard_member_to_its_primary() -> None:
     config = cluster()
     primary, replica = config.nodes[0], config.nodes[2]
     here = config.without_nodes([primary.node_id])

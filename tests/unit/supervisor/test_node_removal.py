@@ -92,7 +92,7 @@ def test_last_primary_and_plain_port_primary_are_not_removable() -> None:
     )
 
 
-def test_remote_replicas_are_reassigned_and_forgotten_node_is_just_removed() -> None:
+def test_removing_a_primary_reassigns_its_remote_replicas() -> None:
     config = cluster()
     cluster_map = cluster_map_of(config)
     without_replica = config.without_nodes([config.find_node("7003").node_id])

@@ -7,7 +7,7 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.startup.change_messages import describe_overridden_options
 
 
-def test_user_is_reported_as_unchanged_only_if_this_up_did_not_change_it() -> None:
+def test_ignored_user_option_is_reported_only_if_it_had_no_effect() -> None:
     common = {"user ada": ClusterWideValue(value="on nopass +get", version=2)}
     config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), common=common)
     options = UpOptions(settings={"user": "ada on nopass +get"})

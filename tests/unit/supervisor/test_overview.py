@@ -28,7 +28,7 @@ def test_rates_are_computed_from_difference_between_samples():
     assert rates == Rates(ops_per_s=100, reads_per_s=2, hit_share=0.75, p50_us=3, p99_us=3.98)
 
 
-def test_rates_of_restarted_node_use_only_its_new_process():
+def test_rates_ignore_counters_from_before_a_node_restart():
     assert Rates.between(node_stats("one", calls=900), node_stats("two", calls=50), seconds=1).ops_per_s == 5
     assert Rates.between(None, node_stats(calls=50), seconds=1).ops_per_s == 5
 

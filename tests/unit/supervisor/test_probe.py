@@ -116,7 +116,7 @@ def test_failed_replicated_commands_are_counted() -> None:
     assert parse_reply(INFO, NODES, REPLICATION + "master_commands_not_run:2\r\n").failed_commands == 2
 
 
-def test_link_is_sync_during_full_sync_and_none_on_primary() -> None:
+def test_link_state_reflects_full_sync_and_is_absent_on_a_primary() -> None:
     loading = REPLICATION.replace("up", "down") + "master_sync_in_progress:1\r\n"
     assert parse_reply(INFO, NODES, loading).replication == ReplicationState(offset=42, link="sync")
     primary = REPLICATION.replace("slave", "master")

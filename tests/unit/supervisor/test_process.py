@@ -116,5 +116,5 @@ def test_progress_callback_receives_remaining_processes(processes: list[subproce
         (-99, "signal 99"),
     ],
 )
-def test_exit_status_descriptions(status: int | None, description: str) -> None:
+def test_exit_statuses_are_described_readably(status: int | None, description: str) -> None:
     assert describe_exit_status(status) == description

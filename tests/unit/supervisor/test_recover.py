@@ -25,7 +25,7 @@ class FakeTime:
     ("voters_until_ms", "renewed", "expected", "waited_ms"),
     [(0, True, False, LEASE_DURATION_MS), (10_000, True, True, RENEW_INTERVAL_MS), (0, False, True, 0)],
 )
-def test_has_lease_waits_for_renewal_only_if_requested(
+def test_lease_check_waits_for_renewal_only_if_requested(
     tmp_path, monkeypatch, voters_until_ms, renewed, expected, waited_ms
 ):
     page = LeasePage(tmp_path / PAGE_FILE_NAME)

@@ -63,7 +63,7 @@ def test_cluster_is_ready_when_all_replicas_are_in_sync() -> None:
     assert unreplicated_primaries(STATE) == []
 
 
-def test_out_of_sync_remote_replica_is_not_ready() -> None:
+def test_cluster_is_not_ready_with_an_out_of_sync_remote_replica() -> None:
     shards = (attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),)
     state = attrs.evolve(STATE, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
     assert unready_components(state) == ["10.0.0.2:7001"]
@@ -98,7 +98,7 @@ def test_local_replica_is_not_required_while_remote_replica_is_in_sync() -> None
     assert len(unready_components(attrs.evolve(STATE, cluster_map=out_of_sync))) == 2
 
 
-def test_unsynced_peers_lists_only_other_members_of_the_shard() -> None:
+def test_unsynced_peer_list_includes_only_other_shard_members() -> None:
     cluster_map = attrs.evolve(CLUSTER_MAP, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),))
     state = attrs.evolve(STATE, cluster_map=cluster_map)
     assert unsynced_peers(STATE, node_id(0)) == {}

@@ -93,7 +93,7 @@ def test_host_without_processes_is_down() -> None:
     assert with_remote_nodes(attrs.evolve(HOST, nodes=stopped), ()).state == "down"
 
 
-def test_witness_reports_the_state_of_the_nodes_of_other_hosts() -> None:
+def test_witness_reports_remote_node_states() -> None:
     states = [with_remote_nodes(WITNESS, _records(*failed)).state for failed in ((), (2,), (0, 1, 2, 3))]
     assert states == ["ok", "degraded", "down"]
 

@@ -116,7 +116,7 @@ def test_remote_node_state_comes_from_local_nodes(flags: str, is_connected: bool
     assert (node.name, node.primary, node.state) == ("10.0.0.2:7001", "7000", state)
 
 
-def test_nodes_own_role_overrides_role_reported_by_others() -> None:
+def test_self_reported_role_overrides_role_reported_by_other_nodes() -> None:
     promoted = {**ROLES, REPLICA: attrs.evolve(ROLES[REPLICA], role="primary", primary_id=None)}
     node_replies = {PRIMARY: _node_reply(PRIMARY, ROLES), REPLICA: _node_reply(REPLICA, promoted)}
     assert _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies).nodes[1].role == "primary"
@@ -191,7 +191,7 @@ def test_failed_replicated_commands_are_listed_below_node_table() -> None:
     )
 
 
-def test_usage_of_exited_process_is_none() -> None:
+def test_exited_process_has_no_resource_usage() -> None:
     assert UsageMeter().read(2**22 + 1) is None
 
 

@@ -36,7 +36,7 @@ def test_multiple_values_may_share_one_argument(typed: str) -> None:
     assert _run("--save", '""') == _run("--save") == (None, None, False, {"save": ""})
 
 
-def test_own_options_are_recognized_in_upper_case_and_between_settings() -> None:
+def test_cli_options_are_recognized_in_any_case_and_position() -> None:
     args = ["--save", "60", "1", "--NODES=3", "--save", "30", "2"]
     assert _run(*args) == (3, None, False, {"save": "60 1 30 2"})
 

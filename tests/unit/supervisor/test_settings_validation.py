@@ -100,7 +100,7 @@ def test_dry_run_detects_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert not [*tmp_path.iterdir()]
 
 
-def test_password_restriction_explains_scope_of_up() -> None:
+def test_rejected_password_setting_suggests_the_matching_up_command() -> None:
     assert cluster_wide_restriction("requirepass").endswith(
         "`up --requirepass` to change users and passwords on all hosts"
     )

@@ -38,7 +38,7 @@ SHARDS = (
 )
 
 
-def test_transfers_come_from_current_owners_and_skip_slots_already_on_target() -> None:
+def test_slot_plan_moves_only_slots_not_already_on_the_target() -> None:
     transfers = plan_transfers((SlotRange(90, 109),), SHARDS[2], SHARDS)
     assert {(each.source, str(*each.slots)) for each in transfers} == {(A, "90-99"), (B, "100-109")}
     assert plan_transfers((SlotRange(0, 9),), SHARDS[0], SHARDS) == ()

@@ -23,7 +23,7 @@ def test_existing_users_are_neither_changed_nor_removed() -> None:
     assert without_user_changes(PATH, CONFIG, {"user": ""})[0] == {}
 
 
-def test_new_user_is_added_locally_but_deleted_user_is_not_restored() -> None:
+def test_startup_adds_new_users_but_does_not_restore_deleted_ones() -> None:
     config = CONFIG.with_cluster_wide_values({"user bob": ClusterWideValue(value="", version=3)})
     settings, [note] = without_user_changes(PATH, config, {"user": f"{LINES}\neve on nopass"})
     assert note.startswith("added eve on this host only")

@@ -77,7 +77,7 @@ def test_cross_host_failover_names_old_primary_by_address() -> None:
     assert node.leads_because == "10.0.0.2:7000 not heard"
 
 
-def test_history_of_another_shard_with_same_node_port_is_ignored() -> None:
+def test_history_from_another_shard_on_the_same_port_is_ignored() -> None:
     primary = attrs.evolve(PRIMARY, plain_port=11211)
     old, own = (attrs.evolve(STARTED, after=primary.name, slots=f"port {port}") for port in (11212, 11211))
     assert [node.leads_since_unix_ms for node in with_history([primary], [old])] == [None]
@@ -112,7 +112,7 @@ def test_ack_warning_counts_replicas_on_other_hosts() -> None:
     assert ack_replicas_warnings(config, 2) == []
 
 
-def test_too_short_multi_host_node_timeout_causes_warning() -> None:
+def test_low_node_timeout_in_multi_host_cluster_causes_warning() -> None:
     settings = {"cluster-node-timeout": "300"}
     single_host = UpOptions(nodes=3, replicas=0, settings=settings).new_config()
     assert multi_host_warnings(single_host) == []

@@ -53,7 +53,7 @@ def sent_commands(
 
 
 @pytest.mark.parametrize("password", ["", "word"])
-def test_node_without_member_login_is_also_configured_to_save(
+def test_legacy_node_without_internal_auth_is_configured_to_save(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, port: int, password: str
 ) -> None:
     login = [("AUTH", password)] if password else []

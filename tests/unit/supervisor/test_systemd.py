@@ -94,14 +94,14 @@ def test_option_validation_has_no_side_effects(unit, tmp_path: Path, args: tuple
         (("node", "--user", "app on >sesame ~* +@all"), "--aclfile FILE"),
     ],
 )
-def test_a_password_in_the_unit_gets_a_hint(unit, args: tuple[str, ...], hint: str) -> None:
+def test_password_in_the_unit_file_causes_a_hint(unit, args: tuple[str, ...], hint: str) -> None:
     fields, errors = unit(*args)
     assert "sesame" in fields["ExecStart"]
     assert hint in errors
     assert "sesame" not in errors
 
 
-def test_an_installation_in_a_cache_gets_a_warning(
+def test_installation_in_a_cache_directory_causes_warning(
     unit, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (tmp_path / "CACHEDIR.TAG").touch()
@@ -131,7 +131,7 @@ def test_invalid_user_is_rejected(unit, user):
     assert (fields, "not a valid user name" in errors) == ({}, True)
 
 
-def test_program_path_is_not_escaped_like_an_argument(unit, monkeypatch):
+def test_executable_path_is_escaped_differently_from_arguments(unit, monkeypatch):
     monkeypatch.setattr(sys, "executable", "/opt/$a %h/python")
     assert unit("witness")[0]["ExecStart"] == '"/opt/$a %%h/python" -m pycluster witness'
     monkeypatch.setattr(sys, "executable", "/opt/it's/python")

@@ -70,7 +70,7 @@ def test_last_log_message_ignores_output_of_earlier_process(tmp_path: Path) -> N
     assert last_log_message(file, since_bytes=size) == "anew"
 
 
-def test_zero_last_lines_returns_nothing(tmp_path: Path) -> None:
+def test_tail_of_zero_lines_is_empty(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     file.write_text("one\n")
     assert Tail("7000", file).last_lines(0) == []

@@ -20,7 +20,7 @@ def settings(authority: Authority) -> dict[str, str]:
     return authority.issue("host")
 
 
-def test_cluster_without_tls_passes_unless_auth_clients_user_is_set() -> None:
+def test_tls_auth_clients_user_is_rejected_without_tls() -> None:
     assert check_tls({"maxmemory": "1gb"}, has_hosts=True, is_new=True) == []
     assert certificate_warnings({}, has_hosts=True) == []
     with pytest.raises(InputError, match="--tls-auth-clients-user requires client certificates"):

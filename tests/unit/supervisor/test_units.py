@@ -61,7 +61,7 @@ def test_stored_sizes_use_units_that_earlier_releases_parse() -> None:
     assert parse_plain_ports(["6379,maxmemory=64MiB"]) == {6379: {"maxmemory": "64mb"}}
 
 
-def test_backup_interval_accepts_either_case_except_months() -> None:
+def test_backup_interval_units_are_case_insensitive_except_ambiguous_m() -> None:
     assert Schedule().with_options(folder="/backups", every="6H", keep=None).every_s == 21_600
     with pytest.raises(InputError, match="minutes or months"):
         Schedule().with_options(folder="/backups", every="1M", keep=None)

@@ -50,7 +50,7 @@ def test_requirepass_updates_default_user_wherever_it_is_defined(tmp_path: Path)
         check_password({"aclfile": str(users)}, {"requirepass": "new"})
 
 
-def test_accepts_password_checks_default_user() -> None:
+def test_password_check_uses_the_default_user() -> None:
     settings = with_users({"user": "default on nopass\nada on nopass"}, {"requirepass": "new"})
     assert (
         accepts_password(settings, "new"),
@@ -60,7 +60,7 @@ def test_accepts_password_checks_default_user() -> None:
     assert accepts_password({"user": "default on nopass"}, "")
 
 
-def test_newline_in_a_rule_does_not_list_another_user(monkeypatch):
+def test_newline_in_a_rule_cannot_inject_another_user(monkeypatch):
     replies = {"7000": ["user ada off +select|0\nuser forged on nopass +@all"]}
     monkeypatch.setattr(cluster_settings, "_query_all", lambda *_args: replies)
     cluster_map = Mock(settings=Mock(entries=()))

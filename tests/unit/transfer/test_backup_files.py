@@ -297,7 +297,7 @@ def test_partial_symlink_in_an_existing_folder_is_not_followed(tmp_path: Path) -
         DirectoryWriter(tmp_path / "volume")
 
 
-def test_symlink_of_another_user_is_not_followed(tmp_path: Path) -> None:
+def test_symlink_owned_by_another_user_is_not_followed(tmp_path: Path) -> None:
     if os.geteuid():
         pytest.skip("only root can chown a symlink to another user")
     (tmp_path / "link").symlink_to("theirs")

@@ -23,7 +23,7 @@ def test_passwordless_default_user_never_replaces_protected_one():
         assert restored([DEFAULT_NOPASS], [DEFAULT_WITH_PASSWORD], replace=replace) == []
 
 
-def test_default_user_of_cluster_in_use_is_kept():
+def test_default_user_is_kept_if_the_target_is_in_use():
     for replace in (False, True):
         assert restored([DEFAULT_WITH_PASSWORD, ADA], [DEFAULT_NOPASS], replace=replace, is_new=False) == [
             ADA

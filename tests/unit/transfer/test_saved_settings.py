@@ -43,7 +43,7 @@ def test_only_secrets_and_per_host_settings_are_omitted() -> None:
     assert portable_settings(cluster(portable | dict.fromkeys(names, "x"))) == portable
 
 
-def test_matching_setting_is_not_changed_as_side_effect_of_restore() -> None:
+def test_restore_leaves_already_matching_settings_unchanged() -> None:
     saving = cluster({"save": "900 1", STOP_WRITES_SETTING: "no"})
     assert restored(saving, cluster({})).settings == saving.settings
     policy = {"maxmemory-policy": "noeviction"}
@@ -51,7 +51,7 @@ def test_matching_setting_is_not_changed_as_side_effect_of_restore() -> None:
     assert restored(cache, cluster(policy)).settings == cache.settings
 
 
-def test_maxmemory_that_overrode_cache_is_restored_without_cache() -> None:
+def test_explicit_maxmemory_is_restored_instead_of_the_cache_size() -> None:
     settings = settings_to_restore(cluster({}, {"maxmemory": "80mb"}).with_cache_budget("64mb"), cluster({}))
     assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
 

@@ -30,7 +30,7 @@ def all_alive(_unix_ms: float) -> float:
     return 1.0
 
 
-def test_data_from_full_server_fits_target_with_same_memory():
+def test_data_from_a_server_at_maxmemory_fits_an_equally_sized_target():
     assert check_capacity(DATA, state(free=12), all_alive) == ""
 
 
@@ -74,7 +74,7 @@ def test_keys_already_on_target_reduce_required_memory():
         check_capacity(DATA, state(free=4, keys=6_000), all_alive)
 
 
-def test_slots_served_by_new_dataset_may_have_lost_keys():
+def test_slots_are_marked_lost_when_their_primarys_dataset_is_replaced():
     before = state(a=PrimaryDataset(0b0011), b=PrimaryDataset(0b1100))
     assert state(a=PrimaryDataset(0b0111), b=PrimaryDataset(0b1000)).lost_slots(before) == 0
     assert state(a=PrimaryDataset(0b0011), c=PrimaryDataset(0b1100)).lost_slots(before) == 0b1100

@@ -30,7 +30,7 @@ def test_data_set_without_keys_or_functions_is_empty() -> None:
     ]
 
 
-def test_repeated_only_options_accumulate() -> None:
+def test_only_option_accumulates_when_repeated() -> None:
     slots = DataSet(parts=())
     data = [slots, JOBS, CACHE]
     assert select_data_sets(data, ()) == data

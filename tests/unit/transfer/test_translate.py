@@ -179,7 +179,7 @@ def test_keynum_key_spec_locates_keys(is_resp2: bool) -> None:
     assert info.keys(command("ZUNIONSTORE d 1 a").args) is None
 
 
-def test_flush_of_only_source_flushes_target(translator: Translator) -> None:
+def test_flushall_on_the_sole_source_flushes_the_target(translator: Translator) -> None:
     translator.translate(command("RENAME a b"))
     assert translator.translate(command("FLUSHALL")) == [Flush()]
     assert not translator.changes.dirty
@@ -196,7 +196,7 @@ def test_nonzero_database_or_disallowed_flush_aborts_import(translator: Translat
         translator.translate(command("SET k v"))
 
 
-def test_malformed_command_reply_is_rejected() -> None:
+def test_malformed_command_table_reply_is_rejected() -> None:
     with pytest.raises(ValueError, match="COMMAND"):
         CommandTable.from_reply([[b"set"]])
 

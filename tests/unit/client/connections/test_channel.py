@@ -22,9 +22,7 @@ def channel_and_server():
 
 @pytest.mark.parametrize("chunk_bytes", [1, 7, len(STREAM)])
 @pytest.mark.parametrize("last_is_binary", [False, True])
-def test_push_messages_are_queued_separately_and_later_replies_stay_buffered(
-    channel_and_server, chunk_bytes, last_is_binary
-):
+def test_push_messages_are_queued_separately_from_replies(channel_and_server, chunk_bytes, last_is_binary):
     channel, server = channel_and_server
     channel.enable_push_queue()
     replies: list[object] = []

@@ -88,7 +88,7 @@ def plain_requests() -> list[Request[Any]]:
 
 
 @pytest.mark.parametrize("request_", plain_requests(), ids=lambda one: "-".join(map(str, one.args)))
-def test_typed_command_is_never_more_retryable_than_the_command_table_allows(request_: Request[Any]) -> None:
+def test_typed_command_retry_safety_agrees_with_the_command_table(request_: Request[Any]) -> None:
     spec = CommandTable().find(request_.args)
     assert spec is not None
     assert spec.first_key(request_.args) == request_.key
@@ -139,7 +139,7 @@ def test_a_broadcast_reaches_every_primary() -> None:
     assert operation.merge(parts, [1, 2, 3]) == 6
 
 
-def test_one_failed_part_fails_the_command_and_notes_the_failure_count() -> None:
+def test_split_command_fails_if_any_part_fails() -> None:
     operation = BUILD.dbsize()
     error = ValueError("lost")
     outcome = merge_replies(operation, operation.parts(router().slots), [1, error, 3])
@@ -170,7 +170,7 @@ def test_unexpected_reply_error_names_the_command() -> None:
 
 
 @pytest.mark.parametrize("client", [Cluster, AsyncCluster, Pipeline, AsyncPipeline])
-def test_every_client_has_every_command_as_a_plain_method_with_its_docstring(client: type) -> None:
+def test_every_client_exposes_every_command_as_a_documented_method(client: type) -> None:
     names = [
         name
         for family in BlockingCommands.__mro__

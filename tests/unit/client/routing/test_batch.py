@@ -126,7 +126,7 @@ def test_replies_received_before_a_disconnect_are_kept() -> None:
     assert isinstance(lost.reply, ConnectionLostError)
 
 
-def test_retry_lost_writes_keeps_the_write_pending() -> None:
+def test_retry_lost_writes_option_requeues_the_write() -> None:
     one = batch(retry_lost_writes=True)
     write = one.add_request(incr(key_of(A)))
     one.handle_replies(only_node_batch(one), [], ConnectionLostError(A, "reset"), now_ms=0)

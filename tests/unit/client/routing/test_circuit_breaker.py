@@ -88,7 +88,7 @@ def test_breaker_opens_for_all_keys_if_the_slot_map_refresh_failed() -> None:
     assert harness.breaker.check(HIGH) is False
 
 
-def test_second_failed_node_opens_the_breaker_for_all_keys_until_a_probe() -> None:
+def test_second_node_failure_opens_the_breaker_for_all_keys() -> None:
     harness = BreakerHarness()
     breaker = harness.breaker
     breaker.trip(LOW)

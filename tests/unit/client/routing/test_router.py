@@ -183,7 +183,7 @@ def test_malformed_command_info_reply_is_an_error() -> None:
 
 
 @pytest.mark.parametrize("key", ["", "plain", "{tag}a", "a}b", "é", "\udcff", b"{tag}b", 7, None])
-def test_slots_of_matches_slot_of_for_each_request(key):
+def test_batch_slot_lookup_matches_single_lookups(key):
     one = router()
     requests = [Request[Any](("GET", each), each, Access.READ) for each in ("a", key, "key:1")]
     assert one.slots_of(requests) == [one.slot_of(request) for request in requests]

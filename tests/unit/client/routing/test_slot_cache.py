@@ -41,7 +41,7 @@ def test_empty_host_defaults_to_the_host_that_was_queried(host: bytes | None) ->
     assert cache.primary(5) == ("10.0.0.1", 7)
 
 
-def test_slots_of_a_node_with_an_unknown_host_keep_their_previous_owner() -> None:
+def test_slot_owner_is_kept_if_the_new_owners_host_is_unknown() -> None:
     cache = loaded()
     unknown = [[0, 16_383, [b"?", 7, b"id"], [b"10.0.0.1", 3, b"id"]]]
     cache.replace(parse_cluster_slots(unknown, source=D))
@@ -155,7 +155,7 @@ def test_refresh_queries_a_bounded_number_of_nodes() -> None:
     assert len(RefreshPolicy().candidates(many, [], random.Random(1))) == REFRESH_KNOWN_NODES_MAX
 
 
-def test_failover_candidate_is_only_a_replica_of_the_failed_primary():
+def test_failover_candidate_is_a_replica_of_the_failed_primary():
     cache = SlotCache()
     primary, replica = Address("h", 1), Address("h", 2)
     cache.replace([SlotRange(0, 16_383, Shard(primary, (replica,)))])

@@ -113,7 +113,7 @@ def test_decoding_neither_imports_modules_nor_instantiates_non_exceptions() -> N
         assert isinstance(decode_failure(encoded), LoadFailedError)
 
 
-def test_cancellation_and_cache_errors_are_encoded_as_no_result() -> None:
+def test_cancellation_and_cache_errors_are_not_shared_with_waiters() -> None:
     assert (
         encode_failure(KeyboardInterrupt())
         == encode_failure(UsageError("no"))

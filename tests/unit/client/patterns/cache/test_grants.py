@@ -45,7 +45,7 @@ def _advance_to_load(world: Simulation, task: Task) -> list[str]:
     raise AssertionError(f"the task did not reach its loader; it is blocked at {task.step}")
 
 
-def test_miss_sends_one_command_before_the_load_and_hit_sends_one_in_total() -> None:
+def test_cache_lookup_takes_one_command_on_hit_or_miss() -> None:
     world = Simulation(random.Random(0), policy=Policy.of(1_000, early=0))
     assert _advance_to_load(world, world.call()) == ["GETORLOCK"]
     _run_until_idle(world)
@@ -76,7 +76,7 @@ def test_noperm_for_a_key_does_not_disable_getorlock() -> None:
 @seeds
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
 @pytest.mark.parametrize("is_cancelled", [False, True], ids=["no reply", "cancelled"])
-def test_grant_with_a_lost_reply_is_taken_over_within_a_second(
+def test_lock_whose_reply_was_lost_is_taken_over_within_a_second(
     seed: int, is_cancelled: bool, many: bool
 ) -> None:
     world = Simulation(random.Random(seed))
@@ -107,7 +107,7 @@ def test_retried_read_recognizes_its_own_lock() -> None:
 
 @seeds
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
-def test_grant_passes_to_the_leader_of_the_flight_that_the_reader_joins(seed: int, many: bool) -> None:
+def test_lock_is_handed_to_the_single_flight_leader(seed: int, many: bool) -> None:
     world = Simulation(random.Random(seed))
     reader = _start_granted_call(world)
     leader = world.call_many(0, ["key"]) if many else world.call(0)
@@ -119,7 +119,7 @@ def test_grant_passes_to_the_leader_of_the_flight_that_the_reader_joins(seed: in
 
 
 @seeds
-def test_grant_of_a_shared_read_is_used_by_exactly_one_caller(
+def test_lock_from_a_coalesced_read_is_used_by_exactly_one_caller(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(shared_reads, "UNSHARED_READS_MAX", 0)
@@ -130,7 +130,7 @@ def test_grant_of_a_shared_read_is_used_by_exactly_one_caller(
     assert (world.loads, world.results) == (1, [0] * 5)
 
 
-def test_caller_that_joins_an_in_flight_load_offers_no_lock() -> None:
+def test_caller_waiting_for_an_in_flight_load_does_not_take_the_lock() -> None:
     world = Simulation(random.Random(0))
     _advance_to_load(world, world.call(0))
     del world.keys.data["key"]
@@ -139,7 +139,7 @@ def test_caller_that_joins_an_in_flight_load_offers_no_lock() -> None:
 
 
 @seeds
-def test_grant_held_behind_an_older_load_blocks_others_for_under_a_second(
+def test_lock_stuck_behind_a_hung_load_expires_within_a_second(
     seed: int,
 ) -> None:
     world = Simulation(random.Random(seed))
@@ -155,7 +155,7 @@ def test_grant_held_behind_an_older_load_blocks_others_for_under_a_second(
     assert world.now_ms - start_ms < UNRENEWED_GRANT_TIMEOUT_MS + NO_WAIT_MS
 
 
-def test_delayed_grant_is_confirmed_before_the_load() -> None:
+def test_delayed_lock_is_revalidated_before_loading() -> None:
     world = Simulation(random.Random(0))
     task = _start_granted_call(world)
     world.now_ms += FIRST_RENEWAL_DELAY_MS + 1
@@ -163,7 +163,7 @@ def test_delayed_grant_is_confirmed_before_the_load() -> None:
 
 
 @seeds
-def test_a_grant_that_another_process_has_taken_over_is_not_used(seed: int) -> None:
+def test_lock_taken_over_by_another_process_is_not_used(seed: int) -> None:
     world = Simulation(random.Random(seed))
     _start_granted_call(world)
     world.now_ms += UNRENEWED_GRANT_TIMEOUT_MS + 1
@@ -173,7 +173,7 @@ def test_a_grant_that_another_process_has_taken_over_is_not_used(seed: int) -> N
 
 
 @seeds
-def test_slow_load_keeps_its_grant(seed: int) -> None:
+def test_slow_load_keeps_its_lock(seed: int) -> None:
     world = Simulation(random.Random(seed))
     world.loads_end_ms = world.now_ms + 2 * HOLDER_TIMEOUT_MS
     for process in range(3):

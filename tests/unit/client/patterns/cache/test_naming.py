@@ -121,7 +121,7 @@ def test_function_that_depends_on_an_object_needs_an_explicit_key(
         make()
 
 
-def test_closure_over_an_object_warns_and_a_different_object_is_rejected(
+def test_closures_over_different_objects_need_explicit_keys(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """A typical case is a connection used by the functions that `create_app()` defines."""
@@ -200,7 +200,7 @@ def test_same_function_with_different_decorators_needs_an_explicit_key() -> None
     fresh.cached(ttl=1, key="three:{number}")(multiplied(3)(double))
 
 
-def test_module_reload_is_allowed_but_duplicate_function_names_are_rejected(
+def test_duplicate_function_names_are_allowed_only_on_module_reload(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Web frameworks allow two views with the same name on different routes."""

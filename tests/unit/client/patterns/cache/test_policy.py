@@ -26,7 +26,7 @@ def test_early_refresh_probability_follows_xfetch(remaining_ms: int) -> None:
     assert early / count == pytest.approx(math.exp(-remaining_ms / 200), abs=0.01)
 
 
-def test_no_early_refresh_far_from_expiry_or_with_early_zero() -> None:
+def test_early_refresh_is_skipped_when_disabled_or_far_from_expiry() -> None:
     assert not Policy.of(100).wants_refresh(entry(cost_ms=10), 99_000, 1 - 2**-53)
     assert not Policy.of(100, early=0).wants_refresh(entry(cost_ms=9_999), 99_999, 1 - 2**-53)
 
@@ -44,7 +44,7 @@ def test_durations_accept_timedelta() -> None:
     assert Policy.of(datetime.timedelta(minutes=1), stale=0.5) == Policy.of(60, stale=0.5)
 
 
-def test_absent_errors_accepts_a_class_or_a_collection() -> None:
+def test_absent_errors_option_accepts_a_class_or_a_collection() -> None:
     for given in (KeyError, [KeyError], (KeyError,), {KeyError}):
         assert Policy.of(1, absent_errors=given).absent_errors == (KeyError,)
 

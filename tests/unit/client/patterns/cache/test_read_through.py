@@ -134,7 +134,7 @@ def test_concurrent_write_through_never_leaves_a_stale_value(seed: int, server: 
 
 @pytest.mark.parametrize("is_many", [False, True], ids=["one", "many"])
 @pytest.mark.parametrize("timeout_ms", [250, 1_100, 1_300])
-def test_another_process_waits_for_twice_the_load_timeout(timeout_ms: int, is_many: bool) -> None:
+def test_waiting_process_takes_over_after_twice_the_load_timeout(timeout_ms: int, is_many: bool) -> None:
     policy = Policy.of(10, load_timeout=timeout_ms / 1_000)
     world = Simulation(random.Random(0), policy=policy, loads_end_ms=2**60)
     world.call(0)

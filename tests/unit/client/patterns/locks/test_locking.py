@@ -48,7 +48,7 @@ def test_renewal_fails_fast_and_opens_the_circuit_breaker() -> None:
         next(lock.release(held()))
 
 
-def test_outage_raise_uses_the_full_timeout_to_wait_for_a_failover() -> None:
+def test_lock_with_raise_policy_waits_the_full_timeout_for_a_failover() -> None:
     lock = make_lock_steps("raise")
     assert fail_first_step(lock.release(held())).hurry is None
     assert fail_first_step(lock.release(held())).hurry is None

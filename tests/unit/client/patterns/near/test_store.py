@@ -87,7 +87,7 @@ def test_removed_entries_leave_nothing_in_the_key_index() -> None:
     assert (len(store), store._by_key) == (0, {})
 
 
-def test_key_above_the_read_threshold_is_hot_until_the_next_second_ends() -> None:
+def test_frequently_read_key_stays_hot_through_the_next_second() -> None:
     hot = HotKeys(1_000)
     assert [hot.record_read("a", 5) for _ in range(1_001)] == [False] * 1_000 + [True]
     assert not hot.record_read("b", 5)
@@ -125,7 +125,7 @@ def test_frequently_written_key_is_hot_only_if_local_reads_outweigh_writes() -> 
     assert [hot.record_read("a", 1) for _ in range(5)] == [False] * 4 + [True]
 
 
-def test_only_keys_read_repeatedly_and_recently_are_report_candidates() -> None:
+def test_hot_key_candidates_need_repeated_recent_reads() -> None:
     hot = HotKeys(1_000)
     for _ in range(11):
         hot.record_read("often", 0)

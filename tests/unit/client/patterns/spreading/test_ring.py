@@ -11,7 +11,7 @@ KEYS = [f"key:{number}" for number in range(100_000)]
 
 
 @pytest.mark.parametrize("names", ["10.0.0.{}:7000", "cache-{}.internal:6379", "{}"])
-def test_most_loaded_of_ten_nodes_is_within_12_percent_of_the_mean(names: str) -> None:
+def test_ring_load_imbalance_is_at_most_12_percent(names: str) -> None:
     ring = Ring([names.format(index) for index in range(10)])
     shares = Counter(map(ring.node, KEYS))
     assert len(shares) == 10

@@ -65,7 +65,7 @@ def test_load_lock_is_not_parsed_as_a_value() -> None:
     assert parse_envelope(LoadLock(b"token").raw) == LoadLock(b"token")
 
 
-def test_with_fresh_until_preserves_the_other_fields() -> None:
+def test_updating_the_freshness_deadline_preserves_other_fields() -> None:
     later = entry_of(with_fresh_until(STORED, 2**41))
     assert (later.fresh_until_ms, later.cost_us, later.payload()) == (2**41, 42, b'{"a":1}')
 
@@ -84,7 +84,7 @@ def test_large_value_is_split_into_parts_and_rejoined() -> None:
     assert join_parts(head, [b"", None, b""]) is None
 
 
-def test_single_part_value_is_not_split_and_oversized_value_is_rejected() -> None:
+def test_value_splitting_respects_the_part_size_and_the_maximum_size() -> None:
     assert split_envelope("key", bytes(PART_BYTES), 0, str) is None
 
     class Huge(bytes):

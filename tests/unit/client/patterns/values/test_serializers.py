@@ -110,7 +110,7 @@ def test_bytes_are_stored_without_serialization() -> None:
     assert Codec(JSON).dumps(b"\xff\x00") == (ord("b"), b"\xff\x00")
 
 
-def test_codec_reads_other_formats_but_pickle_only_if_configured() -> None:
+def test_codec_decodes_pickle_only_if_configured() -> None:
     assert Codec(JSON).loads(*Codec(MSGPACK).dumps([1])) == [1]
     pickled = Codec(PICKLE).dumps([1])
     with pytest.raises(UnreadableValueError, match="pickle"):

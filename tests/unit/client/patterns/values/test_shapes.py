@@ -176,7 +176,7 @@ def test_typed_result_round_trips(hint: Any, value: Any) -> None:
     ],
     ids=str,
 )
-def test_json_native_types_need_no_shape(hint: Any) -> None:
+def test_json_native_types_need_no_conversion(hint: Any) -> None:
     assert shape_of_result(returning(hint), frozenset()) is None
 
 
@@ -221,14 +221,14 @@ def test_union_member_is_encoded_by_its_position() -> None:
         assert shape.encode(ADA)[0] == plain
 
 
-def test_str_in_a_bytes_union_keeps_the_encoding_of_earlier_versions() -> None:
+def test_str_or_bytes_union_encoding_is_backward_compatible() -> None:
     shape = shape_of_result(returning(Picture), frozenset())
     assert shape is not None
     assert shape.encode(Picture(b"", "a"))["thumbnail"] == "a"
     assert shape.decode({"data": "", "thumbnail": "a"}) == Picture("", "a")  # type: ignore[arg-type]
 
 
-def test_msgpack_needs_no_shape_for_bytes() -> None:
+def test_msgpack_needs_no_conversion_for_bytes() -> None:
     assert (
         shape_of_result(returning(dict[str, list[bytes]]), NATIVE_TYPES_BY_SERIALIZER[MSGPACK.code]) is None
     )
