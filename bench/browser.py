@@ -27,7 +27,8 @@ CHROMIUM_FLAGS = (
     "--remote-debugging-pipe",
 )
 TIMEOUT_S = 60.0
-# Chromium reads commands from fd 3 and replies on fd 4. `Popen` cannot assign fd numbers, so a shell does.
+# Chromium reads commands from fd 3 and replies on fd 4. `Popen` cannot assign fd numbers, so a shell assigns
+# them.
 _PIPE_WRAPPER_COMMAND = ("sh", "-c", 'exec "$@" 3<&0 4>&0 </dev/null', "sh")
 _FIRST_PAINT_SCRIPT = """new Promise(resolve => new PerformanceObserver(list => {
     for (const entry of list.getEntriesByName("first-contentful-paint")) resolve(entry.startTime);

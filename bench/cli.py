@@ -168,8 +168,9 @@ def bench(
     """Benchmark a server or cluster and report its latency.
 
     HOST:PORT is the server, or any node of the cluster. To authenticate, use
-    redis://[USER]:PASSWORD@HOST:PORT. Operations are scheduled at a fixed rate however slow the server is,
-    and latency is measured from the scheduled time. Keys named key:000... to key:999... are overwritten.
+    redis://[USER]:PASSWORD@HOST:PORT. Operations are scheduled at a fixed rate, regardless of the server's
+    speed, and latency is measured from the scheduled time. Keys named key:000... to key:999... are
+    overwritten.
 
     \b
     Examples:

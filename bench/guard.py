@@ -47,7 +47,7 @@ SCHEDULING_PRIORITY = -10
 AUTOGROUP_PATH = Path("/proc/self/autogroup")
 """Holds the session's priority when Linux schedules by session (autogroup)."""
 CONFIDENCE_LEVEL = 0.95
-# With fewer samples, even the minimum and maximum do not bound the median at that confidence.
+# With fewer samples, even the minimum and maximum do not bound the median at the required confidence level.
 LAPS_MIN = 6
 
 Load: TypeAlias = ClosedLoop | RequestLoad

@@ -20,7 +20,7 @@ def to_tables(settings: LoadSettings, report: LoadReport) -> Iterator[Renderable
     summaries = {"all": report["latency"]}
     if report["read_latency"]["count"] and report["write_latency"]["count"]:
         summaries |= {"reads": report["read_latency"], "writes": report["write_latency"]}
-    # One row per percentile, because one column each would be too wide for many terminals.
+    # One row per percentile, because one column per percentile would be too wide for many terminals.
     columns = (Column(name, justify="right") for name in summaries)
     table = Table("us", *columns, box=None, pad_edge=False, header_style="bold")
     table.add_row("count", *(f"{summary['count']:,}" for summary in summaries.values()))

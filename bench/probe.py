@@ -46,6 +46,6 @@ def _use_idle_priority() -> None:
     """Move this thread to ``SCHED_IDLE``, so that it runs only when its core is otherwise idle.
 
     The action shares a core with the probe. At equal priority they would alternate in time slices of
-    milliseconds, and the time a reply waits for the probe to be scheduled would count as server latency.
+    milliseconds, and the probe's scheduling delay would count as server latency.
     """
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))

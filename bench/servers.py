@@ -27,7 +27,8 @@ START_TIMEOUT_MS = 60_000
 STOP_TIMEOUT_S = 10.0
 POLL_INTERVAL_S = 0.005
 PORT_MIN, PORT_SPREAD = 24_000, 4_000
-# Use the first of these that INFO has: Valkey and pycluster also report a Redis version for old clients.
+# Use the first of these fields that INFO contains: Valkey and pycluster also report a Redis version for old
+# clients.
 VERSION_FIELDS = ("pycluster_version", "valkey_version", "redis_version")
 REPOSITORY_ROOT = Path(__file__).resolve().parent.parent
 

@@ -81,7 +81,7 @@ class Bus:
         publishing = [
             member
             for member in host.cluster_map.members
-            # Nodes behind plain ports keep pub/sub local, like a standalone server.
+            # Nodes that serve plain ports keep pub/sub local, like a standalone server.
             if not host.cluster_map.shards_by_id[member.shard_id].plain_port
         ]
         self.pubsub = PubSubHub(

@@ -38,8 +38,8 @@ from pycluster.runtime.trio_listeners import listen_at
 log = logging.getLogger(__name__)
 
 NON_MEMBER_MESSAGE_TYPES = Heartbeat | CommittedMap | CommittedDelta | MapRequest | LeaseRequest
-"""Messages accepted from hosts that have left or are not yet known here. Such a host either needs the latest
-cluster map or has a newer one.
+"""The messages that are accepted from hosts that have left the cluster or are not yet known here. Such a host
+either needs the latest cluster map or has a newer map than this host.
 """
 ADDRESS_UPDATE_INTERVAL_S = 0.25
 """Minimum interval between proposals that write changed host addresses to the cluster map."""
@@ -81,7 +81,9 @@ class Peers:
         self.versions: dict[HostId, str] = {}
         """The pycluster version that each host has reported."""
         self._announced_addresses: dict[HostId, tuple[Address, Address | None]] = {}
-        """For each host, the address it last announced and its address in the cluster map at that time."""
+        """Maps each host to two addresses: its last announced address, and its address in the cluster map at
+        that time.
+        """
         self._links = PeerLinks(self._identity, spec.secret, self._tls, self._address_of, clock.new_rng())
         self._listener = PeerListener(
             self._identity, spec.secret, self._tls, self._serve, PasswordAuthenticator(spec.directory)

@@ -144,7 +144,7 @@ async def _wait_for_map_propagation(runner: HostRunner) -> None:
     """Wait until all hosts have the latest cluster map, which may name new primaries in place of this host's
     nodes.
 
-    Otherwise they would only learn it once a new coordinator is elected.
+    Otherwise the hosts would receive that map only once a new coordinator is elected.
     """
     with trio.move_on_after(FINAL_SYNC_TIMEOUT_S):
         await runner.wait_until(lambda: not runner.host.outdated_hosts)

@@ -32,7 +32,8 @@ class BusSpec:
         ack_replicas: The number of replicas that must acknowledge a write before the reply; 0 in eventual
             mode.
         files_first: Whether every write is fsynced before the reply.
-        copies_kept: The number of replicas that a shard retains when one migrates to a shard without any.
+        copies_kept: The number of replicas that a shard retains when one of its replicas migrates to a shard
+            that has no replicas.
         log_format: ``text`` or ``json``.
         log_file: The file for stdout and stderr. None leaves them unchanged.
         plain_sockets: File descriptors of all plain and memcached listening sockets, which the bus keeps
@@ -80,7 +81,7 @@ def spec_fields_from_settings(settings: Mapping[str, str]) -> dict[str, int | bo
     if settings.get("cluster-allow-replica-migration") == "no":
         copies_kept = NODE_COUNT_MAX
     return {
-        # Omit the default value, which a bus started without this field also uses.
+        # Omit the default value. A bus that is started without this field uses the same default.
         **({"copies_kept": copies_kept} if copies_kept != 1 else {}),
         "node_timeout_ms": int(settings.get("cluster-node-timeout", NODE_TIMEOUT_MS)),
         "ack_replicas": int(settings.get("ack-replicas", 1)) if is_acknowledged else 0,

@@ -56,7 +56,7 @@ def format_counterexample(history: Sequence[Transaction], *, origin: float) -> s
 
 
 def _without_operations(history: Sequence[Transaction], start: int, stop: int) -> list[Transaction]:
-    """Remove a range of operations, and every read that one of them might have explained."""
+    """Remove a range of operations, and every read whose result a removed operation might have explained."""
     removed = {item for each in history[start:stop] for item in each.writes}
     remaining = []
     for each in (*history[:start], *history[stop:]):

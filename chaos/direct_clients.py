@@ -25,7 +25,9 @@ from pycluster.chaos.topology import Endpoint, PortKind
 NOT_EXECUTED_ERROR_CODES = frozenset(
     ("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "EXECABORT")
 )
-"""Errors after which clients may safely retry. A write that takes effect despite one is a violation."""
+"""Errors after which clients may safely retry. A write that takes effect despite such an error is a
+violation.
+"""
 SWAP_SCRIPT = """
 local before = redis.call('MGET', unpack(KEYS))
 for index, value in ipairs(ARGV) do redis.call('SET', KEYS[index], value) end

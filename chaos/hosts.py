@@ -67,7 +67,7 @@ class Host:
         return self._persistent_state().host_id
 
     def start(self, *options: str) -> None:
-        """Start this host and wait until it serves. The host exits when this process does.
+        """Start this host and wait until it serves. The host exits when this process exits.
 
         Raises:
             StartError: The host failed to start. The message gives the reason.

@@ -91,8 +91,8 @@ def check(
 def _resolve_indeterminate(history: Sequence[Transaction]) -> list[Transaction]:
     """Drop or bound indeterminate operations, which the search would otherwise try at every position.
 
-    An operation whose writes were never observed can be assumed not to have happened. The only possible
-    source of an observed value must have happened before the observer ended.
+    An operation whose writes were never observed can be assumed not to have happened. If only one operation
+    can have written an observed value, that operation must have happened before the observer ended.
     """
     writers: dict[Item, list[int]] = defaultdict(list)
     for index, each in enumerate(history):
@@ -118,8 +118,8 @@ def _resolve_indeterminate(history: Sequence[Transaction]) -> list[Transaction]:
 
 
 def _unique_items(history: Sequence[Transaction]) -> set[Item]:
-    """Return the items that exactly one operation writes, except None values, which are also the initial
-    state.
+    """Return the items that exactly one operation writes, except for None values, because None is also the
+    initial state.
     """
     once: set[Item] = set()
     repeated: set[Item] = set()
@@ -130,8 +130,9 @@ def _unique_items(history: Sequence[Transaction]) -> set[Item]:
 
 
 _State = tuple[int, tuple[int, ...], tuple[str | None, ...]]
-"""``(frontier, ahead, values)``. With operations ranked by their end, all below ``frontier`` are linearized,
-and so are those in ``ahead``. The size of a state thus depends on concurrency, not on the history's length.
+"""``(frontier, ahead, values)``. Operations are ranked by their end time. All operations below ``frontier``
+are linearized, and so are the operations in ``ahead``. The size of a state thus depends on concurrency, not
+on the history's length.
 """
 
 
@@ -169,7 +170,9 @@ class _Search:
                 yield self._apply(state, rank)
 
     def _concurrent_with(self, frontier: int) -> list[int]:
-        """Return the ranks from ``frontier`` upward that began before the operation at ``frontier`` ended."""
+        """Return the ranks, from ``frontier`` upward, of the operations that began before the operation at
+        ``frontier`` ended.
+        """
         while (rank := len(self._concurrent)) <= frontier:
             ranks = self._concurrent[-1][1:] if rank else []
             end = self._operations[rank].end

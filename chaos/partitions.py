@@ -1,5 +1,5 @@
-"""Network partitions between hosts that leave clients connected, combined with probes and planned
-operations.
+"""Network partitions between hosts, combined with probes and planned operations. Clients stay connected
+during these partitions.
 """
 
 import itertools
@@ -127,7 +127,9 @@ def planned_steps_during_partitions(context: PartitionContext) -> None:
 
 
 def dirty_read(context: PartitionContext, *, plain: bool | None = None, command: str = "") -> None:
-    """Read a write that cannot be replicated, before the primary's lease expires and after the failover."""
+    """Try to read a value whose write cannot be replicated. Read before the primary's lease expires, and
+    again after the failover.
+    """
     topology, workload = context.topology, context.workload
     shard = context.choose_shard(plain=plain)
     command = command or context.rng.choice(("SET", "MULTI", "EVAL"))
@@ -154,12 +156,14 @@ def dirty_read(context: PartitionContext, *, plain: bool | None = None, command:
 
 
 def dirty_read_at_plain_port(context: PartitionContext) -> None:
-    """Read an unacknowledged SET at a plain port and at a memcached port."""
+    """Try to read the value of an unacknowledged SET at a plain port and at a memcached port."""
     dirty_read(context, plain=True, command="SET")
 
 
 def dirty_read_after_transaction(context: PartitionContext) -> None:
-    """Read the unacknowledged writes of a MULTI block, and then of a script, at a cluster port."""
+    """At a cluster port, try to read the values written by an unacknowledged MULTI block, and then by an
+    unacknowledged script.
+    """
     for command in ("MULTI", "EVAL"):
         context.timeline.wait_until_healthy()
         dirty_read(context, plain=False, command=command)

@@ -1,4 +1,6 @@
-"""Helpers for losing the host of a plain port's primary, as seen by clients that know only one address."""
+"""Helpers for the scenario in which the host of a plain port's primary is lost. The clients know only one
+address.
+"""
 
 import time
 

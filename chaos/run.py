@@ -118,7 +118,7 @@ def run_with_workload(
     workload = Workload(
         connect,
         clients=plan.clients,
-        # If writes can be lost, give each its own key, so that an overwrite cannot hide a loss.
+        # If writes can be lost, give each write its own key, so that an overwrite cannot hide a loss.
         keys=plan.keys if plan.acknowledged else 0,
         pause_s=0.002,
         seed=plan.seed,

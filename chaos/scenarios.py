@@ -100,8 +100,8 @@ class ScenarioContext:
 
 
 def large_node_killed(context: ScenarioContext) -> None:
-    """Kill a primary that holds 4 GB. Failover must not wait the second the kernel needs to free that
-    memory.
+    """Kill a primary that holds 4 GB. The kernel needs a second to free that memory, and failover must not
+    wait for that.
     """
     victim = context.primaries()[0]
     node_count = 1 + context.config.replicas
@@ -224,8 +224,8 @@ def keys_in_slot_ranges(ranges: Iterable[tuple[int, int]], name: str = "chaos-pr
 
 
 def write(cluster: Cluster[str], key: str, begin: float) -> None:
-    """Retry a write until it is acknowledged. Raises `UnexpectedBehaviorError` ``RECOVERY_TIMEOUT_S`` after
-    ``begin``.
+    """Retry a write until it is acknowledged. Raises `UnexpectedBehaviorError` once ``RECOVERY_TIMEOUT_S``
+    has elapsed since ``begin``.
     """
     while True:
         try:

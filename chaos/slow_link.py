@@ -85,7 +85,7 @@ class SlowLink:
 def _open_packet_socket(interface: str) -> socket.socket:
     """Open a promiscuous packet socket on an interface.
 
-    Each frame is preceded by a virtio-net header that marks checksums still to be computed.
+    Each frame is preceded by a virtio-net header that marks the checksums that must still be computed.
     """
     end = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     end.setblocking(False)

@@ -33,8 +33,8 @@ SLOWDOWN_DURATION_S_MAX = 5.0
 SEND_WAIT_S = 0.01
 """Time allowed for a reader thread to send its request."""
 NEW_PRIMARY_TIMEOUT_S = 0.25
-"""Shorter than any node timeout, because the new primary's write may wait for the paused node as its
-replica.
+"""Shorter than any node timeout, because the new primary's write may wait for the paused node, which is now
+its replica.
 """
 
 
@@ -137,7 +137,7 @@ def _read_after_step(
     step: Callable[[], StepResult],
 ) -> None:
     """Run the primary in short bursts until a new primary acknowledges a write, then read from the old
-    one.
+    primary.
     """
     topology, workload = context.topology, context.workload
     process = topology.process(shard.primary_id)

@@ -24,7 +24,9 @@ class PortKind(enum.StrEnum):
 
 @attrs.frozen
 class Endpoint:
-    """A port on one host. ``plain_port`` and ``database`` identify its keyspace; 0 is the sharded one."""
+    """A port on one host. ``plain_port`` and ``database`` identify its keyspace; 0 means the sharded
+    keyspace.
+    """
 
     kind: PortKind
     target: Target

@@ -115,7 +115,7 @@ def _check_all(groups: Mapping[str, Sequence[Transaction]]) -> dict[str, Result]
 
 
 def _lost_writes(operations: Sequence[Operation], last: str | None) -> list[Operation]:
-    """Return the acknowledged writes that began after the write of the final value had ended."""
+    """Return the acknowledged writes that began after the end of the write that stored the final value."""
     writes = [each for each in operations if each.is_write]
     surviving = next((each for each in writes if each.value == last), None)
     return [
@@ -128,7 +128,7 @@ def _lost_writes(operations: Sequence[Operation], last: str | None) -> list[Oper
 def _is_loss_explained_by_fault(
     operations: Sequence[Operation], last: str | None, faults: Sequence[float]
 ) -> bool:
-    """Return whether each lost write was acknowledged shortly before a fault, or sent shortly after it
+    """Return whether each lost write was acknowledged shortly before a fault, or sent shortly after the fault
     began.
     """
     return all(

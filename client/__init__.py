@@ -75,8 +75,8 @@ _MODULE_BY_NAME: Final = {
 }
 """The submodule that defines each exported name; names not listed here come from ``errors``.
 
-Submodules are imported on first use. A blocking program does not need the async client, and importing it
-takes longer than many CLI commands take to run.
+Submodules are imported on first use. A blocking program does not need the async client, whose import takes
+longer than many CLI commands take to run.
 """
 
 

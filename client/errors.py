@@ -146,7 +146,9 @@ class NoReplicasError(ResponseError):
 
 
 class NoAckError(ResponseError):
-    """In acknowledged mode, replicas did not acknowledge a write that the command made or would expose."""
+    """In acknowledged mode, replicas did not acknowledge a write. The command either made that write or would
+    expose it.
+    """
 
     @property
     def maybe_executed(self) -> bool:
@@ -281,7 +283,7 @@ class NoNodeReachableError(ClusterError):
     """
 
     def __init__(self, causes: Sequence[tuple[Address, Exception]]) -> None:
-        # A NodeError already includes the address; prefix it to other errors.
+        # A NodeError already includes the address; prefix the address to other errors.
         messages = [
             str(exc) if isinstance(exc, NodeError) else f"{address}: {exc}" for address, exc in causes
         ]

@@ -84,7 +84,7 @@ class ClientOptions:
             retries.
         connect_timeout_s: The timeout for opening one connection, including its handshake.
         pool_size_max: The maximum number of connections per node. If all are in use, callers wait for a free
-            one until their timeout expires.
+            connection until their timeout expires.
         retries_max: The maximum number of retries when a node is unreachable or loading, or the cluster is
             down.
         retry_lost_writes: Also retry non-idempotent writes (INCR, LPUSH, ...) whose reply was lost. Reads and

@@ -49,8 +49,8 @@ class UnixSockets:
         return None
 
     def handle_discovery_reply(self, address: Address, reply: Any, own_address: str) -> None:
-        """Process a node's reply to :data:`DISCOVERY_COMMAND`: record its socket, or verify it if already
-        connected to it.
+        """Process a node's reply to :data:`DISCOVERY_COMMAND`: record the node's socket, or verify the socket
+        if the client is already connected to it.
 
         The socket is recorded only if the node sees the client at ``own_address``, so that an intermediary
         such as a proxy is never bypassed.
@@ -94,8 +94,8 @@ def _peer_uid(sock: socket.socket) -> str:
 
 
 def _parse_reply(reply: Any) -> tuple[_SocketInfo | None, str]:
-    """Parse a reply to the advertised socket and the client's address. The socket is None for any other
-    reply.
+    """Extract the advertised socket and the client's address from a discovery reply. The socket is None for
+    any other reply.
     """
     elements = reply if isinstance(reply, list) else []
     match [os.fsdecode(element) if isinstance(element, bytes) else str(element) for element in elements]:

@@ -73,9 +73,9 @@ class CoordinatorDuties:
             self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
             self._send_heartbeats(cluster_map.hosts_by_id, cluster_map)
         elif now_ms >= self._next_heartbeat_ms:
-            # Heartbeats go only to voters and unresponsive hosts. The others confirm the coordinator's ballot
-            # in their lease requests. A host that sends none may have moved on to a higher ballot, and
-            # replies with a nack.
+            # Heartbeats go only to voters and unresponsive hosts. The other hosts confirm the coordinator's
+            # ballot in their lease requests. A host that sends no lease requests may have moved on to a
+            # higher ballot, and replies with a nack.
             self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
             unresponsive = self._voter_selector.unresponsive_hosts(cluster_map, now_ms=now_ms)
             self._send_heartbeats(

@@ -97,7 +97,7 @@ class Host:
         self._replication = ReplicationHealth(rules.ack_replicas)
         self._expected_wake_ms: int | None = None
         self._is_start_persisted = False
-        """Whether this start has been persisted. Until it has, the next start would reuse its sequence
+        """Whether this start has been persisted. Until then, the next start would reuse this start's sequence
         numbers.
         """
 
@@ -147,8 +147,8 @@ class Host:
 
     @property
     def shard_wait_reasons(self) -> dict[ShardId, str]:
-        """The shards that cannot accept writes, with what each awaits. Empty unless this host is the
-        coordinator.
+        """The shards that cannot accept writes, each with what it is waiting for. Empty unless this host is
+        the coordinator.
         """
         return {} if self._duties.controller is None else self._duties.controller.shard_wait_reasons()
 
@@ -164,7 +164,8 @@ class Host:
             host_id=self.host_id,
             incarnation=self._incarnation,
             acceptor_state=self._consensus.acceptor.state,
-            # Compare the complete maps: one that was accepted but never committed may have the same version.
+            # Compare the complete maps: a map that was accepted but never committed may have the same
+            # version.
             cluster_map=None if accepted == self.cluster_map else self.cluster_map,
         )
 
@@ -260,8 +261,8 @@ class Host:
         if self._replication.needs_check(self.nodes, self.cluster_map):
             self._replication.check(self.nodes, self.cluster_map, self.node_states, now_ms=now_ms)
         if self._has_peers:
-            # Lease requests also serve as the host's heartbeat to the voters. A sole voter therefore sends
-            # one to itself, although it needs no lease.
+            # Lease requests also serve as the host's heartbeat to the voters. A sole voter therefore sends a
+            # lease request to itself, although it needs no lease.
             self._lease_holder.handle_time(self.cluster_map, self._coordinator.ballot, now_ms=now_ms)
             peers = [host.host_id for host in self.cluster_map.hosts if host.host_id != self.host_id]
             if self._is_start_persisted:
@@ -353,9 +354,7 @@ class Host:
 
     @property
     def _latest_map(self) -> ClusterMap:
-        """The map that this host has accepted as a voter, or a later one that was committed without its
-        vote.
-        """
+        """The map that this host has accepted as a voter, or a later map committed without its vote."""
         return max(self._consensus.acceptor.state.accepted, self.cluster_map, key=lambda each: each.version)
 
     def _handle_consensus_message(self, sender: HostId, message: AgreementMessage, now_ms: int) -> None:
@@ -413,7 +412,7 @@ class Host:
         self._duties.run_duties(self.cluster_map, report, now_ms=now_ms)
 
     def _deliver_loopback(self, now_ms: int) -> None:
-        """Deliver this host's messages to itself, until they produce no further ones."""
+        """Deliver this host's messages to itself, until they produce no further messages."""
         while own := self._outbox.take_loopback(self.host_id):
             for envelope in own:
                 self._handle(self.host_id, envelope.message, now_ms)

@@ -1,7 +1,7 @@
 """Replication positions: the only measure by which replicas and data files are compared.
 
 File times, key counts and link state prove nothing. For example, an empty dataset at a later position is
-newer than a full one at an earlier position.
+newer than a full dataset at an earlier position.
 """
 
 from typing import TYPE_CHECKING
@@ -25,7 +25,7 @@ class ReplicationPosition:
     Attributes:
         version: The latest shard entry version in which this data matched the primary's. It is 0 if unknown,
             because earlier releases do not record it.
-        replication_id: The replication id that `offset` refers to. Each primary starts a new one.
+        replication_id: The replication id that `offset` refers to. Each primary starts a new replication id.
         offset: The number of bytes of the replication stream that the data includes.
     """
 
@@ -37,7 +37,8 @@ class ReplicationPosition:
         """Whether this position is ahead of `other`, so that continuing from it loses fewer writes."""
         if self.replication_id == other.replication_id:
             return self.offset > other.offset
-        # One primary's stream ends where the next one's begins, so no entry version belongs to both.
+        # One primary's stream ends where the next primary's stream begins, so no entry version belongs to
+        # both streams.
         return (self.version, self.offset) > (other.version, other.offset)
 
 
@@ -46,13 +47,13 @@ def is_up_to_date(
     primary: "Incarnation | None",
     primary_report: "IncarnationReport | None",
 ) -> bool:
-    """Whether a replica is up to date: it replicates from the current primary, which confirms that it keeps
-    up.
+    """Whether a replica is up to date: it replicates from the current primary, and that primary confirms that
+    the replica keeps up.
 
     Args:
         replica: The report on the replica's current incarnation, or None if there is none.
         primary: The shard's primary incarnation. If None, no replica is up to date.
-        primary_report: The report on the primary. If None, its host is unreachable, and a connected
+        primary_report: The report on the primary. If None, the primary's host is unreachable, and a connected
             replication link is accepted as sufficient.
     """
     if replica is None or primary is None or not replica.is_connected or replica.data is None:

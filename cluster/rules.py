@@ -12,8 +12,8 @@ class FailoverRules:
         fsync_always: Every write is fsynced before its reply, so a primary's files can be ahead of its
             replicas.
         node_timeout_ms: How long a process may be unresponsive before it is considered failed.
-        min_replicas_kept: The number of replicas that a shard must keep when it donates one to an orphaned
-            shard.
+        min_replicas_kept: The number of replicas that a shard must keep when it donates a replica to an
+            orphaned shard.
         accepts_loss: An operator has forced a failover: promote an available node even if others have more
             data.
     """

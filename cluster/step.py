@@ -73,6 +73,8 @@ class StepQueue:
         return Step(send=send, save=save, then_send=then_send, directives=directives, kill=kill)
 
     def complete_save(self) -> list[Envelope]:
-        """Mark the save as complete, and return this host's messages to itself that were waiting for it."""
+        """Mark the save as complete, and return the self-addressed messages that were waiting for the
+        save.
+        """
         loopback, self._loopback_after_save = self._loopback_after_save or [], None
         return loopback

@@ -4,7 +4,7 @@ A field may be `bool`, `int` (signed, 64 bits), `str`, `bytes`, an enum (its val
 (`[start, end]`), an attrs class (a map of its fields), `X | None`, `tuple[X, ...]` (an array) or
 `Mapping[str, X]`. A value of the wrong type, a missing field, or a value that a validator rejects raises
 :class:`MessageError`, which names the field. Unknown fields are ignored for forward compatibility: they come
-from a later release, which must work without them.
+from a later release, which must work without these fields.
 
 A field is encoded under its attribute name, unless :func:`wire_names` pins another name.
 """
@@ -226,7 +226,7 @@ def _record_codec(kind: type[attrs.AttrsInstance]) -> Codec:
 
 
 def _decode_items(plain: dict[str, Any], codecs: Mapping[str, Codec], path_format: str) -> dict[str, Any]:
-    # Format the path only on an error. Formatting one for every item used to dominate the time to decode a
+    # Format the path only on an error. Formatting a path for every item used to dominate the time to decode a
     # large view.
     values: dict[str, Any] = {}
     key = ""

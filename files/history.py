@@ -19,7 +19,9 @@ log = logging.getLogger(__name__)
 
 HISTORY_FILE_NAME = "history.jsonl"
 LEGACY_HISTORY_FILE_NAME = "history.log"
-"""The file's name in earlier releases. It was changed because log rotation tools deleted the history."""
+"""The file's name in earlier releases. The file was renamed because log rotation tools deleted the
+history.
+"""
 HISTORY_BYTES_MAX = 16 * 1024 * 1024
 """The file is rotated at this size, and one rotated file is kept."""
 

@@ -78,6 +78,6 @@ def read_page(directory: Path) -> tuple[int | None, str]:
 
 
 def remove_page(directory: Path) -> None:
-    """Remove the page, for a host whose nodes need no lease because no other host can replace them."""
+    """Remove the page, for a host whose nodes need no lease because no other host can replace these nodes."""
     with suppress(FileNotFoundError):
         (directory / PAGE_FILE_NAME).unlink()

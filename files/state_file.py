@@ -46,7 +46,7 @@ class StateFile:
         self._seq += 1
 
     def _replace(self, body: bytes, version: int) -> None:
-        """Atomically replace the file with one in this format version, whose areas are large enough for
+        """Atomically replace the file with a new file that has this format version and areas large enough for
         `body`.
         """
         area_bytes, seq = area_bytes_for(body), self._seq + 1

@@ -21,8 +21,9 @@ bytes  area
 rest   the body: the fields of :class:`PersistentState` in CBOR
 =====  =====================================================
 
-A file with cluster-wide settings has format version 3, so that releases that would drop the settings refuse
-to open it. Version 1 had a single body that stored a view; it is still read, but never written.
+A file with cluster-wide settings has format version 3, so that earlier releases refuse to open the file
+instead of dropping the settings. Version 1 had a single body that stored a view; it is still read, but never
+written.
 """
 
 import hashlib
@@ -74,9 +75,7 @@ class ParsedStateFile:
 
 
 def to_persistent_state(saved: PersistentState | LegacyState, new_id: Callable[[], str]) -> PersistentState:
-    """Return the persistent state, converting it from format version 1 if needed with a host id from
-    `new_id`.
-    """
+    """Return the persistent state. A file in format version 1 is converted, using a host id from `new_id`."""
     if isinstance(saved, PersistentState):
         return saved
     host_id = new_id()

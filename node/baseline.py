@@ -1,4 +1,4 @@
-"""Finds the settings that differ from those that the cluster assigned to a node."""
+"""Finds the settings of a node that differ from the values assigned by the cluster."""
 
 from collections.abc import Mapping
 from typing import Protocol

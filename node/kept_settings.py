@@ -54,9 +54,10 @@ def drop_kept(directory: Path, names: Iterable[str]) -> list[str]:
 
 
 def follow_password(directory: Path, password: str) -> bool:
-    """Update the default user's password in the file, if it stores users. Return whether the file changed.
+    """Update the default user's password in the file, if the file stores users. Return whether the file
+    changed.
 
-    Otherwise the next start would restore the old password, regardless of ``requirepass``. Raises
+    Without this update, the next start would restore the old password, regardless of ``requirepass``. Raises
     `ConfigFileError` or `OSError`.
     """
     path = directory / KEPT_NAME
@@ -83,7 +84,9 @@ def follow_users(directory: Path, rules: Mapping[str, str]) -> bool:
 
 
 def check(directives: Collection[Directive]) -> None:
-    """Validate the names and values of settings. Raises `ConfigFileError` if the engine would reject one."""
+    """Validate the names and values of settings. Raises `ConfigFileError` if the engine would reject any of
+    them.
+    """
     known = facts_by_name()
     for each in directives:
         if each.name not in known:

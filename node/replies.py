@@ -1,6 +1,7 @@
 """Reply types for command handlers: plain Python values, plus classes for RESP-specific types.
 
-They keep handlers independent of the engine and testable without it. ``control.py`` converts them.
+These types keep handlers independent of the engine and testable without it. ``control.py`` converts the
+replies.
 """
 
 from collections.abc import Mapping, Sequence

@@ -42,8 +42,8 @@ switchover.
 """
 
 DRAIN_TURNS_MAX = 100
-"""For how many iterations a stopping node serves requests that it has already received. Clients that keep
-sending are cut off.
+"""The number of iterations in which a stopping node still serves requests that it has already received.
+Clients that keep sending are cut off.
 """
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)

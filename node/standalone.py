@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 DEFERRED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-"""Signals that stay blocked until the node can handle them, because it may have data to save from its first
-client on.
+"""Signals that stay blocked until the node can handle them, because the node may have data to save as soon as
+it has served a client.
 """
 
 
@@ -137,7 +137,7 @@ def _lock_directory(engine: Engine, *, saves_by_default: bool) -> None:
     Raises `DirectoryLockedError` if the directory is locked and persistence was requested.
     """
     if engine.config_get("save")["save"] and not os.access(".", os.W_OK | os.X_OK, effective_ids=True):
-        # A node that is configured to save but cannot would refuse to shut down.
+        # If saving were enabled but impossible, the node would refuse to shut down.
         consequence = "saving is disabled" if saves_by_default else "saves will fail"
         log.warning("%s is not writable, so %s; set `dir` to use another directory", Path.cwd(), consequence)
         if saves_by_default:

@@ -27,7 +27,7 @@ async def serve_standalone(
     host_loop: HostLoop | None = None,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> bool:
-    """Serve until a signal or SHUTDOWN. Reports started with the port.
+    """Serve until a signal or SHUTDOWN. Passes the port to `task_status.started`.
 
     Returns whether all data that had to be saved at shutdown was saved. Raises `EngineError`.
 

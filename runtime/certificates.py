@@ -17,8 +17,8 @@ import attrs
 
 EXPIRY_WARNING_S = 14 * 86_400
 EXPIRY_WARNING_FRACTION = 0.2
-"""A certificate expires soon in its last two weeks, or in the last fifth of its lifetime if that is
-shorter.
+"""A certificate counts as expiring soon in its last two weeks, or in the last fifth of its lifetime if that
+is shorter.
 """
 
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME, which has no name in Python.

@@ -1,7 +1,8 @@
 """Unix sockets for local clients, one for each TCP port of a cluster.
 
-The cluster directory is private, so the sockets live in a separate directory that other users can access. Its
-name is a hash of the cluster directory, which is stable and fits the length limit of socket paths.
+The cluster directory is private, so the sockets live in a separate directory that other users can access. The
+socket directory's name is a hash of the cluster directory, so the name is stable and fits the length limit of
+socket paths.
 """
 
 import errno
@@ -55,8 +56,8 @@ def listeners_match_pids(directory: Path, pids: Mapping[int, int | None]) -> boo
     """Return whether at least one socket is listening and every listener is the expected process.
 
     Args:
-        directory: The cluster directory. An earlier cluster at the same path that is still running shares the
-            socket directory.
+        directory: The cluster directory. If an earlier cluster at the same path is still running, it shares
+            the socket directory.
         pids: Each node's pid by port, or None if the node has no process.
     """
     are_own: list[bool] = []
@@ -146,7 +147,8 @@ def group_id(name: str) -> int:
 
 
 def remove_stale_sockets(directory: Path, ports: Iterable[int] | None = None) -> None:
-    """Remove stale sockets left by killed processes: those of `ports`, or all of them and their directory.
+    """Remove stale sockets left by killed processes: either the sockets of `ports`, or all sockets and their
+    directory.
 
     Sockets that have a listener are kept. Errors are ignored, because leftover files are harmless.
     """

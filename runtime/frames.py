@@ -167,7 +167,9 @@ def _reject_tag(*_args: object) -> NoReturn:
 
 
 class _RejectAllTags(Mapping[int, Any]):
-    """Maps every tag to a decoder that rejects it, so that cbor2's own (dates, regexes, ...) never run."""
+    """Maps every tag to a decoder that rejects it, so that cbor2's own decoders (dates, regexes, ...) never
+    run.
+    """
 
     def __getitem__(self, tag: int) -> Any:
         return _reject_tag

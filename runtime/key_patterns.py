@@ -15,8 +15,8 @@ def _translate(pattern: bytes) -> bytes:
     if not others:
         return first
     *middle, last = others
-    # Segments have a fixed length, so the leftmost match of each is always the best. An atomic group keeps
-    # the regex engine from trying the later ones.
+    # Segments have a fixed length, so the leftmost match of each segment is always the best. An atomic group
+    # keeps the regex engine from trying later matches.
     return first + b"".join(b"(?>.*?%b)" % segment for segment in middle if segment) + b".*" + last
 
 

@@ -6,7 +6,9 @@ from pycluster.runtime import clock
 
 
 class LimitedLog:
-    """Logs at most one warning per ``interval_ms``, with the number of warnings suppressed since the last."""
+    """Logs at most one warning per ``interval_ms``, with the number of warnings suppressed since the last
+    logged warning.
+    """
 
     def __init__(self, log: logging.Logger, *, interval_ms: int = 5_000) -> None:
         self._log = log

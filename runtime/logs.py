@@ -146,7 +146,9 @@ _FORMATTERS: dict[LogFormat, Callable[[str, int | None], logging.Formatter]] = {
 
 
 def _format_escaped_entry(line: str, traceback: str) -> str:
-    """Escape a log line and append its traceback, so that no text in either can pass for another entry."""
+    """Escape a log line and append its traceback, so that neither can contain text that looks like a separate
+    log entry.
+    """
     return f"{escape_line(line)}\n{indent_traceback(traceback)}" if traceback else escape_line(line)
 
 

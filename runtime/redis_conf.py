@@ -144,8 +144,8 @@ def rewrite(
     removed: Collection[str] = (),
     names: Mapping[str, str] = MappingProxyType({}),
 ) -> bytes:
-    """Return the file contents with `settings` applied. Each replaces its first line, or is appended if it
-    has none.
+    """Return the file contents with `settings` applied. Each setting replaces its first line in the file, or
+    is appended if the file has no line for it.
 
     Comments and unrelated lines are preserved. Lines for the settings in ``removed`` are deleted. ``names``
     maps older aliases to current setting names. Raises ConfigFileError.

@@ -50,7 +50,9 @@ def pop_secrets_from_env() -> dict[str, str]:
 
 
 def move_secrets_to_env(settings: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
-    """Return a child process's environment, containing the secret settings, and the non-secret settings."""
+    """Return two values: a child process's environment, which contains the secret settings, and the
+    non-secret settings.
+    """
     environment = {name: value for name, value in os.environ.items() if name not in SECRET_ENV_VARS}
     secret = {variable: settings[name] for variable, name in SECRET_ENV_VARS.items() if name in settings}
     return environment | secret, {
@@ -113,7 +115,7 @@ def _warn(message: str) -> None:
 
 
 def client_password(path: str | Path | None) -> str | None:
-    """Return the password for a URL that has none: from `path` if given, otherwise from REDISCLI_AUTH.
+    """Return the password for a URL without a password: from `path` if given, otherwise from REDISCLI_AUTH.
 
     Raises:
         SecretFileError: the file contains no valid password.

@@ -1,7 +1,7 @@
 """Passes listening sockets between processes (SCM_RIGHTS), so that they outlive any one process.
 
-A process that holds the sockets offers them on a Unix socket, from which newer processes fetch them. No
-metadata is sent: the receiver can query each socket for its port.
+A process that holds the sockets offers them on a Unix socket. Newer processes fetch the listening sockets
+from there. No metadata is sent: the receiver can query each socket for its port.
 """
 
 import contextlib

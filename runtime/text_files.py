@@ -29,7 +29,8 @@ def decode_text(data: bytes) -> str:
         text = data.decode(encoding) if encoding else data.decode("utf-8", "surrogateescape")
     except UnicodeDecodeError:
         text = None
-    # A line appended by `echo >>` ends with a single-byte LF, which may pair up to a valid character.
+    # A line appended by `echo >>` ends with a single-byte LF, which may combine with an adjacent byte into a
+    # valid character.
     if text is None or (encoding and data.endswith(b"\n") and not text.endswith("\n")):
         raise TextEncodingError(
             f"the file begins as {encoding.upper()} but is truncated or mixes encodings; save it as UTF-8"

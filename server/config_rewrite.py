@@ -79,7 +79,7 @@ def _with_size_unit(name: str, value: str) -> str:
     for unit, size in UNITS.items():
         if value.isdecimal() and int(value) and int(value) % size == 0:
             shorter = f"{int(value) // size}{unit}"
-            # Only size settings accept a unit, so only they parse back to the same value.
+            # Only size settings accept a unit, so only sizes parse back to the same value.
             with contextlib.suppress(ValueError):
                 return shorter if read_setting(name, shorter) == value else value
     return value

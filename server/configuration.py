@@ -228,8 +228,8 @@ _DIRECTIVE_HANDLERS: dict[str, Callable[[Configuration, Directive], None]] = {
     "slaveof": Configuration._set_primary,
     "user": Configuration._add_user,
 } | dict.fromkeys(_REDIS_ONLY_SETTINGS, Configuration._ignore_with_warning)
-"""Handlers for directives that are not engine settings. Those passed to `_ignore` are obsolete, and Redis
-ignores them too.
+"""Handlers for directives that are not engine settings. The directives passed to `_ignore` are obsolete, and
+Redis ignores them too.
 """
 
 

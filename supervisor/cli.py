@@ -139,8 +139,8 @@ class LazyGroup(click.Group):
 
 
 def _help_stub(name: str) -> click.Command:
-    """Return a stub command with the help text parsed from its source, as importing all commands takes a
-    second.
+    """Return a stub command whose help text is parsed from the real command's source, because importing all
+    commands takes a second.
     """
     module, attribute = COMMANDS[name]
     found = importlib.util.find_spec(module)

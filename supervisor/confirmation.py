@@ -49,5 +49,5 @@ def _is_interactive() -> bool:
         # A background job that reads from its terminal is stopped by SIGTTIN.
         return os.tcgetpgrp(0) == os.getpgrp()
     except OSError:
-        # Job control applies only to the controlling terminal, and this is another one.
+        # Job control applies only to the controlling terminal, and this is a different terminal.
         return True

@@ -1,7 +1,7 @@
 """Pytest fixtures that provide a server or a cluster. Pytest loads them wherever pycluster is installed.
 
-Each starts once per session, on first use. The ini options `pycluster_nodes` and `pycluster_replicas` size
-the cluster, and `pycluster_settings` configures the server.
+Each fixture starts once per session, on first use. The ini options `pycluster_nodes` and `pycluster_replicas`
+size the cluster, and `pycluster_settings` configures the server.
 """
 
 from collections.abc import Iterator

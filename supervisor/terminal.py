@@ -14,7 +14,8 @@ from pycluster.runtime.escaping import escape_text, unwrap_stream
 class Terminal(Console):
     """A console that prints strings literally: it parses no markup and escapes control characters.
 
-    Use it instead of ``Console``, whose own colours the command line's standard streams would escape.
+    Use it instead of ``Console``: the command line's standard streams would escape the colour codes that a
+    plain ``Console`` writes.
     """
 
     def __init__(self, *, stderr: bool = False, width: int | None = None, soft_wrap: bool = False) -> None:

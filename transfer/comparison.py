@@ -22,15 +22,15 @@ VALUE_BATCH_SIZE = 200
 CONCURRENT_BATCHES = 4
 """The number of batches compared concurrently, so that one can be read while others wait for the target."""
 FULL_COMPARE_KEYS_MAX = 100_000
-"""Above this key count, only a sample of the values and the modified values are compared."""
+"""Above this key count, only the modified values and a sample of all values are compared."""
 SAMPLE_KEYS = 1_000
 CONVERGED_CHANGES_MAX = 200
 """This many modified keys can be left for the write pause. Comparing them takes tens of milliseconds."""
 PENDING_CHANGES_MAX = 300_000
 """The maximum number of modified keys awaiting comparison, which bounds the memory used for key names."""
 PAUSE_COMPARE_KEYS_MAX = 500
-"""The maximum number of modified keys to compare during the write pause. More remain only if writes arrive
-about as fast as keys can be compared, and clients should not wait for all of them.
+"""The maximum number of modified keys to compare during the write pause. More keys remain only if writes
+arrive about as fast as keys can be compared, and clients should not wait for all of them.
 """
 CONVERGENCE_RATIO = 0.5
 """Stop once a round leaves more than this fraction of the changes: writes are keeping pace with the

@@ -56,5 +56,5 @@ async def _batches(source: AsyncCluster[bytes], keys: Sequence[bytes]) -> AsyncI
 def _copy_command(key: bytes, payload: bytes | None, ttl_ms: int) -> Command:
     if payload is None or ttl_ms == -2:
         return ("UNLINK", key)
-    # PTTL returns -1 for a key without an expiry, which RESTORE expects as 0.
+    # PTTL returns -1 for a key without an expiry, but RESTORE expects 0.
     return ("RESTORE", key, max(ttl_ms, 1) if ttl_ms >= 0 else 0, payload, "REPLACE")

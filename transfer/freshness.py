@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 TIMEOUT_MS = 10_000
 REPLICA_TIMEOUT_MS = 1_000
-"""Shorter, because replicas often report addresses that only their primary can reach."""
+"""A shorter timeout, because replicas often report addresses that only their primary can reach."""
 WAIT_TIMEOUT_MS = 3_000
 """How long to wait for a lease to be renewed or a write to be acknowledged."""
 POLL_INTERVAL_S = 0.02
@@ -172,7 +172,8 @@ class FreshnessVerifier:
 
     @contextmanager
     def _connect(self, address: Address, timeout_ms: int = TIMEOUT_MS) -> Iterator["_Node"]:
-        # One connection for all queries: behind a plain port, another one could reach a different node.
+        # One connection for all queries: behind a plain port, a second connection could reach a different
+        # node.
         deadline_ms = clock.monotonic_ms() + timeout_ms
         with closing(Connection.open(address, self._options, deadline_ms=deadline_ms)) as connection:
             yield _Node(connection, timeout_ms)

@@ -2,7 +2,7 @@
 
 A payload consists of the type, the value, the RDB version (2 bytes) and a checksum (8 bytes). Servers reject
 any version newer than their own, regardless of the type. A payload extracted from an RDB file inherits the
-file's version, which one value of a newer type raises for all keys.
+file's version. A single value of a newer type therefore raises the version for all keys.
 
 Source: ``rdb.h`` and ``crc64.c`` of Redis.
 """

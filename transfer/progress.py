@@ -130,7 +130,7 @@ def format_progress(state: ProgressState, bytes_per_s: float) -> str:
 
 
 def _format_rate(bytes_per_s: float) -> str:
-    """Format a rate in MB/s or kB/s. Compressed small values can make it too low to show in MB/s."""
+    """Format a rate in MB/s or kB/s. Compressed small values can make the rate too low to show in MB/s."""
     return f"{bytes_per_s / 1e6:.1f} MB/s" if bytes_per_s >= 1e6 else f"{bytes_per_s / 1e3:.0f} kB/s"
 
 

@@ -29,7 +29,9 @@ from pycluster.transfer.translation.stream import StreamCommand
 from pycluster.transfer.translation.translate import Translator
 
 LOW_LAG_BYTES_MAX = 256 * 1024
-"""Comparison starts once no source is further ahead than this, which takes a few milliseconds to apply."""
+"""Comparison starts once no source is further ahead than this. Applying that much data takes a few
+milliseconds.
+"""
 POLL_INTERVAL_S = 0.25
 CATCH_UP_PAUSE_FRACTION = 0.5
 """The fraction of the write pause in which the target must catch up. The rest is for verification."""
@@ -156,7 +158,9 @@ class Import:
                 return
 
     def _stream_gap_count(self, lag: LagTracker) -> int:
-        """Return how many times the source may have deleted keys without the stream naming them."""
+        """Return how many times the source may have deleted keys without naming the keys in the replication
+        stream.
+        """
         return lag.resync_count + self._changes.slot_flushes
 
     async def _wait_for_low_lag(self, lag: LagTracker) -> None:

@@ -65,8 +65,8 @@ class Source:
         snapshot_applied: Whether the entire snapshot has been applied to the target.
         keys, snapshot_bytes, commands: The snapshot keys, snapshot bytes and stream commands applied so far.
         changes: The stream commands applied, excluding heartbeats.
-        resyncs: The number of full resyncs. After one, the target may still have keys that the source
-            deleted.
+        resyncs: The number of full resyncs. After a full resync, the target may still have keys that the
+            source deleted.
         report: Reports a lost link or skipped module data.
         progressed: An event that is set and replaced whenever the progress changes.
     """
@@ -182,8 +182,8 @@ class Source:
             self.stream.resume()
             return self.stream
         if self.stream is not None:
-            # Batches from the old link may still be queued. The resync count distinguishes them from the new
-            # snapshot.
+            # Batches from the old link may still be queued. The resync count distinguishes those batches from
+            # the new snapshot.
             self.resyncs += 1
             self.applied_offset, self.snapshot_applied, self.keys = -1, False, 0
             self._notify_progress()

@@ -8,7 +8,7 @@ import attrs
 from pycluster.client import AsyncCluster, ResponseError
 
 ELEMENTS_MAX = 100
-"""The approximate number of elements compared per collection, which bounds the cost of large ones."""
+"""The approximate number of elements compared per collection, which bounds the cost of large collections."""
 STRING_BYTES_MAX = 64 * 1024
 EXPIRY_SLACK_MS = 5_000
 """A key that expires within this time may already be gone on one side because of clock skew."""
@@ -70,7 +70,7 @@ class _Sampler:
     """The commands that sample values of one type.
 
     Unordered collections are scanned on the first side. If the scan returns all elements, the other side is
-    read in full and lengths are not compared, because they would include expired fields. Otherwise the
+    read in full and lengths are not compared, because the lengths would include expired fields. Otherwise the
     scanned elements are looked up by name.
     """
 

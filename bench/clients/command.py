@@ -186,7 +186,9 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
 def _measure(
     benchmark: ClientBenchmark, node: tuple[str, int], *, rounds: int, quick: bool, console: Console
 ) -> results.RowResult:
-    """Run the clients alternately. In each round, the best of the other clients serves as the peer."""
+    """Run the clients alternately. In each round, our client is compared with the best of the other
+    clients.
+    """
     ours, others = (LOADS | PATTERN_LOADS | UNIX_SOCKET_LOADS | BARE_LOADS)[benchmark.name]
     others = {name: load for name, load in others.items() if _is_installed(name)}
     figure = benchmark.figures[0]

@@ -71,7 +71,7 @@ def _near_cache_hit_us(node: Node, count: int) -> float:
 
 
 def _max_loader_calls(node: Node, count: int) -> float:
-    """Return the highest number of loader calls in any of ``count`` rounds."""
+    """Return the highest number of loader calls in any one of ``count`` rounds."""
     spawn = multiprocessing.get_context("spawn")
     start, calls = spawn.Barrier(PROCESSES), spawn.SimpleQueue()
     key = f"bench-misses:{time.monotonic_ns()}"

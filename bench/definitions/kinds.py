@@ -390,7 +390,9 @@ class FullCache(Benchmark):
 
 @attrs.frozen(kw_only=True)
 class EvictionAdvice(Benchmark):
-    """Error of the hit rate that INFO advice predicts for another policy, over the second half of a trace."""
+    """Error of the hit rate that `INFO advice` predicts for another policy. Measured over the second half of
+    a trace.
+    """
 
     keys: int = 640_000
     value_size: int = 4_000

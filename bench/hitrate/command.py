@@ -101,7 +101,7 @@ def _name_matches(name: str, part: str) -> bool:
 
 
 def _installed_caches(caches: list[Cache], console: Console) -> list[Cache]:
-    """Return the caches that can run, and print the missing dependency of each one that cannot."""
+    """Return the caches that can run, and print the missing dependency of each cache that cannot run."""
     for cache in caches:
         if missing := cache.missing_dependency():
             console.print(f"skipping {cache.name}, which requires {missing}")

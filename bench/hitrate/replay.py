@@ -40,7 +40,7 @@ _SCRIPT_SHA = hashlib.sha1(_GET_OR_SET_SCRIPT.encode()).hexdigest()
 
 @attrs.frozen
 class ServerCache:
-    """A real server with an eviction policy, limited to the memory pycluster needs for a number of
+    """A real server with an eviction policy, limited to the memory that pycluster needs for a given number of
     entries.
     """
 
@@ -99,7 +99,7 @@ def reset_server(connection: Connection) -> None:
 
 
 def measure_capacity(connection: Connection, port: int, trace: Trace, entries: int) -> int:
-    """Store the first ``entries`` distinct keys of ``trace`` and return their bytes. The keys remain
+    """Store the first ``entries`` distinct keys of ``trace`` and return their size in bytes. The keys remain
     stored.
     """
     before = _used_bytes(port)
@@ -113,7 +113,8 @@ def set_memory_limit(connection: Connection, port: int, capacity_bytes: int, pol
     ``capacity_bytes``.
     """
     limit_bytes = str(_used_bytes(port) + capacity_bytes)
-    # Disable the slow log: on a busy machine it fills with scripts and would use a fifth of a small cache.
+    # Disable the slow log: on a busy machine it would fill with script calls and use a fifth of a small
+    # cache.
     settings = ("maxmemory", limit_bytes, "maxmemory-policy", policy, "slowlog-log-slower-than", "-1")
     connection.run([("CONFIG", "SET", *settings)])
 

@@ -49,7 +49,8 @@ def _time_backup_command(server: Server, folder: Path, core: int | None) -> tupl
     argv = [*pycluster_command(), "backup", str(folder), "--from", f"redis://127.0.0.1:{server.port}"]
     results: list[tuple[float, bytes]] = []
     start_s = time.monotonic()
-    # Start it here: from the probe's thread it would inherit idle priority and never compete with the node.
+    # Start the backup command here. If started from the probe's thread, it would inherit idle priority and
+    # never compete with the node.
     with pinned_to_core(core):
         process = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 

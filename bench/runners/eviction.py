@@ -14,13 +14,13 @@ PIPELINE = 16
 PASSES_PER_ROUND = 10
 """The two caches alternate this many times, because the machine's speed varies from second to second."""
 PEER_POLICY = "allkeys-lru"
-"""Peers run this policy as the baseline for each of the policies measured."""
+"""Peers run this policy, which is the baseline for every measured policy."""
 
 
 def measure_full_cache(
     benchmark: FullCache, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
-    """Compare writes of new keys to an empty cache and to one that has been filled twice over."""
+    """Compare writes of new keys to an empty cache and to a cache that has been filled twice over."""
     policy = benchmark.policy if kind.name == "pycluster" else PEER_POLICY
     limit_bytes = benchmark.maxmemory_bytes_quick if quick else benchmark.maxmemory_bytes
     # Few enough keys to fit without eviction, whatever the server's per-key overhead.

@@ -13,7 +13,7 @@ from pycluster.runtime import clock
 
 KEYS_PER_BATCH = 1_000
 FILL_KEYS_PER_S = 40_000
-"""Minimum assumed fill rate. The first keys expire once a fill at this rate would be complete."""
+"""Minimum assumed fill rate. The first keys expire at the time when a fill at this rate would finish."""
 EXPIRY_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.05
 EXPIRED_EVENT_CHANNEL = "__keyevent@0__:expired"

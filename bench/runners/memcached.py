@@ -115,7 +115,7 @@ def measure_memcached_hit_rate(
 def _running_server(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[_MemcachedServer]:
     """Run a cache server with ``memory_mb`` of memory. Raises `BenchError` on failure."""
     if kind.name == "pycluster":
-        # Use a range separate from the one in which the node's RESP port is chosen.
+        # Use a different port range than for the node's RESP port.
         port = find_free_ports(1, start=20_000, end=24_000)
         limits = ("--maxmemory", f"{memory_mb}mb", "--maxmemory-policy", "allkeys-s3fifo")
         with running_server(kind, core=core, options=("--memcached-port", str(port), *limits)) as node:

@@ -22,7 +22,7 @@ VALUE_BYTES = 100
 def measure_replica_cost(
     benchmark: ReplicaCost, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
 ) -> dict[str, float]:
-    """Compare a primary that has a replica with one that does not.
+    """Compare a primary that has a replica with a primary that has no replica.
 
     Two primaries are needed because a primary keeps writing its backlog after its replica disconnects.
 

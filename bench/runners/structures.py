@@ -24,8 +24,8 @@ COMMANDS_PER_BATCH = 20
 SCORE_BYTES = 8
 LAZY_FREE_WAIT_S = 5.0
 STARTUP_WAIT_S = 0.5
-"""A node serves requests while it is still importing modules. Wait, so that this is not measured as a
-stall.
+"""A node serves requests while it is still importing modules. Wait, so that the import time is not measured
+as a stall.
 """
 BASELINE_MEMBER_COUNT = 1_000
 

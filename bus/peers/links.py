@@ -33,8 +33,8 @@ RECONNECT_DELAY_MIN_MS = 20
 RECONNECT_DELAY_MAX_MS = 500
 
 BROADCAST_MESSAGES = Accept | AcceptDelta | CommittedDelta | CommittedMap
-"""Messages broadcast unchanged to several hosts. Their encoding is cached because a large cluster map takes
-milliseconds to encode.
+"""Messages that are broadcast unchanged to several hosts. Their encoding is cached because a large cluster
+map takes milliseconds to encode.
 """
 
 Address = tuple[str, int]

@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 PENDING_HANDSHAKES_MAX = 128
 """Maximum number of unauthenticated connections. Beyond it, a new connection evicts the oldest."""
 LIVENESS_WINDOW_MS = 1_000
-"""A bus that sent a message within this time is considered alive, so another bus with its host id is a
+"""A bus that sent a message within this time is considered alive, so another bus with the same host id is a
 duplicate.
 """
 

@@ -187,7 +187,7 @@ class PubSubBridge:
                 jitter = 0.5 + self._rng.random() / 2
                 await trio.sleep(RECONNECT_DELAY_MIN_S * jitter)
                 # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
-                # once this host has received them.
+                # once this host has received those subscriptions.
                 with trio.move_on_after((delay_s - RECONNECT_DELAY_MIN_S) * jitter):
                     await reconnected.wait()
                 delay_s = min(2 * delay_s, RECONNECT_DELAY_MAX_S)

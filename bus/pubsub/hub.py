@@ -54,8 +54,8 @@ class FrameSender(Protocol):
 
 
 class PubSubHub:
-    """Connects nodes and hosts to a shared :class:`SubscriptionTable` and tracks which subscriptions each has
-    acknowledged.
+    """Connects nodes and hosts to a shared :class:`SubscriptionTable` and tracks which subscriptions each
+    node or host has acknowledged.
 
     Args:
         members: This host's nodes. A subscription is fully propagated once all live nodes have acknowledged
@@ -150,8 +150,8 @@ class PubSubHub:
         welcomed: trio.Event,
         kind: PeerKind = PeerKind.LOCAL_NODE,
     ) -> None:
-        """Send a node the other nodes' subscriptions, until cancelled. A remote host gets only those of local
-        nodes.
+        """Send a node the other nodes' subscriptions, until cancelled. A remote host gets only the
+        subscriptions of local nodes.
 
         Raises:
             trio.BrokenResourceError: the connection is lost.

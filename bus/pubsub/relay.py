@@ -85,8 +85,8 @@ class PubSubRelay:
         try:
             async with await trio.open_unix_socket(path) as stream, trio.open_nursery() as tasks:
                 tasks.start_soon(_send_all, stream, encode_hello(self._sender), queue, tasks.cancel_scope)
-                # The node never sends on this link, so the read returns when it exits. This detects the exit
-                # before its next incarnation starts.
+                # The node never sends on this link, so the read returns when the node exits. This detects the
+                # exit before the node's next incarnation starts.
                 await stream.receive_some(1)
                 tasks.cancel_scope.cancel()
         except* (OSError, trio.BrokenResourceError) as group:

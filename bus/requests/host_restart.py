@@ -1,7 +1,8 @@
 """Restarts this host's processes at the request of another host.
 
 The restart runs in a separate process, because it also restarts the bus. That process runs the currently
-installed version. It reports its progress to this bus and the next one through ``restart.json``.
+installed version. It reports its progress to both the current bus and the restarted bus through
+``restart.json``.
 """
 
 import json

@@ -113,7 +113,7 @@ class NodeLinks:
             )
 
     def send_directive(self, directive: NodeDirective | ExportDirective) -> None:
-        """Queue a directive for its target incarnation, if that is connected."""
+        """Queue a directive for its target incarnation, if that incarnation is connected."""
         link = self._links.get(directive.incarnation.node_id)
         if link is not None and link.incarnation == directive.incarnation:
             link.directives[type(directive)] = directive
@@ -195,7 +195,9 @@ class NodeLinks:
     async def _send_views(
         self, frames: FrameStream, link: NodeLink, since_version: int, welcomed: trio.Event
     ) -> None:
-        """Send in full the first published view of ``since_version`` or later, then send only deltas."""
+        """Send one full view, then only deltas. The full view is the first published view of
+        ``since_version`` or later.
+        """
         sent: ClusterView | None = None
         sent_settings: ClusterSettings | None = None
         while True:

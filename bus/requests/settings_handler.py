@@ -1,4 +1,6 @@
-"""Cluster-wide settings on the bus: streams them to the supervisor and has it validate changes."""
+"""Cluster-wide settings on the bus: streams them to the supervisor, and asks the supervisor to validate
+changes.
+"""
 
 from contextlib import suppress
 from functools import partial

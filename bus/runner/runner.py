@@ -247,7 +247,8 @@ class HostRunner:
         try:
             first_write_ms = await self._first_write_ms(change)
         finally:
-            # Record it even if the bus exits meanwhile: adding a plain port restarts the bus immediately.
+            # Record the change even if the bus exits meanwhile: adding a plain port restarts the bus
+            # immediately.
             self._history.append(
                 failover_record(
                     change,

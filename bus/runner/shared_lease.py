@@ -10,8 +10,8 @@ from pycluster.files.lease_page import LeasePage
 SHORT_ID_DIGITS = 8
 """The number of host id digits to display."""
 REGAINED_LEASE_DELAY_MS = 100
-"""How long a lease regained after expiry is withheld, so that nodes first learn of changes committed without
-this host.
+"""How long to withhold a lease that was regained after expiry. The delay lets nodes first learn of changes
+that were committed without this host.
 """
 
 
@@ -22,7 +22,9 @@ class SharedLease:
         self._page = page
         self._until_ms: int | None = 0
         self._regained_ms: int | None = None
-        """When the regained lease that is still withheld from the nodes was first seen."""
+        """The time at which a regained lease was first seen. Applies while that lease is withheld from the
+        nodes.
+        """
         self._deposed = DeposedPrimaries()
         self._message_inputs: tuple[ClusterMap, bool] | None = None
 

@@ -18,8 +18,8 @@ Timestamp: TypeAlias = int | datetime.datetime
 """A point in time. An integer is a Unix timestamp in the command's unit (seconds or milliseconds)."""
 
 ExpireCondition = Literal["NX", "XX", "GT", "LT"]
-"""Set the expiry only if the key has none (NX), has one (XX), or the new one is later (GT) or earlier
-(LT).
+"""Set the expiry only if the key has no expiry (NX), if it has an expiry (XX), or if the new expiry is later
+(GT) or earlier (LT).
 """
 
 CommandArgs: TypeAlias = tuple[Argument, ...]

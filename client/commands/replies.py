@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
 PartReplies: TypeAlias = Sequence[tuple[Sequence[int], Any]]
-"""For each part of a split command, the indexes of its items and its reply."""
+"""For each part of a split command, the indexes of the part's items, and the part's reply."""
 
 Cast: TypeAlias = Callable[[Any], Any]
 """Converts a score to the caller's type: either ``float``, or a function that takes the score as text."""
@@ -281,5 +281,5 @@ def all_succeeded(node_replies: Sequence[Any]) -> bool:
 
 
 def first_reply(node_replies: Sequence[Any]) -> Any:
-    """Return the first reply to a broadcast command for which all primaries give the same reply."""
+    """Return the first reply. Used for broadcast commands to which all primaries give the same reply."""
     return node_replies[0]

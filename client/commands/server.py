@@ -1,4 +1,4 @@
-"""Server and Pub/Sub commands. Most are broadcast to all primaries or sent to an arbitrary one."""
+"""Server and Pub/Sub commands. Most are broadcast to all primaries or sent to an arbitrary primary."""
 
 from __future__ import annotations
 

@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 class AsyncConnection(Channel):
     """An established connection, used by one task at a time. Deadlines are enforced with cancel scopes.
 
-    It waits on the raw socket instead of using anyio's streams, which halves the overhead per command.
+    The connection waits on the raw socket instead of using anyio's streams, which halves the overhead per
+    command.
     """
 
     __slots__ = ()

@@ -21,7 +21,7 @@ class AsyncDedicatedConnection:
     """A dedicated connection for one task at a time, closed when its ``async with`` block exits.
 
     Commands are never redirected or retried. After any error other than ResponseError the connection is
-    unusable, so open a new one.
+    unusable, so open a new connection.
     """
 
     def __init__(self, connection: AsyncConnection, options: ClientOptions) -> None:

@@ -72,7 +72,8 @@ class AsyncConnectionPool:
     async def call_many(self, borrowed: AsyncBorrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
 
-        Uses the connection in ``borrowed``, acquiring one first if necessary, and leaves it there.
+        Uses the connection in ``borrowed``, or acquires a connection if there is none. The connection stays
+        in ``borrowed``.
 
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.call_many`.

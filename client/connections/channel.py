@@ -120,7 +120,7 @@ class Channel:
         return ProtocolError(self.address, reason)
 
     def next_replies(self, binary: Sequence[bool], replies: list[Any]) -> bool:
-        """Append buffered replies to ``replies`` until it has one per item of ``binary``.
+        """Append buffered replies to ``replies`` until that list has one reply per item of ``binary``.
 
         Args:
             binary: The ``binary`` flag of :meth:`next_reply` for each reply.

@@ -22,7 +22,7 @@ class DedicatedConnection:
     """A dedicated connection for one thread at a time, closed when its ``with`` block exits.
 
     Commands are never redirected or retried. After any error other than ResponseError the connection is
-    unusable, so open a new one.
+    unusable, so open a new connection.
     """
 
     def __init__(self, connection: Connection, options: ClientOptions) -> None:

@@ -30,7 +30,9 @@ TIMEOUT_CHECK_INTERVAL_MS: Final = 500
 """Maximum interval between checks for timed-out calls."""
 
 ABANDONED_RECEIVES_MAX: Final = 1_024
-"""Maximum number of chunks of an overdue, abandoned reply to discard before closing the connection."""
+"""Maximum number of chunks to discard from an overdue, abandoned reply. Beyond that, the connection is
+closed.
+"""
 
 
 class Call:
@@ -85,8 +87,8 @@ class Multiplexer(ABC):
 
     Attributes:
         closed: Whether the connection has stopped accepting commands.
-        unresponsive: Whether no data has arrived since the oldest awaited command was sent, as of the last
-            check.
+        unresponsive: True if the last check found that no data had arrived since the oldest awaited command
+            was sent.
     """
 
     def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
@@ -178,7 +180,8 @@ class Multiplexer(ABC):
                 sent = self._connection.send_some(self._unsent)
                 self._unsent = self._unsent[sent:] if sent < len(self._unsent) else b""
         except ConnectionFailedError as exc:
-            # A single command was not fully sent. With several, the first ones may have been executed.
+            # If there was only one command, it was not fully sent. If there were several, the first commands
+            # may have been executed.
             is_batch = len(self._in_flight) > 1 or any(call.is_batch for call in self._in_flight)
             self.abort(ConnectionLostError(exc.address, exc.reason) if is_batch else exc)
         except BaseException:
@@ -211,8 +214,8 @@ class Multiplexer(ABC):
             raise
 
     def _limit_abandoned_reply(self, call: Call) -> None:
-        """Close the connection if the reply to a timed-out call keeps streaming, as it blocks all later
-        replies.
+        """Close the connection if the reply to a timed-out call keeps streaming, because that reply blocks
+        all later replies.
         """
         if self._is_awaited(call) or self._now_ms() - call.sent_ms < self._timeout_ms:
             return

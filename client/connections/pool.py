@@ -67,7 +67,8 @@ class ConnectionPool:
     def call_many(self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
 
-        Uses the connection in ``borrowed``, acquiring one first if necessary, and leaves it there.
+        Uses the connection in ``borrowed``, or acquires a connection if there is none. The connection stays
+        in ``borrowed``.
 
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`Connection.call_many`.

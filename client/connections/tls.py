@@ -79,9 +79,11 @@ def make_context(
 
 
 def _check_pem_encoding(path: str) -> None:
-    """Raise UsageError for a PEM file that OpenSSL would misread, or reject without naming the cause."""
+    """Raise UsageError for a PEM file that OpenSSL would either misread or reject without naming the
+    cause.
+    """
     if not Path(path).is_file():
-        # A pipe can be read only once, and OpenSSL reports a missing file.
+        # A pipe can be read only once. If the file is missing, OpenSSL reports that itself.
         return
     with Path(path).open("rb") as file:
         data = file.read(PEM_CHECK_BYTES_MAX)

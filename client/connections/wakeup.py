@@ -18,7 +18,7 @@ class Wakeup:
         self._tokens: queue.SimpleQueue[None] = queue.SimpleQueue()
 
     def set(self) -> None:
-        """Wake one thread. Wakeups are coalesced, so a woken thread must wake the next if resources
+        """Wake one thread. Wakeups are coalesced, so a woken thread must wake the next thread if resources
         remain.
         """
         if self._tokens.empty():

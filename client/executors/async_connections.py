@@ -28,8 +28,8 @@ class AsyncConnections:
     Attributes:
         options: The client's settings.
         multiplexers: One multiplexed connection per node, for single commands.
-        batch_multiplexers: A second one per node, for small batches, so that long batch replies do not delay
-            single commands.
+        batch_multiplexers: A second multiplexed connection per node, for small batches, so that long batch
+            replies do not delay single commands.
         closed: Whether the client has been closed.
     """
 
@@ -91,8 +91,8 @@ class AsyncConnections:
         raise timeout_error(address, was_sent=was_sent)
 
     def drop_idle(self, address: Address) -> None:
-        """Close a node's idle pooled connections, which have probably failed along with its multiplexed
-        one.
+        """Close a node's idle pooled connections, which have probably failed along with the node's
+        multiplexed connection.
         """
         if pool := self._pools.get(address):
             pool.drop_idle()

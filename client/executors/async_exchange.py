@@ -31,8 +31,8 @@ class AsyncRoundTrip(Call):
         share: The commands for this node.
         replies: The replies received so far.
         error: The error that ended the round trip, if any.
-        can_multiplex: Whether it is small enough for a multiplexed connection. Only fan-outs qualify, because
-            other batches may contain blocking commands.
+        can_multiplex: Whether this part is small enough for a multiplexed connection. Only fan-outs qualify,
+            because other batches may contain blocking commands.
     """
 
     __slots__ = ("_binary", "can_multiplex", "error", "replies", "share")
@@ -61,7 +61,9 @@ class AsyncRoundTrip(Call):
 async def run_round_trips(
     trips: Sequence[AsyncRoundTrip], connections: AsyncConnections, *, deadline_ms: int
 ) -> None:
-    """Run all round trips. Afterwards each has all its replies or an error. Errors are not raised."""
+    """Run all round trips. Afterwards each round trip has all its replies or an error. Errors are not
+    raised.
+    """
     remaining_ms, default_timeout_ms = deadline_ms - now_ms(), connections.options.timeout_ms
     multiplexed = remaining_ms <= default_timeout_ms and all(trip.can_multiplex for trip in trips)
     multiplexers = (

@@ -116,7 +116,7 @@ class RoundTrip:
 
 
 def run_round_trips(trips: Sequence[RoundTrip], *, deadline_ms: int) -> None:
-    """Run all round trips. Afterwards each has all its replies or an error. Errors are not raised.
+    """Run all round trips. Afterwards each round trip has all its replies or an error. Errors are not raised.
 
     While any send buffer is full, replies are read from all nodes. This avoids a deadlock: a server whose
     replies are not read stops reading commands.

@@ -138,8 +138,8 @@ class Executor:
     def observe_commands(
         self, commands: Sequence[Sequence[Argument]]
     ) -> AbstractContextManager[list[Exception]]:
-        """Return a telemetry context for commands on an exclusive connection. Append error replies to its
-        list.
+        """Return a telemetry context for commands on an exclusive connection. Append error replies to the
+        list that the context yields.
         """
         return nullcontext([])
 
@@ -336,5 +336,5 @@ def _reset_all_after_fork() -> None:
         executor.reset_after_fork()
 
 
-# Without this, workers that a server forks after its first command would share sockets.
+# Without this, a server that forks workers after its first command would share its sockets with them.
 os.register_at_fork(after_in_child=_reset_all_after_fork)

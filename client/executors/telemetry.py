@@ -63,8 +63,8 @@ class Telemetry:
     def is_enabled(self) -> bool:
         """Return whether the application has configured a tracer or meter provider.
 
-        Until it has, instrumentation costs almost nothing. The check costs a tenth of a command's latency, so
-        it runs only once every 256 commands.
+        Until a provider is configured, instrumentation costs almost nothing. The check costs a tenth of a
+        command's latency, so it runs only once every 256 commands.
         """
         self._check_count += 1
         if not self._has_provider and self._check_count & 0xFF == 1:
@@ -78,7 +78,7 @@ class Telemetry:
     def trace_operation(self, name: str, *, batch_size: int = 1) -> Iterator[list[Exception]]:
         """Trace one command, or a pipeline of ``batch_size`` commands.
 
-        Append errors that are returned rather than raised to the yielded list.
+        If an error is returned rather than raised, append it to the yielded list.
         """
         from opentelemetry.trace import SpanKind, StatusCode
 

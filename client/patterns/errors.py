@@ -8,13 +8,12 @@
         ├── UnreadableValueError    the key holds foreign data, or data that this cache may not read
         ├── LoadTimeoutError        another caller's load took too long (a TimeoutError)
         ├── LoadFailedError         another caller's loader failed; the caller's own loader is used
-        ├── StaleCacheError         the database was updated, but the cache could not be
-        ├── LockError
-        │   ├── LockTimeoutError    another caller holds the lock (a TimeoutError)
-        │   └── LockLostError       the lock expired while held; another caller may have acquired it
-        ├── RateLimitedError        the rate limit was exceeded; includes the retry delay
-        ├── WriteBehindError        changes could not be written and remain in the journal
-        └── JournalFullError        too many changes are pending; this change was rejected
+        ├── StaleCacheError         the database was updated, but the cache update failed ├── LockError │
+        ├── LockTimeoutError    another caller holds the lock (a TimeoutError) │   └── LockLostError       the
+        lock expired while held; another caller may have acquired it ├── RateLimitedError        the rate
+        limit was exceeded; includes the retry delay ├── WriteBehindError        changes could not be written
+        and remain in the journal └── JournalFullError        too many changes are pending; this change was
+        rejected
 """
 
 from __future__ import annotations

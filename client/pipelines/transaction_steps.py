@@ -181,7 +181,8 @@ class TransactionSteps(OperationRunner):
         watch_node, self._watch_node, self._slot = self._watch_node, None, None
         self._queue = self._new_queue()
         commands = [one.noscript_fallback or one.args for one in requests if isinstance(one, Request)]
-        # Mark them unanswered until the reply arrives, because the driver may never resume this generator.
+        # Mark the commands as unanswered until the reply arrives, because the driver may never resume this
+        # generator.
         mark_unanswered(queued)
         if watch_node is not None:
             if not queued:

@@ -197,7 +197,7 @@ class CommandTable:
             full_name = command_name(args)
             spec = BUILT_IN_SPECS.get(full_name) or self._learned.get(full_name)
             if spec is None:
-                # All subcommands that take keys are built in, so an unknown one is keyless.
+                # All subcommands that take keys are built in, so an unknown subcommand is keyless.
                 return CommandSpec() if full_name.partition("|")[0] in CONTAINER_COMMANDS else None
         if spec is _RETRYABLE_SET_SPEC and len(args) > 3 and not _is_set_retryable(args[3:]):
             return _NON_RETRYABLE_SET_SPEC

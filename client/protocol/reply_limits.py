@@ -1,5 +1,5 @@
-"""Enforces size limits on replies. hiredis has none: it buffers lines of any length, and allocates an array
-as soon as it has read the header.
+"""Enforces size limits on replies. hiredis has no limits: it buffers lines of any length, and allocates an
+array as soon as it has read the header.
 
 Parsing every reply twice would be too slow, so only a few bytes of each chunk are examined, unless an element
 spans chunks.
@@ -46,8 +46,8 @@ class ReplyLimits:
         self._reader = reader
         self._has_failed = False
         self._previous = b"\n"
-        # The start of the unparsed input, the number of bytes received from there on, and the offset at which
-        # the last element that starts in `_head` ends (None until it is needed).
+        # The start of the unparsed input, the number of bytes received from there on, and an end offset. That
+        # offset is the end of the last element that starts in `_head`, or None until it is needed.
         self._head = b""
         self._since_head = 0
         self._head_end: int | None = None
@@ -72,7 +72,7 @@ class ReplyLimits:
                     _check_headers(data)
             self._reader.feed(data)
         except (hiredis.ProtocolError, MemoryError):
-            # The chunk is lost, so later ones would be parsed out of context.
+            # The chunk is lost, so later chunks would be parsed out of context.
             self._has_failed, self._previous = True, b"?"
             raise
         self._previous = data

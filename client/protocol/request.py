@@ -57,8 +57,8 @@ class Operation(ABC, Generic[R]):
         """
 
 
-# Not frozen, although never modified: every call creates one, and frozen instances take three times as long
-# to construct.
+# Not frozen, although never modified: every call creates an instance, and frozen instances take three times
+# as long to construct.
 @attrs.define(eq=False)
 class Request(Operation[R]):
     """A single command for a single node.

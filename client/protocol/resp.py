@@ -37,7 +37,7 @@ def pack(args: Sequence[Argument]) -> bytes:
     for arg in args:
         # hiredis accepts other types too, but not safely. The interpreter crashes if a signal handler raises
         # while hiredis converts a number. NumPy floats are sent as their repr (``np.float64(1.5)``), and a
-        # strided memoryview is sent with the bytes that it should skip.
+        # strided memoryview is sent with the bytes that its stride should skip.
         if type(arg) not in _PASSTHROUGH_TYPES:
             args = list(args)
             for position, value in enumerate(args):

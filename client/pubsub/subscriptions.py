@@ -99,8 +99,8 @@ class _Subscription:
     Attributes:
         link: The connection that carries the subscription, or None if it is not currently subscribed.
         handler: Called with each message.
-        confirmed: Whether the server has ever confirmed it. If so, resubscribing means that messages may have
-            been missed.
+        confirmed: Whether the server has ever confirmed the subscription. If so, resubscribing means that
+            messages may have been missed.
     """
 
     link: _Link | None = None
@@ -131,7 +131,7 @@ class SubscriberSteps:
         return bool(self._subscriptions)
 
     def _names_without_handler(self) -> list[bytes]:
-        """Return the channels and patterns that have no handler, whose messages ``get_message`` returns."""
+        """Return the channels and patterns that have no handler. ``get_message`` returns their messages."""
         return [name for (_command, name), one in self._subscriptions.items() if one.handler is None]
 
     def _add_subscriptions(

@@ -27,7 +27,9 @@ from pycluster.client.errors import (
 REDIRECTS_MAX: Final = 8
 """The maximum number of consecutive redirects (MOVED and ASK) that one command follows."""
 REDIRECTS_WITHOUT_BACKOFF: Final = 3
-"""The number of redirects followed without delay. Further ones mean that nodes disagree, so they back off."""
+"""The number of redirects followed without delay. Further redirects mean that nodes disagree, so the client
+backs off.
+"""
 BACKOFF_BASE_MS: Final = 8
 BACKOFF_MAX_MS: Final = 512
 BACKOFF_CONSTANT_STEPS: Final = 4
@@ -83,7 +85,7 @@ RETRY_RULES: Final = {
     FailureKind.SLOT_NOT_COVERED: RetryRule(refresh=True),
     FailureKind.UNREACHABLE: RetryRule(refresh=True),
     FailureKind.CONNECTION_LOST: RetryRule(refresh=True, maybe_executed=True),
-    # This command has timed out, but a refresh may keep the next one from waiting on the same node.
+    # This command has timed out, but a refresh may keep the next command from waiting on the same node.
     FailureKind.TIMEOUT: RetryRule(retry=False, refresh=True),
     FailureKind.NOT_RETRYABLE: RetryRule(retry=False),
 }

@@ -192,7 +192,7 @@ class RefreshPolicy:
 
     Attributes:
         unresponsive: The nodes on which a command has timed out since the last refresh. Other nodes may know
-            of a failover, so the table is refreshed before the next command is sent to one of these.
+            of a failover, so the table is refreshed before the next command is sent to an unresponsive node.
         is_failing: Whether the last refresh failed to get a table from any node.
     """
 

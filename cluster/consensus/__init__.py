@@ -2,16 +2,16 @@
 
 Every voter (1, 3 or 5 of the hosts) is an acceptor. One of them, the coordinator, is the only proposer.
 
-1. Pre-vote. A voter that misses the coordinator's heartbeats first checks that a quorum misses them too, so
-   that one isolated host cannot depose a healthy coordinator.
+1. Pre-vote. A voter that misses the coordinator's heartbeats first checks that a quorum misses the heartbeats
+   too, so that one isolated host cannot depose a healthy coordinator.
 2. Phase 1 (prepare, promise). The candidate collects promises for a new ballot from a quorum, and adopts the
    accepted map with the highest ballot and version.
 3. Phase 2 (accept, accepted). It commits that map again under its own ballot. After that, each batch of
    changes takes a single phase 2 round, as in Multi-Paxos.
 
 Unlike textbook Multi-Paxos, there is no log: each version replaces the whole map, and at most one is in
-flight. The map also lists the voters. They change one at a time and at least one lease apart, and a version
-needs a joint quorum: a majority of its own voters and of those of the previous version.
+flight. The map also lists the voters. The voters change one at a time and at least one lease apart. A version
+needs a joint quorum: a majority of its own voters and a majority of the previous version's voters.
 
 Invariants:
 

@@ -32,7 +32,7 @@ class MapDistributor:
         self._retained[cluster_map.version] = cluster_map
         if len(self._retained) > RETAINED_VERSIONS_MAX:
             del self._retained[next(iter(self._retained))]
-        # Messages are cached per version, so that one sent to many hosts is encoded only once.
+        # Messages are cached per version, so that a message sent to many hosts is encoded only once.
         self._deltas.clear()
         self._full_message = CommittedMap(cluster_map=cluster_map)
 

@@ -52,15 +52,15 @@ class LeaseHolder:
         return self._until_ms
 
     def start_initial_lease(self, *, now_ms: int) -> None:
-        """Start with one full lease, because this host is about to stop being the sole voter and needed none
-        so far.
+        """Start with one full lease, because this host is about to stop being the sole voter and has needed
+        no lease so far.
         """
         self._until_ms = max(self._until_ms, now_ms + LEASE_DURATION_MS)
         self._renew_ms = now_ms
 
     def handle_time(self, cluster_map: ClusterMap, ballot: Ballot, *, now_ms: int) -> None:
-        """Request a renewal from all voters if one is due. `ballot` is that of the coordinator this host
-        follows.
+        """Request a renewal from all voters if one is due. `ballot` is the ballot of this host's current
+        coordinator.
         """
         if now_ms < self._renew_ms:
             return
@@ -158,8 +158,8 @@ class LeaseGrantor:
         )
 
     def compensate_for_stall(self, stall_ms: int, *, now_ms: int) -> None:
-        """Discount a stall of this host from the silence of the other hosts. Grants keep their expiry
-        times.
+        """Do not count the time that this host was stalled as silence of the other hosts. Grants keep their
+        expiry times.
         """
         for grant in self._grants.values():
             grant.last_contact_ms = min(grant.last_contact_ms + stall_ms, now_ms)
@@ -168,7 +168,8 @@ class LeaseGrantor:
         """Report which hosts are unreachable, and which fenced hosts' leases have expired."""
         if accepted.voters_version != self._voters_version:
             if self._voters_version is not None:
-                # Restart the timeouts: hosts contact a new voter only after they have learned of it.
+                # Restart the timeouts: hosts contact a new voter only after they have learned that it is a
+                # voter.
                 self._voters_changed_ms = now_ms
             self._voters_version = accepted.voters_version
         unreachable, lease_expired = [], []

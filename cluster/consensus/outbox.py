@@ -9,8 +9,8 @@ from pycluster.cluster.map.cluster_map import HostId
 class Envelope:
     """A message addressed to a host's bus.
 
-    `fallback` is the fallback for a host that supports only the first release's messages. If it is None,
-    that host gets the same message.
+    `fallback` is sent instead to a host that supports only the first release's messages. If `fallback` is
+    None, that host gets the original message.
     """
 
     to: HostId
@@ -36,7 +36,7 @@ class Outbox:
         self._after_save.append(Envelope(to=to, message=message))
 
     def take_loopback(self, host_id: HostId) -> list[Envelope]:
-        """Take this host's messages to itself that do not wait for a save."""
+        """Take the messages that this host has addressed to itself, except those that wait for a save."""
         loopback = [each for each in self._ready if each.to == host_id]
         if loopback:
             self._ready = [each for each in self._ready if each.to != host_id]

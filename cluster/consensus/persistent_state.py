@@ -34,7 +34,7 @@ class PersistentState:
     """The state that a host persists: its id, the number of times its bus has started, and its acceptor
     state.
 
-    `cluster_map` is the latest map that is known to be committed, or None if that is the last accepted map.
+    `cluster_map` is the latest map that is known to be committed, or None if it equals the last accepted map.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -46,7 +46,7 @@ class PersistentState:
     def committed_map(self) -> ClusterMap:
         """The latest cluster map that is known to be committed."""
         accepted = self.acceptor_state.accepted
-        # A map that a sole voter has persisted is committed.
+        # With a sole voter, a map is committed as soon as it is persisted.
         is_sole_voter = accepted.has_quorum({self.host_id})
         return accepted if is_sole_voter or self.cluster_map is None else self.cluster_map
 
@@ -161,7 +161,7 @@ def with_planned_members(
 
 
 def cluster_map_from_view(view: ClusterView, host_id: HostId) -> ClusterMap:
-    """Convert a view, which is what the first release stored, to a cluster map.
+    """Convert a view (the first release's stored format) to a cluster map.
 
     A view does not record which incarnations held the data, so no primary incarnation is named.
     """

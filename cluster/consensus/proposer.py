@@ -1,8 +1,8 @@
 """The Paxos proposer: leader election with pre-vote, phase 1, and one phase 2 round per map version.
 
 The cluster map is a single register that is replaced as a whole. A candidate first collects promises from a
-quorum (phase 1). It then commits the newest accepted map that it finds again under its own ballot (phase 2),
-and only then proposes changes. Three rules keep committed maps from being lost:
+quorum (phase 1). It then takes the newest accepted map that it found, recommits that map under its own ballot
+(phase 2), and only then proposes changes. Three rules keep committed maps from being lost:
 
 - A version is committed once a joint quorum has it on disk: a majority of its voters, and a majority of the
   voters of the previous version.
@@ -133,7 +133,7 @@ class Coordinator:
         self._highest_ballot_number = voter.state.promised.number
         self._queued: deque[Proposal] = deque()
         self.ballot = voter.state.promised
-        """The highest ballot that this host has started, or has seen a coordinator use."""
+        """The highest ballot that this host has started or has seen from a coordinator."""
         self._last_heartbeat_ms = now_ms - ELECTION_TIMEOUT_MS
         self._election_jitter_ms = 0
 
@@ -312,7 +312,9 @@ class Coordinator:
             self._outbox.send(sender, Accept(ballot=self.ballot, cluster_map=state.cluster_map))
 
     def defer_to_candidate(self, ballot: Ballot, *, now_ms: int) -> None:
-        """Restart the election timer after promising another candidate, so that it has time to finish."""
+        """Restart the election timer after promising another candidate, so that the candidate has time to
+        finish.
+        """
         self._highest_ballot_number = max(self._highest_ballot_number, ballot.number)
         if ballot.host_id != self._host_id:
             self._last_heartbeat_ms = now_ms
@@ -386,7 +388,7 @@ class Coordinator:
                 self._outbox.send(voter, full_accept)
 
     def _abort_proposals(self) -> None:
-        """End this host's term or candidacy, and fail all pending proposals. Those in flight may still be
+        """End this host's term or candidacy, and fail all pending proposals. Proposals in flight may still be
         committed by the next coordinator.
         """
         batch = self._state.batch if isinstance(self._state, _Leading) else []

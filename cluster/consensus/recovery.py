@@ -1,8 +1,9 @@
 """Disaster recovery after a loss of quorum: forces a new cluster map without the permanently lost hosts.
 
-An operator must have confirmed that these hosts are off. Data that only they held is lost. The map version
-and the ballot jump far above anything that the lost hosts can have reached. If one of them returns anyway, it
-learns that it no longer belongs to the cluster, and its nodes redirect their clients to the remaining hosts.
+An operator must have confirmed that these hosts are off. Data stored only on these hosts is lost. The map
+version and the ballot jump far above anything that the lost hosts can have reached. If a lost host returns
+anyway, it learns that it no longer belongs to the cluster, and its nodes redirect their clients to the
+remaining hosts.
 """
 
 from collections.abc import Collection

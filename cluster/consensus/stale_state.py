@@ -1,9 +1,9 @@
 """Detects stale acceptor state at startup: a voter whose state file was restored from a backup must not vote.
 
-A starting voter queries the others for the highest ballot that they have seen it promise. It votes once all
-have replied, or once a quorum has replied and one second has passed. If a reply names a later promise than
-its state file does, it does not vote until it is removed and added again. The check misses promises that were
-seen only by hosts that are unreachable or have since restarted.
+A starting voter queries the other voters for the highest ballot that they have seen in its promises. It votes
+once all of them have replied, or once a quorum has replied and one second has passed. If a reply names a
+later promise than the state file does, the voter does not vote until it is removed and added again. The check
+misses promises that were seen only by hosts that are unreachable or have since restarted.
 
 Granting leases needs current state too, but a host without a lease cannot accept writes. A starting voter
 therefore withholds leases only briefly.
@@ -25,13 +25,14 @@ from pycluster.cluster.messages.peers import (
 
 ALL_REPLIES_TIMEOUT_MS = 1_000
 LEASE_HOLDOFF_MS = 250
-"""How long a starting voter withholds leases. A bus restarts in a third of a second, so the leases that the
-previous bus granted are still renewed in time.
+"""How long a starting voter withholds leases. A bus restarts in a third of a second, so the previous bus's
+leases are still renewed in time.
 """
 
 
 class StaleStateCheck:
-    """Checks this voter's persisted promise against its peers, and records their promises for their checks.
+    """Checks this voter's persisted promise against its peers, and records the peers' promises, so that they
+    can run the same check.
 
     Args:
         acceptor_state: The acceptor state, loaded from disk.
@@ -59,11 +60,13 @@ class StaleStateCheck:
         return self.may_vote or (not self.is_stale and now_ms - self._started_ms >= LEASE_HOLDOFF_MS)
 
     def record_promise(self, sender: HostId, message: Promise | Accepted | Prepare | Accept) -> None:
-        """Record the ballot that a message shows its sender to have promised."""
+        """Record the sender's promised ballot, as shown by a message."""
         self._seen_promises[sender] = max(message.ballot, self._seen_promises.get(sender, message.ballot))
 
     def handle_query(self, sender: HostId) -> None:
-        """Reply to a restarted voter with the highest ballot that it was seen to promise."""
+        """Reply to a restarted voter with the highest ballot that this host has seen in that voter's
+        promises.
+        """
         self._outbox.send(sender, PromiseQueryReply(promised=self._seen_promises.get(sender)))
 
     def handle_reply(self, sender: HostId, message: PromiseQueryReply) -> None:

@@ -10,7 +10,7 @@ Invariants:
   writes, its process has exited, or its host's lease has expired on the clocks of a quorum.
 - A paused primary or fenced replica resumes only on a later version of the cluster map, never on a timeout.
 - In acknowledged mode with `ack-replicas` k, a failover promotes only a node that is known to have every
-  acknowledged write. Normally that takes the offsets of all but k - 1 members of the in-sync set. Only a
+  acknowledged write. Normally that requires the offsets of all but k - 1 members of the in-sync set. Only a
   forced failover accepts data loss.
 - A migration transfers its slots in a single map version, and the source deletes its keys only after that.
 """

@@ -136,7 +136,9 @@ def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
 
 
 def required_report_count(shard: ShardRecord, rules: FailoverRules) -> int:
-    """Return how many in-sync replicas must report so that at least one has every acknowledged write."""
+    """Return how many in-sync replicas must report so that at least one of them has every acknowledged
+    write.
+    """
     return len(shard.in_sync_set) - rules.ack_replicas + 1
 
 

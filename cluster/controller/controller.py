@@ -85,8 +85,8 @@ class Controller:
         )
 
     def begin_replica_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
-        """Start moving a replica to another shard or out of the cluster. Only one can leave a shard at a
-        time.
+        """Start moving a replica to another shard or out of the cluster. Only one replica can leave a shard
+        at a time.
         """
         assert self._cluster_map is not None, "the coordinator always has a cluster map"
         source_shard_id = self._cluster_map.members_by_id[node_id].shard_id

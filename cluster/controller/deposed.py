@@ -19,12 +19,12 @@ class HostState(Protocol):
 
 
 class DeposedPrimaries:
-    """The deposed primaries of one host. While one exists, the host must not renew its lease, or that node
-    would resume accepting writes.
+    """The deposed primaries of one host. While a host has a deposed primary, the host must not renew its
+    lease, or that primary would resume accepting writes.
 
     A host that was frozen learns of the failover when it resumes. Its nodes are informed one by one, and a
-    hung node only when it runs again. A freshly started bus does not know which map version the previous bus
-    delivered, so every node process that predates the bus must first report its version.
+    hung node is informed only when it runs again. A freshly started bus does not know which map version the
+    previous bus delivered, so every node process that predates the bus must first report its version.
     """
 
     def __init__(self) -> None:
@@ -76,7 +76,7 @@ def _has_stepped_down(incarnation: Incarnation, version: int, nodes: NodeHealth)
     """Whether a deposed incarnation is guaranteed to accept no more writes, even with a valid lease."""
     node_state = nodes.node_states.get(incarnation.node_id)
     if node_state is None or node_state.incarnation != incarnation:
-        # The incarnation has exited: the supervisor reports every live one.
+        # The incarnation has exited: the supervisor reports every live incarnation.
         return True
     if node_state.data is None:
         return False

@@ -25,8 +25,8 @@ EARLY_CRASH_WINDOW_MS = 3_000
 BACKOFF_INITIAL_MS = 1_000
 BACKOFF_MAX_MS = 30_000
 """The cap on the promotion backoff. A primary that dies within three seconds of its promotion is replaced
-after one second, the next after two, and so on, so that a command that crashes the server cannot take down
-every replica at once.
+after one second, the next such primary after two seconds, and so on. This ensures that a command that crashes
+the server cannot take down every replica at once.
 """
 
 
@@ -47,7 +47,7 @@ class Decision:
 
 @attrs.frozen
 class _AwaitedNode:
-    """A node that may have more data than any that has reported. It is awaited until `until_ms` (None:
+    """A node that may have more data than any node that has reported. It is awaited until `until_ms` (None:
     forever).
     """
 
@@ -77,7 +77,7 @@ class Failover:
     def handle_primary_alive(self, shard: ShardRecord, *, now_ms: int) -> None:
         """Reset the failover state, because the shard has a primary that may accept writes."""
         if shard.primary != self._primary:
-            # The backoff only applies to a primary promoted by a failover, not to one that was promoted by a
+            # The backoff only applies to a primary promoted by a failover, not to a primary promoted by a
             # switchover or before this coordinator's term.
             began_ms = now_ms if self._is_vacant else now_ms - EARLY_CRASH_WINDOW_MS
             self._primary, self._promoted_ms = shard.primary, began_ms
@@ -161,12 +161,12 @@ class Failover:
         now_ms: int,
         wait_start_ms: int,
     ) -> Iterator[_AwaitedNode]:
-        """Yield the nodes that may have more data than those that have reported."""
+        """Yield the nodes that may have more data than the nodes that have already reported."""
         end_ms = wait_start_ms + rules.node_timeout_ms
         in_map = _primary_and_in_sync(shard)
         end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
-        # The acknowledged writes are on the disks of the nodes that had them. (The other reason to wait for
-        # files is that the primary saved all its data on shutdown.)
+        # Each node that had the acknowledged writes has them on disk. (The other reason to wait for files is
+        # that the primary saved all its data on shutdown.)
         is_fsynced = end is not None and rules.ack_replicas > 0 and rules.fsync_always
         for member in members:
             node_id, report = member.node_id, incarnations.get(member.node_id)
@@ -178,8 +178,8 @@ class Failover:
                 began_ms = self._first_seen_ms.setdefault(report.incarnation, now_ms)
                 is_loading = report.is_connected and report not in candidates.pending
                 if report.incarnation in self._hung:
-                    # Its host kills it before this deadline, unless it is running and has only lost its bus
-                    # connection.
+                    # The node's host kills the node before this deadline, unless the node is running and has
+                    # only lost its bus connection.
                     yield _AwaitedNode(
                         node_id, began_ms + (REPLICA_KILL_GRACE_TIMEOUTS + 2) * rules.node_timeout_ms
                     )
@@ -248,7 +248,8 @@ def _blocking_no_failover_replicas(
     """Return the barred replicas that block the failover because they have more data than every other
     candidate.
 
-    In eventual mode they block it only while there is no other candidate, such as the restarted primary.
+    In eventual mode they block the failover only while there is no other candidate, such as the restarted
+    primary.
     """
     if not candidates.reported.keys() - candidates.barred:
         return candidates.barred
@@ -269,8 +270,8 @@ def _may_hold_unique_writes(
     """Whether this node may be alive and hold acknowledged writes that no other node has."""
     if (incarnation := in_map.get(member.node_id)) is not None:
         return incarnations.may_be_alive(incarnation, member.host_id)
-    # If the whole in-sync set is gone, a former member may have on disk the writes that the set had in
-    # memory.
+    # If the whole in-sync set is gone, the writes that it had in memory may still be on a former member's
+    # disk.
     has_in_sync_report = any(
         in_map.get(incarnation.node_id) == incarnation for incarnation in candidates.reported
     )

@@ -1,4 +1,4 @@
-"""Spreads node health between hosts by gossip. No change of the cluster map depends on it.
+"""Spreads node health between hosts by gossip. No change of the cluster map depends on gossip.
 
 A host pushes each update to a few random peers at once, and a peer forwards any update that is new to it.
 Periodic anti-entropy with one random peer repairs lost messages: the hosts compare a digest, and then their
@@ -41,7 +41,8 @@ class _HostGossip:
 
 
 class Gossip:
-    """One host's gossip state: it collects the health of remote nodes and publishes that of local nodes.
+    """One host's gossip state: it collects the health of remote nodes and publishes the health of local
+    nodes.
 
     Args:
         host_id: This host.
@@ -126,8 +127,8 @@ class Gossip:
             self._send_version_vector(sender)
 
     def handle_version_vector(self, sender: HostId, message: GossipVersionVector) -> None:
-        """Compare a peer's version vector: send the updates that the peer lacks, and request those missing
-        here.
+        """Compare a peer's version vector: send the updates that the peer lacks, and request the updates that
+        this host lacks.
         """
         theirs = {each.host_id: each.seq for each in message.versions}
         if theirs.get(self._host_id, 0) > self._own.seq:

@@ -72,7 +72,7 @@ class HostHealth:
             )
         }
         # Require a current report: a voter with an older map may omit a host without having had contact with
-        # it.
+        # that host.
         reachable = {
             host.host_id
             for host in cluster_map.hosts

@@ -2,8 +2,8 @@
 
 Killing a hung process is right when a replica can be promoted. If the replicas hang too, killing would lose
 data that waiting preserves. Each host decides for its own nodes, from the cluster map and the gossiped health
-of the others. Late or wrong gossip only affects when a process is killed: a hung primary is never replaced
-before it has exited.
+of the other hosts' nodes. Late or wrong gossip only affects when a process is killed: a hung primary is never
+replaced before it has exited.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,8 +26,8 @@ PRIMARY_KILL_GRACE_TIMEOUTS = 30
 operator.
 """
 REPLICA_KILL_GRACE_TIMEOUTS = PRIMARY_KILL_GRACE_TIMEOUTS + 2
-"""The same limit for a replica. It may hang one node timeout earlier than its primary, and must be killed
-last.
+"""The maximum number of node timeouts for which a replica is spared. A replica may hang one node timeout
+earlier than its primary, and must be killed last.
 """
 
 NodeStates = Mapping[NodeId, LocalNodeState | NodeGossip]
@@ -96,7 +96,8 @@ def _is_primary_needed(
     responding = [
         incarnation for incarnation in shard.in_sync_set if _is_responsive(incarnation, node_states)
     ]
-    # In acknowledged mode, the in-sync set has the acknowledged writes however far it lags otherwise.
+    # In acknowledged mode, the in-sync set has every acknowledged write, no matter how far it lags on other
+    # writes.
     up_to_date = None if rules.ack_replicas or primary.data is None else primary.data.up_to_date_replicas
     if any(up_to_date is None or incarnation.run_id in up_to_date for incarnation in responding):
         return False

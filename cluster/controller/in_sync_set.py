@@ -4,10 +4,10 @@ In eventual mode, a replica joins the set when it is up to date. It is removed a
 while, but only if the primary was healthy throughout: a hung primary also loses its replication links, and
 that is exactly when the replicas are needed.
 
-In acknowledged mode, a replica is removed only once enough of the others have every acknowledged write. The
-primary reports when that is the case, and until then requires acknowledgements from both the old and the new
-set. Only members of the set acknowledge writes, so replicas on the primary's host are excluded while other
-hosts have enough. Acknowledged writes then survive the loss of a host.
+In acknowledged mode, a replica is removed only once enough of the other replicas have every acknowledged
+write. The primary reports when that is the case, and until then requires acknowledgements from both the old
+and the new set. Only members of the set acknowledge writes, so replicas on the primary's host are excluded
+while other hosts have enough replicas. Acknowledged writes then survive the loss of a host.
 """
 
 from collections.abc import Mapping, Sequence
@@ -125,8 +125,8 @@ def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
 def _prefer_remote_replicas(
     incarnations: set[Incarnation], hosts: Mapping[NodeId, HostId], shard: ShardRecord, ack_replicas: int
 ) -> set[Incarnation]:
-    """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are
-    enough.
+    """Return the incarnations that should acknowledge writes: those outside the primary's host, if there are
+    enough of them.
     """
     others = {
         incarnation for incarnation in incarnations if hosts[incarnation.node_id] != hosts[shard.primary_id]

@@ -39,7 +39,7 @@ class IncarnationTable:
         """Hosts that a quorum of voters has had no contact with for the node timeout."""
 
     def handle_report(self, host_id: HostId, report: HostReport) -> set[NodeId]:
-        """Record a host's report unless it is stale. Return the nodes whose state it changes."""
+        """Record a host's report unless it is stale. Return the nodes whose state has changed."""
         known = self._hosts.get(host_id, _HostEntry(-1, {}, frozenset()))
         if report.seq <= known.seq:
             return set()

@@ -2,8 +2,8 @@
 
 The source primary sends all keys and then streams every change. When the backlog is small, it pauses writes
 to these slots only. Once the target has caught up, a single cluster map version transfers the slots. Until
-then they belong to the source: after any earlier failure the source still has all the data, and the target
-discards what it received when the import is removed from the map.
+then the slots belong to the source, so the source still has all the data after any earlier failure. When the
+failed import is removed from the map, the target discards the data that it has received.
 """
 
 import attrs

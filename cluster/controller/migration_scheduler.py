@@ -1,4 +1,6 @@
-"""Schedules slot migrations: a shard is the source of one at a time, but may be the target of several."""
+"""Schedules slot migrations: a shard is the source of one migration at a time, but may be the target of
+several.
+"""
 
 from collections.abc import Callable, Sequence
 
@@ -20,7 +22,7 @@ class MigrationScheduler:
         self._migrations: list[Migration] = []
         self._last_sent_ms: dict[Change | ExportDirective, int] = {}
         self._unreplicated_since_ms: dict[ShardId, int] = {}
-        """For each target shard without a running replica, when that condition began."""
+        """The time since which each target shard has had no running replica."""
         self._wake_ms: int | None = None
 
     def begin(
@@ -104,8 +106,8 @@ class MigrationScheduler:
         }
 
     def _has_replica(self, cluster_map: ClusterMap, shard_id: ShardId, now_ms: int) -> bool:
-        """Whether a shard has an in-sync replica or is not expected to get one. A replica that has just
-        exited is expected to return within `ORPHAN_TIMEOUT_MS`.
+        """Whether a shard has an in-sync replica or is not expected to get an in-sync replica. A replica that
+        has just exited is expected to return within `ORPHAN_TIMEOUT_MS`.
         """
         shard = cluster_map.shards_by_id.get(shard_id)
         if shard is None or shard.in_sync_set or len(cluster_map.members_by_shard[shard_id]) == 1:

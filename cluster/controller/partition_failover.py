@@ -24,12 +24,15 @@ from pycluster.cluster.messages.incarnations import NodeDirective, ProbeReport, 
 from pycluster.cluster.rules import FailoverRules
 
 PROBE_INTERVAL_MS = 500
-"""The interval between probe rounds, and the delay of the first: after a failover, replicas need a moment to
-reconnect."""
+"""The interval between probe rounds, and the delay before the first round: after a failover, replicas need a
+moment to reconnect.
+"""
 PROBE_AGE_MS_MAX = 3_000
 """Results of older probe rounds are ignored, so a delayed coordinator does not act on stale evidence."""
 ATTEMPT_TIMEOUT_MS = 5_000
-"""How long fencing the replicas and the primary may take before the old primary is committed again."""
+"""The time limit for fencing the replicas and the primary. After this time, the old primary is committed
+again.
+"""
 BACKOFF_INITIAL_MS = 10_000
 BACKOFF_MAX_MS = 300_000
 """The bounds of the exponential backoff between attempts on one shard."""

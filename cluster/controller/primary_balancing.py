@@ -1,4 +1,4 @@
-"""Rebalances primaries across hosts, since failovers can leave most of them on one host."""
+"""Rebalances primaries across hosts, since failovers can leave most primaries on one host."""
 
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence

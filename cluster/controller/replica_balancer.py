@@ -1,7 +1,7 @@
-"""Replica migration: reassigns a spare replica to an orphaned shard, one that has no running replica.
+"""Replica migration: reassigns a spare replica to an orphaned shard (a shard with no running replica).
 
 A replica that is only restarting or still syncing is waited for. Otherwise the shard with the most up-to-date
-replicas donates one, which then syncs from its new primary.
+replicas donates a replica, which then syncs from its new primary.
 """
 
 from collections.abc import Mapping
@@ -13,9 +13,9 @@ from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId
 
 ORPHAN_TIMEOUT_MS = 5_000
-"""How long a shard must be without a running replica before it receives one from another shard."""
+"""How long a shard must be without a running replica before it receives a replica from another shard."""
 DONOR_REPLICAS_MIN = 2
-"""The minimum number of up-to-date replicas that a shard needs to donate one."""
+"""The minimum number of up-to-date replicas that a shard must have before it can donate a replica."""
 
 
 @attrs.frozen
@@ -68,7 +68,7 @@ class ReplicaBalancer:
         self._wake_ms = _next_orphan_deadline_ms(self._orphaned_since_ms, now_ms)
         if not due:
             return None
-        # Move one replica at a time, so that the next choice sees the effect of this one.
+        # Move one replica at a time, so that the next choice sees the effect of this move.
         recipient = min(due)
         self._orphaned_since_ms[recipient] = now_ms
         self._wake_ms = now_ms + ORPHAN_TIMEOUT_MS

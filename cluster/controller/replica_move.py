@@ -10,8 +10,7 @@ from pycluster.cluster.map.shard_changes import CreateShard
 from pycluster.cluster.view import NodeId, ShardId
 
 MOVE_TIMEOUT_MS = 5_000
-"""How long the remaining replicas may take to receive the writes that only the leaving replica
-acknowledged.
+"""The time limit for the remaining replicas to catch up on writes acknowledged only by the leaving replica.
 """
 REPLICA_STILL_NEEDED_ERROR = "the shard needs this replica to acknowledge writes"
 NO_OTHER_REPLICA_ERROR = "no other replica of the shard is up to date yet"

@@ -15,7 +15,9 @@ GRACE_PERIOD_MS = 2_000
 
 NodeStates = Mapping[NodeId, LocalNodeState | NodeGossip]
 _Condition = tuple[Incarnation, NodeId | None]
-"""A primary with one of its stalled replicas, or with None if it cannot acknowledge writes."""
+"""A pair of a primary and one of its stalled replicas. The replica is None if the primary cannot acknowledge
+writes.
+"""
 
 
 class ReplicationHealth:

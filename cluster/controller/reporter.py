@@ -1,4 +1,6 @@
-"""Reports the state of a host's incarnations to the coordinator, and resends until it is acknowledged."""
+"""Reports the state of a host's incarnations to the coordinator, and resends the report until it is
+acknowledged.
+"""
 
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.consensus.proposer import RESEND_INTERVAL_MS

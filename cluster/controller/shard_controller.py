@@ -106,7 +106,9 @@ class ShardController:
             self.move.problem = COORDINATOR_CHANGED_ERROR
 
     def handle_new_primary(self, primary: Incarnation | None) -> PrimaryChange | None:
-        """Handle a committed change of primary. Return its record if this controller proposed it."""
+        """Handle a committed change of primary. Return the record of the change if this controller proposed
+        the change.
+        """
         proposed, self.proposed_change, self.vacant_since_ms = self.proposed_change, None, None
         return proposed if proposed is not None and proposed.new_primary == primary else None
 

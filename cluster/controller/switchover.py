@@ -105,7 +105,7 @@ class Switchover:
             for incarnation in sorted(self._candidates)
             if (report := incarnations.live_report(incarnation)) is not None
         ]
-        # A replica reports again, with its offset, whether it could accept writes.
+        # When a replica reports its offset, it also reports again whether it could accept writes.
         replicas = [report for report in candidates if not _refuses_writes(report)]
         if not replicas and _refuses_writes(primary_report):
             # The current primary refuses writes too, so such a replica is no worse.

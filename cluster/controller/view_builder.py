@@ -35,8 +35,8 @@ def build_view(
         waits: For each shard that cannot accept writes, what it is waiting for.
         records: The record cache, updated in place. Unchanged records are reused, because most updates affect
             a single node.
-        host_id: The host whose nodes receive the view. Nodes of other hosts that bind a wildcard address are
-            listed under their host's bus address.
+        host_id: The host whose nodes receive the view. If a node on another host binds a wildcard address,
+            the node is listed under its host's bus address.
     """
     records = {} if records is None else records
     nodes: list[NodeRecord] = []
@@ -89,7 +89,9 @@ _UNKNOWN_NODE_STATE = LocalNodeState(node_id="")
 
 
 def _with_address(member: MemberRecord, host: HostRecord, *, is_local: bool) -> MemberRecord:
-    """Return `member` with its host's bus address filled in. The host of a single-host cluster has none."""
+    """Return `member` with its host's bus address filled in. The host of a single-host cluster has no bus
+    address.
+    """
     if not host.bus_port:
         return member
     addressed = attrs.evolve(member, bus_host=host.bus_host, bus_port=host.bus_port)

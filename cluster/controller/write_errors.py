@@ -11,8 +11,8 @@ from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRe
 from pycluster.cluster.messages.incarnations import IncarnationReport
 
 WRITE_ERROR_GRACE_MS = 2_000
-"""How long the primary must refuse writes first. This gives nodes on the same disk time to detect the fault
-too.
+"""How long the primary must refuse writes before a switchover starts. This gives nodes on the same disk time
+to detect the fault too.
 """
 
 SWITCHOVER_COOLDOWN_MS = 30_000

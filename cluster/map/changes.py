@@ -1,4 +1,5 @@
-"""Changes to the cluster map. A change is rejected if the entry that it was computed for has since changed.
+"""Changes to the cluster map. Each change is computed for a specific entry, and is rejected if that entry has
+since changed.
 
 Changes are batched into one new version, so five hundred promotions take a single Paxos round.
 """
@@ -148,7 +149,7 @@ class MoveMember:
             attrs.evolve(each, shard_id=self.shard_id) if each.node_id == self.node_id else each
             for each in draft.members
         )
-        # Nodes compare entry versions, so the destination's entry must be newer than the one that the node
+        # Nodes compare entry versions, so the destination's entry must be newer than the entry that the node
         # knows.
         shards = (
             attrs.evolve(each, entry_version=draft.version) if each in (source, target) else each

@@ -250,8 +250,8 @@ class ClusterMap:
         numbers = (self.cluster_id, self.version, self.voters, self.previous_voters, self.voters_version)
         counts = (len(self.hosts), len(self.members), len(self.shards))
         entries = (*self.hosts, *self.members, *self.shards)
-        # Earlier releases have no cluster-wide settings, so the digest matches theirs until settings are
-        # used.
+        # Earlier releases have no cluster-wide settings, so the digest matches that of earlier releases until
+        # settings are used.
         settings = self.settings.encoded if self.has_settings else b""
         return _digest(cbor2.dumps((numbers, counts)) + b"".join(each.digest for each in entries) + settings)
 

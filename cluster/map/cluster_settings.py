@@ -54,4 +54,4 @@ class ClusterSettings:
 
 
 NO_SETTINGS = ClusterSettings()
-"""The settings of a cluster in which none has ever been set."""
+"""The settings of a cluster in which no setting has ever been set."""

@@ -1,7 +1,7 @@
 """Deltas between cluster map versions, so that a message's size depends on the change and not on the map.
 
-The result of applying a delta is verified against a digest of the complete map. A host that applied it to a
-different base detects the mismatch and requests the complete map.
+The result of applying a delta is verified against a digest of the complete map. A host that applied the delta
+to a different base detects the mismatch and requests the complete map.
 """
 
 from collections.abc import Callable, Collection, Iterable

@@ -158,8 +158,8 @@ class _SlotAssigner:
         )
 
     def _next_recipient(self, cost: int) -> ShardId | None:
-        """Return the previous recipient while this slot brings it closer to its share, otherwise the shard
-        with the largest deficit. None if the slot brings no shard closer.
+        """Return the previous recipient while this slot brings that recipient closer to its share, otherwise
+        the shard with the largest deficit. None if the slot brings no shard closer.
         """
         if self._recipient is None or 2 * self._deficits[self._recipient] < max(cost, 1):
             self._recipient = max(self._deficits, key=lambda each: (self._deficits[each], each), default=None)

@@ -55,7 +55,7 @@ class DissolveShard:
             )
         if len(draft.members_by_shard[source.shard_id]) > 1:
             raise ChangeRejectedError("its replicas would be left without a primary")
-        # Nodes compare entry versions, so the destination's entry must be newer than the one that the node
+        # Nodes compare entry versions, so the destination's entry must be newer than the entry that the node
         # knows.
         shards = tuple(
             attrs.evolve(each, entry_version=draft.version) if each is target else each

@@ -14,8 +14,8 @@ from pycluster.cluster.slots import SlotRange, from_bitset, lowest_slot, normali
 from pycluster.cluster.view import OpenSlot, ShardId, SlotImport
 
 IMPORT_IDS_PER_MAP_VERSION = 2**20
-"""An import's id is the map version in which it began times this constant, plus a counter. Ids are never
-reused.
+"""An import's id is this constant multiplied by the import's starting map version, plus a counter. Ids are
+never reused.
 """
 
 

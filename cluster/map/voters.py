@@ -7,8 +7,8 @@ from pycluster.cluster.map.cluster_map import VOTERS_MAX, ClusterMap, HostId
 
 CHECK_INTERVAL_MS = 1_200
 JOINT_QUORUM_RETRY_MS = 250
-"""The time within which a map version is normally committed. `LeaveJointQuorum` is proposed again after
-it.
+"""The time within which a map version is normally committed. `LeaveJointQuorum` is proposed again after this
+time.
 """
 RESPONSIVE_WINDOW_MS = 1_000
 """Only a host that has responded within this time can be made a voter."""
@@ -79,12 +79,13 @@ class VoterSelector:
             and not host.is_fenced
             and silent_ms[host.host_id] <= RESPONSIVE_WINDOW_MS
         ]
-        # Remove the voter that has been unreachable the longest, and the coordinator last.
+        # Remove the voter that has been unreachable the longest. The coordinator is removed last.
         leaving = max(voters, key=lambda voter: (voter != host_id, silent_ms[voter], voter))
         missing = desired_voter_count(len(cluster_map.hosts)) - len(voters)
         if missing < 0 or (missing == 0 and candidates and silent_ms[leaving] >= VOTER_REPLACE_TIMEOUT_MS):
             return ChangeVoter(host_id=leaving, is_voter=False)
-        # Growing from one voter to three passes through two, so start only if the third host is available.
+        # Growing from one voter to three passes through two voters, so start only if the third host is
+        # available.
         if missing > 0 and len(candidates) >= missing:
             return ChangeVoter(host_id=candidates[0], is_voter=True)
         return None

@@ -36,7 +36,9 @@ class ExportReport:
 @wire_names(round="number")
 @attrs.frozen(kw_only=True)
 class ProbeReport:
-    """The other nodes of its shard that a node could and could not connect to in the probe round `round`."""
+    """A node's result for the probe round `round`: which other nodes of its shard it could and could not
+    connect to.
+    """
 
     round: int = attrs.field(validator=is_counter)
     reachable: tuple[NodeId, ...] = ()
@@ -68,15 +70,15 @@ class ReplicationState:
         fence_version: The shard entry version at which it was fenced and reported its offset. It accepts
             nothing from its primary until there is a later version.
         pause_version: The shard entry version at which it was directed to pause writes.
-        caught_up_set: A proposed in-sync set in which enough replicas now have every write that this primary
-            has acknowledged, so that the set can be committed.
+        caught_up_set: A proposed in-sync set that can now be committed, because enough of its replicas have
+            all of this primary's acknowledged writes.
         supports_migration: It supports exporting and importing slots.
         export: The progress of its slot export, if there is one.
         entry_version: The shard entry version that it has applied; 0 if not reported.
         data_version: The latest shard entry version in which it was the primary or had all of the primary's
             data. The data files record it too. 0 if unknown.
-        up_to_date_replicas: For a primary, the replicas that have everything it had `IN_SYNC_LAG_MAX_MS` ago.
-            None if not reported, as in earlier releases.
+        up_to_date_replicas: For a primary, the replicas that have everything that the primary had
+            `IN_SYNC_LAG_MAX_MS` ago. None if not reported, as in earlier releases.
         write_error: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
         no_failover: As a replica, it may only be promoted manually.
         is_syncing: It is receiving a full sync.
@@ -119,7 +121,8 @@ class FinalPosition:
     Attributes:
         replication_id: The replication id that the offsets refer to; empty if it was never reported.
         offset: The offset at exit.
-        up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier. A replica below it is not up to date.
+        up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier. A replica below this offset is not up to
+            date.
         is_persisted: It shut down cleanly and saved all its data to a file that the next incarnation loads.
     """
 

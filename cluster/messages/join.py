@@ -38,10 +38,10 @@ class ClusterInfoReply:
         coordinator: The current coordinator, to which all change requests must be sent.
         replicas: The number of replicas per primary that the cluster was created with.
         settings: The node settings, by Redis name.
-        secret: The secret with which nodes authenticate to each other. Buses use a different one.
+        secret: The secret with which nodes authenticate to each other. Buses use a different secret.
         encrypted_secrets: `settings` and `secret` as encrypted :class:`ClusterSecrets`, if the requester
             supports encryption. The two plaintext fields are then empty. A host that authenticates by
-            password receives neither.
+            password receives neither the plaintext fields nor `encrypted_secrets`.
         cache: The memory budget that the nodes of a host share. If empty, each node uses its own settings.
         port_settings: The setting overrides for the nodes behind each plain port, by port.
         memcached_ports: The memcached ports, in the format of `cluster.json`.

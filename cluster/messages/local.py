@@ -170,7 +170,7 @@ class HelloRefused:
 class TopologyUpdate:
     """The changes to the view since the version that was last sent to this node.
 
-    The records in `nodes` are added or replace those with the same ids, and `removed` lists the removed
+    The records in `nodes` are added or replace the records with the same ids, and `removed` lists the removed
     nodes. Updates for a node that reads slowly are coalesced into one message.
     """
 
@@ -252,7 +252,9 @@ class ReplicationStall:
 
 @attrs.frozen(kw_only=True)
 class NodeReport:
-    """A member with the pid and stats of its current process. They are None until they have been reported."""
+    """A member with the pid and stats of its current process. The pid and stats are None until they have been
+    reported.
+    """
 
     record: NodeRecord
     pid: int | None = attrs.field(default=None, validator=optional(is_counter))

@@ -38,8 +38,8 @@ class RemoveNodesRequest:
 @message_class
 @attrs.frozen(kw_only=True)
 class MoveReplica:
-    """Requests that a replica be moved to another shard. If its host is down, it moves when the host
-    returns.
+    """Requests that a replica be moved to another shard. If the replica's host is down, the replica moves
+    when the host returns.
     """
 
     wire_name = "MoveReplica"

@@ -40,7 +40,7 @@ class Ballot:
 @message_class
 @attrs.frozen(kw_only=True)
 class PreVote:
-    """Pre-vote: before it starts phase 1, a voter checks whether the others have also lost the
+    """Pre-vote: before it starts phase 1, a voter checks whether the other voters have also lost the
     coordinator.
     """
 
@@ -185,7 +185,9 @@ class HeartbeatReply:
 @message_class
 @attrs.frozen(kw_only=True)
 class PromiseQuery:
-    """Sent by a restarted voter: requests the highest ballot that the receiver has seen it promise."""
+    """Sent by a restarted voter: requests the highest ballot that the receiver has seen in that voter's
+    promises.
+    """
 
     wire_name = "Recall"
 
@@ -193,7 +195,7 @@ class PromiseQuery:
 @message_class
 @attrs.frozen(kw_only=True)
 class PromiseQueryReply:
-    """The reply to `PromiseQuery`: the highest ballot that the requester was seen to promise, or None."""
+    """The reply to `PromiseQuery`: the highest ballot seen in the requester's promises, or None."""
 
     wire_name = "Recalled"
 
@@ -212,7 +214,7 @@ class LeaseRequest:
     Attributes:
         version: The map version that the host has applied.
         got_recent_reply: The host has recently received a reply from this voter.
-        ballot_fingerprint: The fingerprint of the ballot of the coordinator that the host follows; 0 if not
+        ballot_fingerprint: The fingerprint of the ballot of the host's current coordinator; 0 if not
             reported.
     """
 
@@ -257,7 +259,7 @@ class HostReport:
     """A host's report to the coordinator on all its incarnations. It is resent until it is acknowledged.
 
     Attributes:
-        exited: Incarnations that the cluster map names and that have exited.
+        exited: Exited incarnations that are named in the cluster map.
         copies, fsync_always: The host's durability settings, as in :class:`~pycluster.cluster.rules.Rules`.
         None if the host runs an earlier release that does not report them.
         final_positions: The final stream positions of the exited incarnations, where known.
@@ -277,8 +279,8 @@ class HostReport:
 @wire_names(seq="number")
 @attrs.frozen(kw_only=True)
 class HostReportAck:
-    """Acknowledges a `HostReport` with the highest sequence number seen from that host, which continues above
-    it.
+    """Acknowledges a `HostReport` with the highest sequence number seen from the reporting host. That host
+    continues its numbering above this number.
     """
 
     wire_name = "HostReportHeard"

@@ -40,7 +40,9 @@ class SubscriptionsBegin:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeSubscriptions:
-    """The channels or patterns that gained their first subscriber or lost their last one on the node."""
+    """The channels or patterns that gained their first subscriber or lost their last subscriber on the
+    node.
+    """
 
     wire_name = "NodeSubscriptions"
 
@@ -63,7 +65,7 @@ class SubscriptionsComplete:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerListingBegin:
-    """Forwards another node's `SubscriptionsBegin`. Its previous listing stays valid until
+    """Forwards another node's `SubscriptionsBegin`. That node's previous listing stays valid until
     `PeerListingComplete`.
     """
 

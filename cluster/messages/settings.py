@@ -30,8 +30,8 @@ class ChangeSettingsRequest:
 
     @property
     def protocol_version(self) -> int:
-        """The version that keeps buses of earlier releases, which would lose the settings, from handling
-        this.
+        """The protocol version. It keeps buses of earlier releases from handling this message, because they
+        would lose the settings.
         """
         return VERSION_WITH_SETTINGS
 

@@ -1,10 +1,10 @@
 """Subscription barriers: tracks which nodes have not yet applied another node's subscriptions. No I/O.
 
-A node confirms a subscription to its client only once all other nodes know about it, so it sends a barrier to
-the bus. The bus forwards the barrier to each other node, behind the messages already queued for that node,
-and acknowledges it when all have replied or disconnected. Other hosts, and nodes that predate the bus,
-receive the barrier once they connect. Another host is treated like a node: it forwards the barrier to its own
-nodes, but never to a third host.
+A node confirms a subscription to its client only once all other nodes know about the subscription, so the
+node sends a barrier to the bus. The bus forwards the barrier to each other node, behind the messages already
+queued for that node, and acknowledges the barrier when all those nodes have replied or disconnected. Other
+hosts, and nodes that predate the bus, receive the barrier once they connect. Another host is treated like a
+node: it forwards the barrier to its own nodes, but never to a third host.
 """
 
 from collections import deque
@@ -47,8 +47,8 @@ class _Barrier:
 class SubscriptionBarriers:
     """Tracks which peers have not yet acknowledged which barriers.
 
-    Methods that return a set of nodes return those for which a barrier or an acknowledgement is now ready to
-    be sent.
+    Some methods return a set of nodes. A barrier or an acknowledgement is now ready to be sent to each of
+    those nodes.
 
     Args:
         expected: Nodes that may already be running and are expected to connect soon.
@@ -79,7 +79,7 @@ class SubscriptionBarriers:
         return self._mark_peer_acked(node_id, self._last_barrier_seq)
 
     def drop_barriers(self, node_id: NodeId) -> None:
-        """Drop a node's pending barriers, because it may return as a new process that restarts the
+        """Drop a node's pending barriers, because the node may return as a new process that restarts the
         numbering.
         """
         self._barriers = deque(

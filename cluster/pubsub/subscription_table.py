@@ -1,8 +1,8 @@
 """The bus's table of which nodes have subscribers for which channels and patterns. No I/O.
 
-Each node announces its subscriptions and receives those of the others. It can then send published messages
-directly to the interested nodes, over separate links. Shard channels are announced only within their shard.
-Each host announces its own nodes to the other hosts.
+Each node announces its subscriptions and receives the subscriptions of the other nodes. It can then send
+published messages directly to the interested nodes, over separate links. Shard channels are announced only
+within their shard. Each host announces its own nodes to the other hosts.
 
 There may be a million names, so all work is done in small chunks to keep the bus responsive.
 """
@@ -34,7 +34,7 @@ BUCKET_COUNT = 1_024
 
 CHUNK_NAMES_MAX = 250
 CHUNK_BYTES_MAX = 1 << 20
-"""The maximum total size of the names in one message, unless it holds a single name."""
+"""The maximum total size of the names in one message, unless the message holds a single name."""
 
 PENDING_BYTES_MAX = 32 << 20
 """The maximum backlog for one node. A node that falls further behind must resynchronize from scratch."""
@@ -104,10 +104,14 @@ class NameSet:
 
 
 class PeerKind(enum.Enum):
-    """The kind of a peer, which determines whose subscriptions it receives and where its own are sent."""
+    """The kind of a peer, which determines whose subscriptions it receives and where its own subscriptions
+    are sent.
+    """
 
     LOCAL_NODE = enum.auto()
-    """A node of this host. It receives the subscriptions of all other nodes, and its own go to all peers."""
+    """A node of this host. It receives the subscriptions of all other nodes, and its own subscriptions go to
+    all peers.
+    """
     REMOTE_NODE = enum.auto()
     """A node of another host. Its subscriptions are sent to the local nodes."""
     HOST = enum.auto()
@@ -205,7 +209,8 @@ class SubscriptionTable:
         """Mark a node's subscription listing as complete."""
         node = self._nodes[node_id]
         node.is_complete = True
-        # Peers that are still receiving the listing get `PeerListingComplete` at its end instead.
+        # Peers that are still receiving the listing get `PeerListingComplete` at the end of the listing
+        # instead.
         self._broadcast(node_id, node, PeerListingComplete(node_id=node_id), skip_if_listing=True)
 
     def take_changes(self, node_id: NodeId) -> deque[bytes]:

@@ -1,5 +1,5 @@
-"""The ``CLUSTER`` subcommands handled in Python. The engine handles those about this node's keys and
-slots.
+"""The ``CLUSTER`` subcommands handled in Python. The engine handles the subcommands about this node's keys
+and slots.
 """
 
 from collections.abc import Callable, Mapping
@@ -119,9 +119,9 @@ class ClusterCommands:
     async def failover(self, call: CommandCall) -> CommandReply:
         """``CLUSTER FAILOVER [FORCE | TAKEOVER]``: promote this replica.
 
-        The reply is sent once the promotion is complete. FORCE promotes it even if the primary is down and
-        other replicas may have more data. TAKEOVER is treated like FORCE, because a single coordinator
-        decides.
+        The reply is sent once the promotion is complete. FORCE promotes the replica even if the primary is
+        down and other replicas may have more data. TAKEOVER is treated like FORCE, because a single
+        coordinator decides.
         """
         options = [option.upper() for option in call.arguments]
         if options not in ([], [b"FORCE"], [b"TAKEOVER"]):

@@ -186,7 +186,7 @@ class ClusterReplies:
         return " ".join(fields)
 
     def _config_epoch(self, node: NodeRecord) -> int:
-        """Return the node's config epoch. A replica reports its primary's."""
+        """Return the node's config epoch. A replica reports its primary's config epoch."""
         primary = self.view.primary_of(node)
         return node.config_epoch if primary is None else primary.config_epoch
 

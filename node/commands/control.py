@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 PENDING_HANDLERS_MAX = 1_000
-"""Maximum number of pending async handlers. Further such commands fail immediately."""
+"""Maximum number of pending async handlers. Beyond this limit, commands with an async handler fail
+immediately.
+"""
 
 
 class Replier(Protocol):
@@ -42,12 +44,14 @@ class CommandDispatcher:
         self._tasks = tasks
         self._pending_count = 0
         self._last_command_done: dict[int, trio.Event] = {}
-        """For each client, an event set when its latest command completes. The next command in the same
-        transaction waits for it.
+        """For each client, an event that is set when the client's latest command completes. The next command
+        in the same transaction waits for this event.
         """
 
     def handle(self, request: ControlRequest) -> None:
-        """Reply to a request now, or start a task that will. Never raises because of client input."""
+        """Reply to a request now, or start a task that replies later. Never raises because of client
+        input.
+        """
         try:
             handler, call = self._find_handler(request)
             result = handler(call)

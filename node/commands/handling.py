@@ -21,8 +21,8 @@ class CommandCall:
 
 
 Handler: TypeAlias = Callable[[CommandCall], CommandReply | Awaitable[CommandReply]]
-"""Returns the reply to a call, or an awaitable if it must wait. A raised `CommandError` becomes an error
-reply.
+"""Returns the reply to a call, or an awaitable if the handler must wait. A raised `CommandError` becomes an
+error reply.
 """
 
 HandlerTable: TypeAlias = Mapping[str, Handler]

@@ -1,4 +1,4 @@
-"""``CLUSTER MEET``, which has the supervisor join this entire host to another cluster."""
+"""``CLUSTER MEET``, which makes the supervisor join this entire host to another cluster."""
 
 from collections.abc import Mapping
 from pathlib import Path

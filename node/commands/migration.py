@@ -156,6 +156,6 @@ class MigrationCommands:
             job.set_state("failed" if problem else "success", problem)
 
     def _prune_finished(self, needed_count: int) -> None:
-        """Drop the oldest finished migrations until `needed_count` new ones fit."""
+        """Drop the oldest finished migrations until `needed_count` new migrations fit."""
         while self._jobs and self._jobs[-1].is_finished and len(self._jobs) + needed_count > JOBS_MAX:
             self._jobs.pop()

@@ -103,8 +103,8 @@ class SentinelCommands:
         ]
 
     def check_quorum(self, _call: CommandCall) -> CommandReply:
-        """``SENTINEL CKQUORUM name``. The engine rejects it earlier if this host cannot reach a majority of
-        voters.
+        """``SENTINEL CKQUORUM name``. The engine rejects the command earlier if this host cannot reach a
+        majority of voters.
         """
         usable = 1 + sum(
             node.health is Health.ONLINE for node in _one_node_per_other_host(self._view, self._me)
@@ -203,7 +203,7 @@ def _bus_address(node: NodeRecord) -> tuple[str, int]:
 
 
 def _one_node_per_other_host(view: ClusterView, me: NodeRecord) -> list[NodeRecord]:
-    """Return one node of the shard from each other host that has any."""
+    """Return one node of the shard per host, excluding this host."""
     # Online nodes sort last and win, so a host is reported down only if all of its nodes are.
     nodes = sorted(view.shard(me.shard_id), key=lambda node: node.health is Health.ONLINE)
     return [

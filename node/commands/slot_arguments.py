@@ -14,7 +14,7 @@ _INTEGER_PATTERN = re.compile(rb"-?[1-9][0-9]{0,18}|0")
 
 
 def parse_integer(argument: bytes) -> int | None:
-    """Parse a signed 64-bit integer, or return None if the argument is not one."""
+    """Parse a signed 64-bit integer, or return None if the argument is not such an integer."""
     number = int(argument) if _INTEGER_PATTERN.fullmatch(argument) else None
     return number if number is not None and -(2**63) <= number < 2**63 else None
 
@@ -45,7 +45,8 @@ def parse_range(
 def validate_slots(view: ClusterView, requested: Iterable[int], *, are_owned: bool) -> tuple[SlotRange, ...]:
     """Validate and compress the slots that a command names.
 
-    Raises `CommandError` unless all are assigned (if `are_owned`) or all are unassigned.
+    Raises `CommandError` unless all the slots are assigned (if `are_owned` is true) or all are unassigned (if
+    it is false).
     """
     owned = {slot for owner in view.slot_owners for slots in owner.slots for slot in slots}
     seen: set[int] = set()

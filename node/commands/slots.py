@@ -1,6 +1,6 @@
 """The ``CLUSTER`` subcommands that tools use to assign slots and migrate them key by key.
 
-None of them changes only local state. The bus changes the cluster map, and the reply is sent once that is
+No subcommand is purely local. The bus changes the cluster map, and the reply is sent once the change is
 committed.
 """
 
@@ -124,7 +124,7 @@ class SlotCommands:
         )
 
     async def _assign_slot(self, slot: int, target: NodeRecord) -> str:
-        """Assign a slot to `target`, which has already received all of its keys, if there were any."""
+        """Assign a slot to `target`, which has already received any keys that the slot held."""
         slots = (SlotRange(slot, slot),)
         me, owner = self._me, self._view.owner_of(slot)
         if owner is not None and owner.node_id == target.node_id:

@@ -1,4 +1,4 @@
-"""A node's connection to its host's bus, over which it receives views and reports its state.
+"""A node's connection to its host's bus. The node receives views and reports its state over this connection.
 
 The bus may be unavailable (not yet started, killed or restarting). The node then keeps using the last view it
 received, and the link reconnects automatically.
@@ -90,7 +90,9 @@ class LinkedPubSub(Protocol):
         """Send subscription updates to the bus until cancelled."""
 
     def handle(self, message: FromBus) -> None:
-        """Handle a bus message with other nodes' subscriptions, or an acknowledgement of this node's."""
+        """Handle a bus message with other nodes' subscriptions, or an acknowledgement of this node's
+        subscriptions.
+        """
 
 
 class LinkedShardState(Protocol):
@@ -134,7 +136,7 @@ class BusLink:
         pubsub: The node's side of cluster-wide pub/sub.
         shard_state: The node's local copy of its shard's data.
         wait_ready: Waits until a view delta may be applied.
-        handle_users: Handles user updates, which arrive before the views that they belong to.
+        handle_users: Handles user updates. Each update arrives before its view.
     """
 
     def __init__(
@@ -258,7 +260,9 @@ class BusLink:
         return pending.problem
 
     async def leave(self, exit_notice: CleanShutdown) -> None:
-        """Tell the bus that this incarnation is exiting, then disconnect so that it cannot be promoted."""
+        """Tell the bus that this incarnation is exiting, then disconnect so that this incarnation cannot be
+        promoted.
+        """
         self._has_left = True
         if self._frames is not None:
             with trio.move_on_after(FINAL_SEND_TIMEOUT_S), suppress(trio.BrokenResourceError):
@@ -339,7 +343,8 @@ class BusLink:
             tasks.start_soon(self._send_replication_state, frames)
             self._frames = frames
             try:
-                # Raise the error outside the nursery, which would wrap it in an exception group.
+                # Raise the error outside the nursery, because the nursery would wrap the error in an
+                # exception group.
                 error = await self._handle_messages(frames)
             finally:
                 self._frames = None

@@ -1,9 +1,10 @@
-"""Applies the cluster-wide user changes that this host missed, before the node gets the view that brings it
-data.
+"""Applies the cluster-wide user changes that this host missed, before the node gets a view that lets it
+receive data.
 
-If the host takes part in a change, the supervisor applies it and sessions stay open, as in Redis. After a
-missed change, some sessions may have authenticated with a password that was already revoked, so all of that
-user's sessions are closed. This needs no supervisor and does not delay any view.
+If the host takes part in a change, the supervisor applies the change and sessions stay open, as in Redis.
+After a missed change, some sessions may have authenticated with a password that was already revoked, so all
+sessions of the changed user are closed. Applying missed changes needs no supervisor and does not delay any
+view.
 """
 
 import logging
@@ -59,7 +60,7 @@ class ClusterUsers:
         if not rules or not update.missed_change or acl_file_path(self._engine):
             return
         log.info("closing the connections of users whose changes this host missed: %s", ", ".join(rules))
-        # Delete the users and their connections first, so that none keeps its old permissions if the new
+        # Delete the users and their connections first, so that no user keeps its old permissions if the new
         # rules are rejected.
         is_default_changed = bool(rules.get(DEFAULT_USER))
         self._set_rules(

@@ -330,7 +330,8 @@ class Member:
         members = self._view.shard_nodes(me.shard_id)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
         primary_run_id = None if primary is None else primary.run_id
-        # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names it.
+        # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names the
+        # new incarnation.
         is_primary = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id
         if me.role is Role.PRIMARY and not is_primary:
             topology = attrs.evolve(topology, down_reason=topology.down_reason or no_primary_reason(me))
@@ -374,8 +375,8 @@ class Member:
         }
 
     def _replicate_from(self, primary: NodeRecord | None) -> None:
-        """Replicate from the primary's incarnation. Stand by if there is none, or if it is known to have
-        exited.
+        """Replicate from the primary's incarnation. Stand by if there is no such incarnation, or if it is
+        known to have exited.
         """
         if primary is None or primary.node_id == self._spec.node_id or primary.run_id is None:
             self._replication.stand_by()

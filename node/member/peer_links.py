@@ -68,7 +68,7 @@ def link_path(directory: Path, port: int) -> Path:
 
 
 class PeerLinks:
-    """Maintains a link to every socket behind which a node has subscribers.
+    """Maintains a link to every socket that leads to a node with subscribers.
 
     Args:
         engine: Takes over the established connections.
@@ -81,7 +81,7 @@ class PeerLinks:
         self._path = path
         self._rng = rng
         # An existing socket file is stale: this process holds the node's port, so an earlier incarnation left
-        # it.
+        # the file.
         self._server = listen_privately(path)
         self._links: dict[str, _Link] = {}
         """Links by socket name."""
@@ -139,7 +139,7 @@ class PeerLinks:
         if not link.node_ids:
             del self._links[name]
         elif is_closed:
-            # The link is reopened when another node behind it has subscribers.
+            # The link is reopened when another node that is reached through this link has subscribers.
             link.has_subscribers = link.is_connected = False
 
     def handle_bus_lost(self) -> None:
@@ -192,7 +192,8 @@ class PeerLinks:
                 self._engine.attach_outgoing_link(stream.fileno(), name)
             except (FileNotFoundError, ConnectionRefusedError) as exc:
                 if not link.is_announced:
-                    # The process has exited, and there is no bus to report it. Drop its subscriptions.
+                    # The process has exited, and there is no bus to report the exit. Drop the process's
+                    # subscriptions.
                     for node_id in tuple(link.node_ids):
                         self.forget(node_id)
                     return

@@ -53,7 +53,7 @@ class PlainPort:
         engine: The node's engine.
         turns: Used to recheck the client count after each event-loop iteration.
         descriptors: File descriptors of the listening sockets.
-        memcached: Maps each memcached port among them to its database.
+        memcached: Maps the port of each memcached socket to its database.
     """
 
     def __init__(

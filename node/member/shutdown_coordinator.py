@@ -30,7 +30,7 @@ CATCH_UP_TIMEOUT_S = 2.0
 RETRY_DELAY_S = 0.1
 POLL_INTERVAL_S = 0.02
 CLUSTER_STOP_POLLS_MAX = 15
-"""How many times to poll for a full stop before concluding that there is none."""
+"""How many times to poll for a full stop before concluding that no full stop is in progress."""
 
 
 _TRANSIENT_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value)
@@ -94,8 +94,8 @@ class ShutdownCoordinator:
 
     @property
     def restart_file_name(self) -> str | None:
-        """The file from which the next incarnation loads data that no other node has. None means the regular
-        RDB file.
+        """The file for data that no other node has. The next incarnation loads this file. None means the
+        regular RDB file.
         """
         try:
             record = json.loads((self._directory / SUPERVISOR_LOCK_FILE).read_bytes())

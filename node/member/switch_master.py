@@ -10,7 +10,7 @@ from pycluster.cluster.view import NodeId, NodeRecord, Role
 
 CHANNEL = b"+switch-master"
 PUBLISH_DELAY_S = 1.0
-"""Gives subscribers, whose connections to the old primary were lost, time to reconnect first."""
+"""Gives subscribers time to reconnect first, because they lost their connections to the old primary."""
 
 
 class Publisher(Protocol):
@@ -27,7 +27,7 @@ class SwitchMasterNotifier:
         node_id: This node's id.
         engine: Publishes the event.
         names: Returns the configured master names.
-        address: Returns an address of a node that is valid for all clients. If it is empty, nothing is
+        address: Returns a node address that is valid for all clients. If the address is empty, nothing is
             published, because clients would be sent to a wrong address.
     """
 

@@ -69,8 +69,8 @@ class HostLoop:
         *,
         should_continue: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Call ``turn`` whenever the engine has work, as long as ``should_continue`` returns True. Propagates
-        their exceptions.
+        """Call ``turn`` whenever the engine has work, as long as ``should_continue`` returns True. Exceptions
+        from both callables propagate.
         """
         failures: list[BaseException] = []
         finished = trio.Event()

@@ -39,7 +39,8 @@ def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
         The bound port.
 
     Raises:
-        ListenError: an address fails that is not both optional and missing, or all addresses are missing.
+        ListenError: listening on an address fails, or all addresses are missing. An optional address that is
+            missing is skipped.
     """
     try:
         addresses = resolve_bind(bind)

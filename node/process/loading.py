@@ -39,7 +39,8 @@ class StoredData(NamedTuple):
     Attributes:
         name: Its name in log messages.
         path: The RDB file, or None for the append-only file.
-        position: Its replication position. None if the file has none, like those written by other servers.
+        position: Its replication position. None if the file records no position, like files written by other
+            servers.
         written_ms: The time of the last modification, in Unix milliseconds.
     """
 
@@ -74,7 +75,7 @@ def find_stored_data(
 ) -> StoredData | None:
     """Return the data that a node must load from `directory` at startup, or None if there is none.
 
-    The settings determine the file, unless another one is known to be newer. If ``is_member`` is true, the
+    The settings determine the file, unless another file is known to be newer. If ``is_member`` is true, the
     restart file of the previous incarnation is considered too. ``former_shards`` lists shards that the node
     no longer belongs to; their data is used only as a last resort.
 

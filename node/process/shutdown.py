@@ -36,8 +36,8 @@ class Cluster(Protocol):
 
     @property
     def restart_file_name(self) -> str | None:
-        """The file from which the next incarnation loads data that no other node has. None means the regular
-        RDB file.
+        """The file for data that no other node has. The next incarnation loads this file. None means the
+        regular RDB file.
         """
 
     async def switch_over(self, *, wait_for_sync: bool) -> str:
@@ -228,7 +228,9 @@ class Shutdown:
         return _HandoffResult.DATA_ONLY_HERE
 
     def _must_persist(self, request: ShutdownRequest) -> bool:
-        """Return whether data that only this node has must be persisted, regardless of the `save` setting."""
+        """Return whether the node must persist data that no other node has, regardless of the `save`
+        setting.
+        """
         return request.save is None and self._cluster is not None and not self._cluster.is_cluster_stopping
 
     async def _wait_for_replicas(self) -> bool:
@@ -265,7 +267,7 @@ class Shutdown:
         if self._cluster is not None and self._must_persist(request):
             is_needed = partial(self._must_persist, request)
             return await self._save(self._cluster.restart_file_name, is_needed=is_needed)
-        # If the AOF is enabled, it could not be written and lacks writes that clients saw acknowledged.
+        # If the AOF is enabled, writing it has failed, so it lacks writes that were acknowledged to clients.
         return self._setting("appendonly") != "yes"
 
     @property
@@ -275,8 +277,8 @@ class Shutdown:
         return is_enabled and self._engine.info("persistence")["aof_last_write_status"] == "ok"
 
     async def _other_primary_has_data(self, request: ShutdownRequest) -> bool:
-        """Return whether another primary has all of the data, so that a failed save is harmless unless it was
-        explicitly requested.
+        """Return whether another primary has all of the data, in which case a failed save is harmless unless
+        the save was explicitly requested.
         """
         if self._cluster is None or request.save or request.now:
             return False

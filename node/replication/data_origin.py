@@ -105,8 +105,8 @@ class _MoveRecord(NamedTuple):
     """A node's persistent record of its moves between shards.
 
     ``former_shards`` lists the shards whose data is now obsolete. ``since_ms`` applies to files without a
-    shard id, such as those from older versions: files written since then belong to the current shard. It is
-    negative if none do yet.
+    shard id, such as those from older versions: files written since that time belong to the current shard.
+    ``since_ms`` is negative if no such file belongs to it yet.
     """
 
     since_ms: int

@@ -47,7 +47,7 @@ class ReplicaInfo:
 
     Attributes:
         listening_port: The client port, which the primary shows in ROLE and INFO; 0 if unknown.
-        announced_host: The replica's address if it differs from the one that the primary sees; otherwise
+        announced_host: The replica's address if it differs from the address that the primary sees; otherwise
             empty.
         user, password: Credentials for AUTH, which is only sent if there is a password.
         replication_id, offset: The replication id and offset of the replica's data.
@@ -94,7 +94,7 @@ class Handshake:
     """One handshake. Send the output of :meth:`begin` and :meth:`feed` until :attr:`start` is set.
 
     ``login`` mutually authenticates two nodes of the same cluster. No password is sent in that case, so that
-    an impostor cannot obtain it.
+    an impostor cannot obtain the password.
     """
 
     def __init__(self, replica_info: ReplicaInfo, version: str, login: MemberLogin | None = None) -> None:

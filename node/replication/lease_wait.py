@@ -1,7 +1,7 @@
 """Delays replication from a primary on another host until the local host holds a lease.
 
-Users can change without a host's participation only while that host is fenced, and it regains its lease only
-after it has received those changes. So no data reaches a node whose users may have been revoked. A node
+Users can change without a host's participation only while that host is fenced, and the host regains its lease
+only after receiving those changes. So no data reaches a node whose users may have been revoked. A node
 without authentication has nothing to revoke and does not wait, which saves the few tenths of a second that a
 starting host needs to get its lease.
 """
@@ -18,7 +18,7 @@ NO_LEASE_MESSAGE = "this host is still waiting for a lease from the voters"
 FAST_POLL_INTERVAL_S = 0.01
 SLOW_POLL_INTERVAL_S = 0.2
 EXPECTED_WAIT_S = 2.0
-"""How long a starting or joining host normally needs at most to get its lease."""
+"""The longest time that a starting or joining host normally needs to get its lease."""
 
 
 def has_lease(directory: Path, users_text: Callable[[], bytes]) -> bool:

@@ -24,7 +24,7 @@ class LinkErrorTracker:
     _logged: set[str] = attrs.field(factory=set, init=False)
     _reconnects_count: int = attrs.field(default=0, init=False)
     has_failed_full_sync: bool = attrs.field(default=False, init=False)
-    """Whether a full sync has failed during this outage, so that starting another does not count as
+    """Whether a full sync has failed during this outage, so that starting another full sync does not count as
     progress.
     """
 

@@ -18,8 +18,8 @@ class Engine(Protocol):
 
 
 def write_rejection_reason(engine: Engine) -> str:
-    """Return why writes would fail with MISCONF, based on the last disk writes, or an empty string if they
-    would not.
+    """Return why writes would fail with MISCONF, based on the last disk writes, or an empty string if writes
+    would not fail.
     """
     persistence = engine.info("persistence")
     if persistence["aof_last_write_status"] == "err":

@@ -168,7 +168,9 @@ class PrimaryLink:
 
     @property
     def linked_run_id(self) -> str | None:
-        """The connected primary's run id. Empty if it did not report one, and None if there is no link."""
+        """The connected primary's run id. Empty if the primary reported no run id, and None if there is no
+        link.
+        """
         return self._linked_run_id
 
     @property
@@ -195,8 +197,8 @@ class PrimaryLink:
             self._apply_failures.needs_full_sync = True
 
     async def promote_replica(self, replica: PrimaryAddress) -> str | None:
-        """Promote one of this node's replicas and replicate from it. Return its rejection reason, or None on
-        success.
+        """Promote one of this node's replicas and replicate from it. Return the replica's reason for
+        rejecting the request, or None on success.
         """
         self._pending_promotion = promotion = PendingPromotion()
         try:

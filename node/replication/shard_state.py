@@ -33,7 +33,9 @@ log = logging.getLogger(__name__)
 
 NO_FAILOVER_SETTING = "cluster-replica-no-failover"
 DISK_CHECK_INTERVAL_S = 1.0
-"""How often a node checks for disk write errors. If it has any, another node is soon promoted."""
+"""How often a node checks for disk write errors. If the node has such errors, another node is soon
+promoted.
+"""
 STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
 
@@ -48,7 +50,7 @@ class ShardEngine(Protocol):
         """Set the shard within which setting changes are replicated."""
 
     def set_data_version(self, version: int, shard_id: ShardId) -> None:
-        """Record that the data is the primary's as of this version of the shard's entry."""
+        """Record that this node's data is the primary's data as of this version of the shard's entry."""
 
     def dbsize(self) -> int:
         """Return the number of keys."""
@@ -87,7 +89,9 @@ class ReplicationLink(Protocol):
 
     @property
     def linked_run_id(self) -> RunId | None:
-        """The connected primary's run id. Empty if it did not report one, and None if there is no link."""
+        """The connected primary's run id. Empty if the primary reported no run id, and None if there is no
+        link.
+        """
 
     def stand_by(self) -> None:
         """Stop replicating."""
@@ -241,8 +245,8 @@ class ShardState:
         )
         if entry_version > self._fence_version:
             self._fence_version = 0
-        # Only report: the link may still be to the previous primary. `handle_role` is called after it is
-        # switched.
+        # Only report: the link may still be to the previous primary. `handle_role` is called after the link
+        # is switched.
         self._notify_changed()
 
     def handle_role(self, shard_id: ShardId, *, is_primary: bool) -> None:
@@ -327,8 +331,8 @@ class ShardState:
             self._next_in_sync_set = replicas
 
     async def _drain_stream(self, until_offset: int) -> None:
-        """Apply the primary's stream up to the offset `until_offset`, or until it is idle if `until_offset`
-        is 0.
+        """Apply the primary's stream up to the offset `until_offset`, or until the stream is idle if
+        `until_offset` is 0.
         """
         offset = -1
 

@@ -30,8 +30,8 @@ REPORT_INTERVAL_S = 0.05
 """How often progress is reported to the coordinator. Completion is reported immediately."""
 
 TARGET_READY_TIMEOUT_S = 0.5
-"""How long paused clients wait at most for the target to learn that it owns the slots. This normally takes
-milliseconds.
+"""The longest time that paused clients wait for the target to learn that it owns the slots. This normally
+takes milliseconds.
 """
 
 RETRY_INTERVAL_S = 0.01
@@ -114,15 +114,17 @@ class SlotExport:
         if destinations != self._destinations:
             self._destinations = destinations
             if self._number not in destinations:
-                # End it now instead of waiting for the task to be scheduled, because clients are paused.
+                # End the export now instead of waiting for the task to be scheduled, because clients are
+                # paused.
                 self._stop_export()
             self._handle_change()
 
     async def wait_for_target(self, update: TopologyUpdate) -> None:
         """Wait until this view delta may be applied.
 
-        If the delta assigns the paused slots to the target, the target must apply it first, or it would
-        redirect clients back here. The target closes the connection once it serves the slots.
+        If the delta assigns the paused slots to the target, the target must apply the delta first. Otherwise
+        the target would redirect clients back here. The target closes the connection once it serves the
+        slots.
         """
         directive = self._active_directive
         if (

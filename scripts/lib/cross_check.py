@@ -65,8 +65,8 @@ def generated_cases(seeds: range) -> Iterator[Case]:
 
 
 def saved_cases(path: Path) -> Iterator[Case]:
-    """Yield each key group of a saved history, plus a mutation if it is valid or its counterexample if
-    not.
+    """Yield each key group of a saved history. Also yield a mutation of each valid group and the
+    counterexample of each invalid group.
     """
     for name, history in partition_by_key_group(read_history(path)).items():
         label = f"{path} {name}"

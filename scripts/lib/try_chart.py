@@ -156,7 +156,9 @@ class ChartTest:
         assert after["pycluster-hosts"] == secrets["pycluster-hosts"]
 
     def resize_volumes(self) -> None:
-        """A volume size change is rejected, and the commands in the error message make it possible."""
+        """A volume size change is rejected, and the commands in the error message make the change
+        possible.
+        """
         size = ("--reuse-values", "--set", "persistence.size=16Gi")
         refused = self._kubernetes.run("helm", "upgrade", "pycluster", CHART, NAMESPACE_OPTION, *size)
         assert refused.returncode, "a volume size change was accepted"

@@ -89,6 +89,8 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
 
 
 def _owner_of_new_files(directory: Path) -> int:
-    """Return the uid that this process's files get. Network file systems may map it to another one."""
+    """Return the uid that this process's files get. Network file systems may map the process's uid to a
+    different uid.
+    """
     with tempfile.TemporaryFile(dir=directory) as file:
         return os.fstat(file.fileno()).st_uid

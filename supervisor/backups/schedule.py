@@ -42,8 +42,8 @@ class Schedule:
     """The backup schedule of one cluster.
 
     Attributes:
-        folder: Parent folder of the backups, each of which is named after the cluster id and its time. Empty
-            disables backups.
+        folder: Parent folder of the backups. Each backup is named after the cluster id and the time of the
+            backup. Empty disables backups.
         every_s: Interval between backups.
         keep: Number of backups to keep.
         failures: The most recent failures, oldest first.

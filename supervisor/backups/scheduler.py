@@ -109,7 +109,9 @@ class BackupScheduler:
 
 
 def _remove_partial_backups(folder: Path, cluster_id: str) -> bool:
-    """Remove partially written or partially deleted backups. Return False if one is locked by a process."""
+    """Remove partially written or partially deleted backups. Return False if a process has locked such a
+    backup.
+    """
     for path in folder.glob(f"{cluster_id[:8]}-*{PARTIAL_SUFFIX}"):
         try:
             _remove(path)
@@ -137,7 +139,9 @@ def _remove(path: Path, *, rename_to: Path | None = None) -> None:
 
 
 def _own_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
-    """Like `list_backups`, without entries of other users, which must not postpone or displace a backup."""
+    """Like `list_backups`, but omits entries of other users. Such entries must not postpone or displace a
+    backup.
+    """
     return {
         path: unix_ms
         for path, unix_ms in list_backups(folder, cluster_id).items()

@@ -110,8 +110,8 @@ def check_rdb_file(path: Path) -> CheckResult:
 
 
 def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
-    """Check an AOF, or all files listed in a manifest. Raise `OSError` if one is unreadable, or `InputError`
-    for an invalid manifest.
+    """Check an AOF, or all files listed in a manifest. Raise `OSError` if a file is unreadable, or
+    `InputError` for an invalid manifest.
     """
     try:
         files = check_aof(path, fix)

@@ -117,7 +117,7 @@ def _resolve_include(path: Path, line: Directive) -> Sequence[Path]:
 def _parse_directive(
     line: Directive, command_options: Mapping[str, click.Option], ctx: click.Context
 ) -> list[ParsedOption]:
-    """Convert a directive to zero or one option. An invalid one raises an error that `read_config_file`
+    """Convert a directive to zero or one option. An invalid directive raises an error that `read_config_file`
     handles.
     """
     from pycluster.node.setting_facts import facts_by_name

@@ -65,8 +65,8 @@ def down(*, path: Path) -> None:
 
 
 def stop_deleted_cluster(directory: ClusterDirectory) -> None:
-    """Stop a cluster whose files were deleted while it was running, and raise `SupervisorError` if there was
-    one.
+    """Stop a cluster whose files were deleted while it was running, and raise `SupervisorError` if such a
+    cluster existed.
     """
     if directory.config_file.exists() or not (
         processes := adoption.processes_with_deleted_records(directory)
@@ -94,7 +94,8 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
         SupervisorError: some processes are not reachable from this PID namespace.
     """
     if config.is_persistence_implicitly_off and not has_other_hosts(directory):
-        # The supervisor may be from the release that created such clusters, which exits without saving.
+        # The supervisor may be from the older release that created such clusters. That release exits without
+        # saving.
         enable_save_on_sigterm(directory, config)
     progress = ShutdownProgress(directory, config)
     _wait_for_lock_owner(directory)
@@ -120,7 +121,8 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
 def _wait_for_lock_owner(directory: ClusterDirectory) -> None:
     """Wait while the lock is held by a process that has not written its pid to the file.
 
-    That is either another `down` that is stopping orphaned processes, or a supervisor that has just started.
+    That process is either another `down` that is stopping orphaned processes, or a supervisor that has just
+    started.
     """
     deadline_ms = clock.monotonic_ms() + STOP_TIMEOUT_MS
     while (
@@ -200,7 +202,8 @@ def _wait_for_exit(
         progress.show()
         polled_ms = clock.monotonic_ms()
         # The supervisor keeps responding while the nodes stop, and closes its socket only just before it
-        # exits. Repeat the request, because a supervisor that has re-executed itself has not received it.
+        # exits. Repeat the request, because a supervisor that has re-executed itself has not received the
+        # request.
         try:
             reply = control.request(directory.control_socket, {"t": "Down"}, on_heartbeat=progress.show)
             problems, answered_ms = reply.get("problems", []), clock.monotonic_ms()

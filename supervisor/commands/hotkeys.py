@@ -42,7 +42,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     """Show the most frequently used keys, or the largest keys.
 
     Covers all nodes of all hosts. Nodes sample requests continuously. A key is listed once it receives a
-    significant share of them, and drops out within 30 seconds after that stops.
+    significant share of the requests, and drops out within 30 seconds after that traffic stops.
 
     \b
     Examples:

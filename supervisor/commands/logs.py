@@ -79,7 +79,8 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
 
 
 def merge_by_time(lines_by_log: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, str]]:
-    """Merge several logs by timestamp. A line without one, as in a traceback, stays with the preceding line.
+    """Merge several logs by timestamp. A line without a timestamp, as in a traceback, stays with the
+    preceding line.
 
     Args:
         lines_by_log: The lines of each log, by log name.

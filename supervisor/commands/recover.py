@@ -42,8 +42,8 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
 
     If the remaining hosts have no quorum and therefore refuse writes, this host becomes the only voter.
 
-    Make sure that the lost hosts are really off. One that is still running could keep accepting writes, and
-    those writes would be lost.
+    Make sure that the lost hosts are really off. A host that is still running could keep accepting writes,
+    and those writes would be lost.
 
     \b
     Examples:

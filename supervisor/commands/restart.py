@@ -84,8 +84,8 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
 
 
 def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:
-    """Perform a rolling restart of this host and, with `all_hosts`, of the others. Each uses its installed
-    version.
+    """Perform a rolling restart of this host and, with `all_hosts`, of the other hosts. Each host uses its
+    installed version.
     """
     from pycluster.supervisor.rolling_restart.all_hosts import (
         other_hosts_in_restart_order,

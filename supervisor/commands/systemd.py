@@ -16,7 +16,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.commands.option_parser import parse_options, split_options
 from pycluster.supervisor.errors import InputError
 
-# The long-running commands and their service types. `notify` is for those that signal readiness.
+# The long-running commands and their service types. `notify` is for commands that signal readiness.
 SERVICE_TYPES = {"up": "notify", "node": "notify", "witness": "exec"}
 
 UNIT_TEMPLATE = """\
@@ -106,8 +106,8 @@ def validate_options(name: str, options: list[str]) -> None:
 
 def cache_dir_warnings(environment: Path) -> list[str]:
     """Warn if the Python environment is inside a cache directory, as with `uvx` and `pipx run`."""
-    # Both tools mark their caches with this file. uv also puts one in every environment, so check only the
-    # parents.
+    # Both tools mark their caches with this file. uv also puts the file in every environment, so check only
+    # the parent directories.
     if not any(os.access(folder / "CACHEDIR.TAG", os.F_OK) for folder in environment.resolve().parents):
         return []
     return [
@@ -169,8 +169,8 @@ def _directory_value(path: Path) -> str:
 
 
 def _user_value(user: str) -> str:
-    """Format the value of `User=`. Raise `InputError` if it is invalid or empty, which would run the service
-    as root.
+    """Format the value of `User=`. Raise `InputError` if it is invalid or empty. An empty value would run the
+    service as root.
     """
     if not user or user != user.strip() or user.endswith("\\") or not _needs_no_escaping(user):
         raise InputError(f"--user {user!r} is not a valid user name")

@@ -123,8 +123,8 @@ def witness(
     identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     lock.write({**bus_startup_settings(config), **release_record(), **identity.to_record()})
-    # Reap children automatically: one may exit after this process has exec'd a new version, which would not
-    # wait for it.
+    # Reap children automatically: a child may exit after this process has exec'd a new version, and the new
+    # version would not wait for that child.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     successor = run(
         BusSpec(

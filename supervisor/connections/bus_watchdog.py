@@ -1,4 +1,4 @@
-"""The watchdog for the bus, which itself monitors the nodes. It kills a hung bus."""
+"""The watchdog that kills a hung bus. The bus itself monitors the nodes."""
 
 import logging
 import os
@@ -25,8 +25,8 @@ CHECK_INTERVAL_MS = 500
 SUSPENDED_MS_MAX = 1_000
 UNRESPONSIVE_MS_MAX = 5_000
 STARTING_MS_MAX = 30_000
-"""How long the bus may be suspended, be unresponsive, or take to send its first reply. Time during which it
-is starved of CPU is excluded.
+"""Time limits for the bus to be suspended, to be unresponsive, or to send its first reply. Time during which
+the bus is starved of CPU is excluded.
 """
 RECONNECT_DELAY_S = 0.02
 RETRY_DELAY_S = 0.1
@@ -49,7 +49,7 @@ class BusHangDetector:
     def check(self, *, is_responsive: bool, is_stopped: bool, now_ms: int, starved_ms: int = 0) -> str:
         """Record a health check. Return the reason to kill the process, or an empty string.
 
-        `starved_ms` is the time since the last check during which the bus or this process was starved of CPU.
+        `starved_ms` is how long the bus or this process has been starved of CPU since the last check.
         """
         # A late check means that this process was suspended, so the gap is not counted against the bus.
         elapsed_ms = min(now_ms - self._last_check_ms, 2 * CHECK_INTERVAL_MS)

@@ -94,8 +94,8 @@ class ControlServer:
                     tasks.cancel_scope.cancel()
 
     async def _wait_socket_deleted(self) -> None:
-        """Wait until the socket alone is deleted. If the whole directory was moved, the socket still exists
-        there.
+        """Wait until the socket is deleted while its directory remains. If the whole directory was moved, the
+        socket still exists at the new location.
         """
         import trio
 

@@ -39,7 +39,9 @@ def log_in_blocking(connection: socket.socket, secret: str) -> None:
 
 
 def _handshake(login: MemberLogin) -> Generator[bytes, bytes, None]:
-    """The sans-I/O handshake: yields bytes to send (possibly empty) and is sent the received bytes."""
+    """The sans-I/O handshake: yields bytes to send (possibly empty). The caller passes the received bytes
+    back with `send`.
+    """
     reader = hiredis.Reader(encoding="utf-8", errors="replace")
     reply: object = None
     args: Args | None = login.challenge_command

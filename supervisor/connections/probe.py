@@ -30,7 +30,7 @@ CONCURRENT_PROBES_MAX = 32
 class Target:
     """A node's address and credentials.
 
-    Both sides prove that they know the cluster `secret`, which every node accepts regardless of its ACL
+    Both sides prove that they know the cluster `secret`. Every node accepts the secret regardless of its ACL
     users. An empty secret means that the server is not a cluster node. A node on another host may require
     `tls`.
     """

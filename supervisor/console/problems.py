@@ -14,7 +14,7 @@ _STATE_DESCRIPTIONS = {
 
 
 def describe_problems(summary: Overview, *, has_supervisor: bool) -> Iterator[str]:
-    """Yield each problem, most severe first: those that affect clients now, then latent ones."""
+    """Yield each problem, most severe first: problems that affect clients now, then latent problems."""
     yield from summary.waits
     owned = sum(row.slots for row in summary.rows if row.role == "primary")
     has_slots = any(not row.plain_port for row in summary.rows)

@@ -79,7 +79,7 @@ def run_checks(
 ) -> list[Finding]:
     """Run all checks once. If the cluster is down, only its files are checked. Blocks."""
     if old := incompatible_nodes(directory, config):
-        # Skip the other checks, which would misreport the old bus's reply as a separate problem.
+        # Skip the other checks, because they would misreport the old bus's reply as a separate problem.
         problem = (
             f"running an old version that cannot be upgraded online; `{format_cmd('down')}` saves all data"
         )

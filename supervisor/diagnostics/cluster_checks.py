@@ -131,7 +131,7 @@ def address_of(node: NodeRecord) -> str:
 
 
 def check_shards(cluster: CheckContext, format_cmd: CommandFormatter) -> Iterator[Finding]:
-    """Find unassigned slots, and shards without a replica or without one on another host."""
+    """Find unassigned slots, shards without a replica, and shards without a replica on another host."""
     view = cluster.view
     owned = to_bitset(slots for node in view.nodes for slots in node.slots)
     if free := from_bitset(((1 << SLOT_COUNT) - 1) & ~owned) if view.sharded.nodes else ():
@@ -344,7 +344,7 @@ def _on_same_host(one: NodeRecord, other: NodeRecord) -> bool:
 def _can_close_slot(view: ClusterView, node: NodeRecord, opened: OpenSlot, probe: ClusterProbe) -> bool:
     """Return whether a slot is open on this side only and can be closed without losing keys.
 
-    Only the importing side accepts keys for the slot, and it deletes them when the slot is closed.
+    Only the importing side accepts keys for the slot, and that side deletes the keys when the slot is closed.
     """
     other = view.get(opened.peer_id)
     primary = None if other is None else view.primary_of(other)

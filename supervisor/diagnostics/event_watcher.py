@@ -27,7 +27,9 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 TAIL_BYTES_MAX = 64 * 1024
 """How much of each host's history is read; far more than accumulates between two polls."""
 HISTORY_WAIT_MS = 3_000
-"""How long to wait for a failover's history record, which never arrives if its coordinator dies first."""
+"""How long to wait for a failover's history record. The record never arrives if the failover's coordinator
+dies first.
+"""
 REMOTE_TIMEOUT_S = 1.0
 REMOTE_POLL_INTERVAL_MS = 1_000
 """Polling interval for other hosts."""

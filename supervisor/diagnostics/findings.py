@@ -50,7 +50,7 @@ class Finding:
 
 
 def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
-    """Return the findings of the second run whose kind and location also occurred in the first."""
+    """Return each finding of the second run if the first run had a finding of the same kind and location."""
     known = {(finding.kind, finding.where) for finding in before}
     return [finding for finding in after if (finding.kind, finding.where) in known]
 

@@ -22,7 +22,7 @@ HISTORY_BYTES_MAX = 1024 * 1024
 LOSS_REPORT_WINDOW_MS = 24 * 3_600_000
 """How long `status` keeps reporting lost writes."""
 BUS_TIMEOUT_S = 6.0
-"""Timeout for the local bus; longer than its own timeout for another host."""
+"""Timeout for the local bus; longer than the bus's own timeout for a query to another host."""
 
 
 @attrs.frozen(kw_only=True)
@@ -98,7 +98,9 @@ async def query_other_hosts(
 
 
 def with_address(failover: FailoverRecord, host: "HostRecord") -> FailoverRecord:
-    """Add the host's address to a record from when it was the only host, which names nodes by port only."""
+    """Add the host's address to a record written while the cluster had only one host. Such a record names
+    nodes by port only.
+    """
     if failover.after_at:
         return failover
     address_of = partial("{}:{}".format, host.bus_host)

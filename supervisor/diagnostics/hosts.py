@@ -37,8 +37,8 @@ def multi_host_warnings(config: ClusterConfig) -> list[str]:
 
 
 def lease_problem(directory: ClusterDirectory) -> str:
-    """Return the reason why this host has no lease, or an empty string if it has one or needs none. The bus
-    must be running.
+    """Return the reason why this host has no lease, or an empty string if the host has a lease or does not
+    need one. The bus must be running.
     """
     from pycluster.files.lease_page import read_page
 

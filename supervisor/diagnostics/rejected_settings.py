@@ -10,7 +10,7 @@ from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, 
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 BUS_TIMEOUT_S = 10.0
-"""Timeout for the local bus; longer than its own timeout for another host."""
+"""Timeout for the local bus; longer than the bus's own timeout for a query to another host."""
 
 
 async def hosts_rejecting_settings(directory: ClusterDirectory, cluster_map: ClusterMap) -> set[HostId]:

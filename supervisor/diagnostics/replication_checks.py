@@ -13,7 +13,9 @@ from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 def check_replication(
     cluster: CheckContext, probe: ClusterProbe, format_cmd: CommandFormatter
 ) -> Iterator[Finding]:
-    """Report the faults that the bus has detected, and for all other shards those that the nodes report."""
+    """Report the faults that the bus has detected. For all other shards, report the faults that the nodes
+    have detected.
+    """
     reported: set[NodeId] = set()
     faults: list[ShardWait | ReplicationStall] = [*probe.waits, *probe.stalls]
     for fault in faults:
@@ -77,7 +79,7 @@ def _replication_remedy(
     primary, *replicas = shard
     if len(cluster.view.replicas_of(primary)) < max(cluster.ack_replicas, 1):
         return cluster.add_replica_remedy(primary, format_cmd)
-    # The replica that lags most comes first, and a disconnected one before any that is connected.
+    # The replica that lags most comes first, and disconnected replicas come before connected replicas.
     replica = min(replicas, key=lambda node: _replica_progress(probe, node))
     restart = cluster.restart_remedy(replica, format_cmd)
     if (replica.bus_host, replica.bus_port) == (primary.bus_host, primary.bus_port):

@@ -16,8 +16,9 @@ def check_setting_drift(
 ) -> Iterator[Finding]:
     """Find nodes whose value differs from the cluster-wide one.
 
-    This is a problem on the nodes in `rejecting`, which failed to apply the value. Elsewhere it results from
-    CONFIG SET and is only a note. The nodes in `exempt` may override settings and are skipped.
+    This is a problem on the nodes in `rejecting`, which failed to apply the value. On other nodes, the
+    difference results from CONFIG SET and is only a note. The nodes in `exempt` may override settings and are
+    skipped.
     """
     for each in observed:
         for node, value in each.others.items() if each.is_common else ():

@@ -108,8 +108,8 @@ def check_running_processes(directory: ClusterDirectory, config: ClusterConfig) 
 
 
 def file_format_problem(record: Mapping[str, Any]) -> str:
-    """Describe a file that the recorded process writes in a format too new for this version; empty if there
-    is none.
+    """Describe a file that the recorded process writes in a format that is too new for this version. Return
+    an empty string if there is no such file.
     """
     written = record.get("formats", {})
     for file, known in FORMAT_VERSION_BY_FILE.items():

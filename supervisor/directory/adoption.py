@@ -70,7 +70,7 @@ def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
 
 def bus_has_current_settings(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """True if the bus was started with the current settings. Settings missing from its record are taken as
-    defaults, and missing rules as matching.
+    defaults, and missing rules are assumed to match.
     """
     record, expected = read_record(directory.bus_pid_file), bus_startup_settings(config)
     defaults = {"rules": expected["rules"], "tls": {}, "place": ""}

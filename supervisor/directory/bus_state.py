@@ -94,7 +94,8 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     """Return why the bus must not start from the state file, such as `is missing`, or an empty string.
 
     A stale file is detected by comparing it with the cluster map versions that the nodes have stored.
-    Starting from it would reassign migrated slots to nodes whose data for them is outdated or deleted.
+    Starting from a stale file would reassign migrated slots to nodes whose data for those slots is outdated
+    or deleted.
 
     Raises:
         OSError: the state file cannot be read or written.

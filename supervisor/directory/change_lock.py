@@ -1,4 +1,6 @@
-"""The lock that serializes `up` commands, so that each one starts from the result of the previous one."""
+"""The lock that serializes `up` commands, so that each command starts from the result of the previous
+command.
+"""
 
 import contextlib
 import time

@@ -57,7 +57,8 @@ def _to_name_tuple(names: Iterable[str]) -> tuple[str, ...]:
 
 @attrs.frozen(kw_only=True)
 class NodePlan:
-    """A node's static configuration. Its role may have changed since; its id and port never change.
+    """A node's static configuration. Its role may have changed since it was configured; its id and port never
+    change.
 
     `plain_port` is the plain port of its shard, or 0 for a node of the sharded keyspace. A node with
     `is_leaving` is being removed: it is no longer started, and the next supervisor resumes the removal.
@@ -84,7 +85,7 @@ class ClusterConfig:
     Attributes:
         secret: Authenticates nodes to each other. During rotation, a second line holds the previous secret,
             which peers may still use.
-        host: The address at which nodes are reached; one of those in `bind`.
+        host: The address at which nodes are reached; one of the addresses in `bind`.
         bind: The addresses that nodes listen on.
         given: The settings passed to `up` on this host (`settings` in the file).
         defaulted: The names of settings that hold a default, not an explicit value.
@@ -409,8 +410,8 @@ class ClusterConfig:
 
     @property
     def is_persistence_implicitly_off(self) -> bool:
-        """True if persistence is off although the user did not disable it, which was the default in older
-        versions.
+        """True if persistence is off although the user did not disable it. Older versions had persistence off
+        by default.
         """
         return "save" not in self.settings and not self.has_persistence
 
@@ -476,7 +477,7 @@ def from_plain(fields: Any) -> ClusterConfig:
     if not isinstance(fields, dict) or fields.pop("format", None) != CONFIG_FORMAT_VERSION:
         raise ValueError(f"expected format {CONFIG_FORMAT_VERSION}")
     if unknown := sorted(fields.keys() - {field.alias for field in attrs.fields(ClusterConfig)}):
-        # Fields with default values are omitted, so an unknown field is one that the cluster depends on.
+        # Fields with default values are omitted, so the cluster depends on any unknown field that is present.
         raise ValueError(f"it contains {join_truncated(unknown)}, which requires a newer version")
     nodes = tuple(NodePlan(**plan) for plan in fields.pop("nodes"))
     defaulted, relayed_ports = (tuple(fields.pop(name, ())) for name in ("defaulted", "relayed_ports"))

@@ -41,9 +41,9 @@ _FAILED_START_LEFTOVERS = frozenset(
     }
 )
 
-# Older versions left these files accessible to other users if the directory was. Write access to the lease
-# would let a user keep primaries writable after it expires, and read access to a lock file would let a user
-# hold the lock.
+# Older versions left these files accessible to other users if the directory was accessible to them. Write
+# access to the lease would let a user keep primaries writable after it expires, and read access to a lock
+# file would let a user hold the lock.
 _PRIVATE_FILES = (
     "nodes",
     "bus.log",
@@ -84,7 +84,9 @@ class ClusterDirectory:
 
     @property
     def rolling_restart_lock_path(self) -> Path:
-        """Locked by `restart --rolling` while it restarts this host's processes; contains its pid."""
+        """Locked by `restart --rolling` while it restarts this host's processes; contains that
+        command's pid.
+        """
         return self.path / "rolling.lock"
 
     @property

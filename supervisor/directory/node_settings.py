@@ -79,8 +79,8 @@ def describe_share_change(before: ClusterConfig, after: ClusterConfig) -> list[s
 
 
 def describe_override_conflicts(config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
-    """Describe the local options that new cluster-wide settings override, and the ports that keep another
-    value.
+    """Describe the local options that are overridden by new cluster-wide settings, and the ports that keep
+    another value.
     """
     after = config.with_cluster_wide_change(given)
     by_port = {

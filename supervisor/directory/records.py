@@ -1,4 +1,4 @@
-"""Small record files: pid records that their process keeps locked, and atomically replaced files."""
+"""Small record files: pid records, each locked by its process, and atomically replaced files."""
 
 import fcntl
 import json

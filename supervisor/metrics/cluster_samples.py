@@ -24,7 +24,9 @@ LABEL_LENGTH_MAX = 200
 
 @attrs.define
 class FailoverCounters:
-    """Counts the primary changes that this host performed. Each host records only its own."""
+    """Counts the primary changes that this host performed. Each host records only the changes that it
+    performed itself.
+    """
 
     _tail: Tail
     _counts: Counter[str] = attrs.field(

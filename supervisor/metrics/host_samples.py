@@ -1,4 +1,4 @@
-"""Metrics about the hosts of a cluster, so that the remaining hosts report a lost one."""
+"""Metrics about the hosts of a cluster, so that the remaining hosts report a lost host."""
 
 from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
@@ -8,7 +8,8 @@ from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
 
 
 def add_host_metrics(page: MetricsPage, directory: ClusterDirectory) -> None:
-    """Add whether this host has a quorum, and the state of every host and witness in the cluster map.
+    """Add metrics for this host's quorum status and for the state of every host and witness in the cluster
+    map.
 
     Raises:
         OSError: the lease page cannot be read.

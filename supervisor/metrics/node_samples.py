@@ -86,7 +86,9 @@ def _add_cluster(page: MetricsPage, stats: NodeStats, node: str) -> None:
 
 @lru_cache(maxsize=1_000)
 def _line_prefixes(node: str) -> dict[str, tuple[tuple[str, str, str], str]]:
-    """Map each INFO field to its metric and to this node's sample line up to the value."""
+    """Map each INFO field to its metric and to the part of this node's sample line that precedes the
+    value.
+    """
     return {field: (metric, f"{metric[0]}{{{node}}} ") for field, metric in _METRIC_BY_INFO_FIELD.items()}
 
 

@@ -1,4 +1,4 @@
-"""The readiness check for load balancers: whether this host can take clients, so that the next one can be
+"""The readiness check for load balancers: whether this host can take clients, so that the next host can be
 stopped.
 """
 

@@ -53,8 +53,8 @@ def _redirect_output(log: Path) -> None:
 
 
 def _disable_core_dumps() -> None:
-    """Disable core dumps. A process counts as alive until its dump is written, so gigabytes would delay its
-    replacement.
+    """Disable core dumps. A process counts as alive until its dump is written, so a dump of several gigabytes
+    would delay the replacement process.
 
     The limit is one byte, because 0 only prevents dumps to files, not dumps piped to a handler program.
     """

@@ -59,7 +59,7 @@ class CoreClaim:
 
 
 def claim_core(cores: Sequence[int]) -> CoreClaim | None:
-    """Claim one of `cores` that no node of any cluster has claimed. Return None if all are taken.
+    """Claim a core from `cores` that no node of any cluster has claimed. Return None if all are taken.
 
     The claim is an abstract Unix socket name. The kernel grants it to one process and releases it when that
     process exits for any reason.

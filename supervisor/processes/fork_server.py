@@ -87,8 +87,8 @@ class ForkServer:
             signal.signal(signal.SIGINT, signal.default_int_handler)
             self._channel.close()
             for descriptor in self._received_fds:
-                # These belong to another child. Left open here, they would keep a port open after it is
-                # closed.
+                # These descriptors belong to another child. Left open here, they would keep a port open after
+                # it is closed.
                 os.close(descriptor)
             os.close(self._wakeup_read)
             os.close(self._wakeup_write)

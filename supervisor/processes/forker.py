@@ -70,8 +70,8 @@ class Forker:
         self._failure: str | None = None
         self._changed = trio.Event()
         self._pending: deque[trio.MemorySendChannel[ProcessIdentity]] = deque()
-        # Children of the current fork server whose exit is not reported yet. It cannot report on other
-        # processes.
+        # Children of the current fork server whose exit is not reported yet. The fork server cannot report on
+        # other processes.
         self._children: set[int] = set()
         self._statuses: dict[int, int] = {}
         self._reported = trio.Condition()

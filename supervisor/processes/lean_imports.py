@@ -1,4 +1,6 @@
-"""Reduces the fork server's memory by deferring or dropping what libraries load for rare cases."""
+"""Reduces the fork server's memory by deferring or dropping modules and data that libraries load for rare
+cases.
+"""
 
 import contextlib
 import importlib

@@ -30,8 +30,8 @@ def stop_all(
     timeout_ms: int = STOP_TIMEOUT_MS,
     on_progress: ProgressCallback | None = None,
 ) -> list[ProcessIdentity]:
-    """Send SIGTERM to the processes and wait for them. Send SIGKILL to those still running after
-    `timeout_ms`. Blocks.
+    """Send SIGTERM to the processes and wait for them. Send SIGKILL to the processes that are still running
+    after `timeout_ms`. Blocks.
 
     Args:
         identities: The processes.

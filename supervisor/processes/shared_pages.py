@@ -34,8 +34,8 @@ def keep_pages_shared() -> None:
     gc.collect()
     gc.disable()
     gc.freeze()
-    # Imports leave small holes on most pages. A child's first objects would fill them, each copying a page.
-    # With the holes plugged, new objects are packed together on fresh pages.
+    # Imports leave small holes on most pages. A child's first objects would fill these holes, and each such
+    # write would copy a page. With the holes plugged, new objects are packed together on fresh pages.
     for name, sizes in (("PyObject_Malloc", PYTHON_BLOCK_SIZES), ("PyMem_RawMalloc", MALLOC_BLOCK_SIZES)):
         allocate = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)((name, ctypes.pythonapi))
         for size_bytes in sizes:

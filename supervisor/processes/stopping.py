@@ -38,7 +38,7 @@ def stop_nodes(
     *,
     on_progress: Callable[[], None] = lambda: None,
 ) -> list[str]:
-    """Send SIGTERM to nodes, then SIGKILL to those that are not exiting, saving or waiting for replicas.
+    """Send SIGTERM to nodes, then SIGKILL to each node unless it is exiting, saving or waiting for replicas.
     Blocks.
 
     A node that fails to save would keep serving, so it is made to retry once and then exit regardless.
@@ -96,7 +96,8 @@ def enable_save_on_sigterm(directory: ClusterDirectory, config: ClusterConfig) -
                 execute(target, [setting])
             except PermissionError:
                 # The versions that created such clusters have no cluster secret and accept the password. To
-                # avoid leaking it, verify that the listener is the process that holds the node's record lock.
+                # avoid leaking the password, verify that the listener is the process that holds the node's
+                # record lock.
                 if not is_listening(running.identity, plan.port, user=directory.config_file.stat().st_uid):
                     continue
                 password = config.settings.get("requirepass")
@@ -122,8 +123,8 @@ def _sigterm_shutdown_options(target: Target) -> list[str]:
 
 
 def request_shutdown(target: Target, *, saves: bool = False, is_forced: bool = False) -> str:
-    """Send SHUTDOWN to a node. Return its error if it keeps serving, for example because it cannot save data
-    that no other node has, or else an empty string.
+    """Send SHUTDOWN to a node. Return the node's error if it keeps serving, for example because it cannot
+    save data that no other node has. Otherwise return an empty string.
 
     Blocks until the node has saved. `saves` forces a save, and `is_forced` makes it exit without writing
     anything. An unresponsive node is left to `stop_nodes`.

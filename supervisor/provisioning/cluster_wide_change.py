@@ -27,13 +27,13 @@ from pycluster.supervisor.wording import group_by_problem, join_with_and
 
 ATTEMPTS_MAX = 5
 ATTEMPT_INTERVAL_S = 0.1
-"""Retry limits for a change that loses the race against a concurrent one and has to be recomputed."""
+"""Retry limits for a change that loses the race against a concurrent change and has to be recomputed."""
 REPLY_TIMEOUT_S = 10.0
 """Timeout for this host's bus, which uses a shorter timeout for other hosts."""
 
 
 class PartiallyAppliedError(SupervisorError):
-    """The change was committed, or may still be, but not all nodes have applied it."""
+    """The change was committed, or may still be committed, but not all nodes have applied it."""
 
 
 class UnresponsiveHostsError(SupervisorError):
@@ -80,7 +80,9 @@ def validate_cluster_settings(
 
 
 def _check_utf8(change: ChangeSettings) -> None:
-    """Raise InputError for command-line bytes that the cluster map, which holds text, cannot store."""
+    """Raise InputError for command-line bytes that cannot be stored in the cluster map, which holds only
+    text.
+    """
     for name, value in change.given.items():
         try:
             (name + value).encode()

@@ -1,8 +1,8 @@
 """Applies the options of `up` on a running cluster to all hosts, like `config set` and `acl set`.
 
-Settings that name files or addresses stay local, as do those that the bus also uses. So does a setting that
-already differs between hosts (for example because one has more memory), as the difference is presumably
-intended.
+Settings that name files or addresses stay local, as do settings that the bus also uses. A setting also stays
+local if it already differs between hosts (for example because one host has more memory), as the difference is
+presumably intended.
 """
 
 from collections import Counter
@@ -64,8 +64,8 @@ def apply_to_all_hosts(
     except PartiallyAppliedError:
         raise
     except SupervisorError as exc:
-        # Do not fall back to a local change: a returning host would never receive it and would accept revoked
-        # credentials indefinitely.
+        # Do not fall back to a local change: a returning host would never receive the change and would accept
+        # revoked credentials indefinitely.
         if config.common.keys() & {*settings, *users} or (users and isinstance(exc, UnresponsiveHostsError)):
             raise
         reason = str(exc).removesuffix(NOTHING_CHANGED)
@@ -88,7 +88,7 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
     if given.get(USERS) == "":
         login = f">{password}" if (password := config.settings.get("requirepass")) else "nopass"
         rules[DEFAULT_USER] = ["reset", "on", login, "allkeys", "allchannels", "allcommands"]
-    # Nodes that join by password need it in plaintext, but ACL users store only its hash.
+    # Nodes that join by password need the password in plaintext, but ACL users store only its hash.
     if "requirepass" in given and not (
         config.takes_guests and USER_SETTING_PREFIX + DEFAULT_USER not in config.common
     ):
@@ -104,8 +104,8 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         if name not in {*existing, DEFAULT_USER} or each != _merged_rules(config, name, [])
     }
     if USERS in given and has_hosts:
-        # `up --user` lists all users that `up` manages, so omitted ones are deleted. The default user changes
-        # only if it is listed.
+        # `up --user` lists all users that `up` manages, so omitted users are deleted. The default user
+        # changes only if it is listed.
         before = {name for name, *_rules in _parse_users(config.given.get(USERS, ""))}
         changed |= dict.fromkeys(before & existing - users.keys() - {DEFAULT_USER}, "")
     return {USER_SETTING_PREFIX + name: each for name, each in changed.items()}

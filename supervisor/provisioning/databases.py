@@ -16,8 +16,8 @@ DATABASES_DEFAULT = 16
 def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
     """Check that no node has keys in a database that `after` removes.
 
-    Such a node could neither load its data nor replicate from a primary that has it. For stopped nodes, the
-    RDB files are scanned, with no time limit.
+    Such a node could neither load its data nor replicate from a primary that has such keys. For stopped
+    nodes, the RDB files are scanned, with no time limit.
 
     Raises:
         InputError: a node has such keys, or cannot be checked.

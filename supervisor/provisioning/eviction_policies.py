@@ -84,7 +84,7 @@ def describe_noeviction_overrides(ports: Iterable[int]) -> list[str]:
 
 
 def _ports_inheriting_policy(before: ClusterConfig, after: ClusterConfig) -> list[int]:
-    """Return the plain ports that are open in both configs and have a policy override in neither."""
+    """Return the plain ports that are open in both configs and have no policy override in either config."""
     return [
         port
         for port in after.open_plain_ports

@@ -45,7 +45,8 @@ class HostOptions:
     ) -> "JoiningHost | None":
         """Contact the cluster given by `--join` and fetch its description. Return None without `--join`.
 
-        `settings` are this host's settings. `makes_certificate` means that it generates its own TLS files.
+        `settings` are this host's settings. `makes_certificate` means that this host generates its own TLS
+        files.
 
         Raises:
             InputError: the cluster does not respond, or an option that requires `--join` was given without

@@ -1,4 +1,6 @@
-"""Writes the initial AOF or RDB file when persistence is enabled on running nodes. `up` waits for it."""
+"""Writes the initial AOF or RDB file when persistence is enabled on running nodes. `up` waits for the
+write.
+"""
 
 import abc
 import time
@@ -33,8 +35,8 @@ def write_initial_files(
 ) -> list[str] | None:
     """Make the running nodes write the persistence files that `after` requires and `before` did not. Blocks.
 
-    `given` names the settings that were passed, even if unchanged; passing one again retries a failed write.
-    `dropped` names the settings whose per-node overrides were removed.
+    `given` names the settings that were passed, even if unchanged; passing a setting again retries a failed
+    write. `dropped` names the settings whose per-node overrides were removed.
 
     Returns a message for each node without a complete file, or None if no node had to write one.
     """
@@ -121,7 +123,7 @@ class InitialFile(abc.ABC):
     SETTING: ClassVar[str]
     """The setting that enables this kind of file."""
     RETRY_COMMANDS: ClassVar[Sequence[tuple[str, ...]]] = ()
-    """Commands that retry the write, if polling the progress does not trigger it."""
+    """Commands that retry the write, if polling the progress does not trigger a retry."""
 
     target: Target
     last_active_ms: int
@@ -142,7 +144,9 @@ class InitialFile(abc.ABC):
             self.problem = "did not start writing its data"
 
     def retry(self) -> bool:
-        """Retry the write if the file is incomplete. Return True if it has to be waited for. Blocks."""
+        """Retry the write if the file is incomplete. Return True if the caller must wait for the write.
+        Blocks.
+        """
         try:
             [info] = execute(self.target, [("INFO", "persistence")])
             if not isinstance(info, str) or not self.is_missing(parse_info_fields(info)):

@@ -98,7 +98,7 @@ class JoiningHost:
 
         Raises:
             InputError: the cluster does not respond, the secret is wrong, or its hosts could not reach this
-                one.
+                host.
         """
         from pycluster.bus.peers.handshake import PeerIdentity
         from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
@@ -214,12 +214,13 @@ class JoiningHost:
             except UnreachableError:
                 if peer == self.target or clock.monotonic_ms() > deadline_ms:
                     raise
-                # The coordinator may be the dead host that this one replaces; the other hosts will soon elect
-                # a new one.
+                # The coordinator may be the dead host that this host replaces; the other hosts will soon
+                # elect a new coordinator.
                 time.sleep(POLL_INTERVAL_S)
                 self._refresh_coordinator()
                 continue
-            # Hosts that have just started or lost their coordinator may have elected another in the meantime.
+            # Hosts that have just started or lost their coordinator may have elected a new coordinator in the
+            # meantime.
             is_undecided = (
                 reply.problem.startswith(NOT_COMMITTED_ERROR) and clock.monotonic_ms() <= deadline_ms
             )

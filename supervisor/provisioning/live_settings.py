@@ -62,8 +62,8 @@ def apply_to_running_nodes(
 ) -> ApplyResult:
     """Apply the changed settings to all running nodes. Blocks until each has replied or timed out.
 
-    `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged: those
-    whose per-node overrides were removed (`drop_kept`), or whose files have new contents. If it names
+    `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged, because
+    their per-node overrides were removed (`drop_kept`) or their files have new contents. If `dropped` names
     individual users (`user NAME`), all other users are left untouched.
     """
     # A node reports its address to the bus only once, when it joins.
@@ -148,7 +148,8 @@ def setting_default(name: str) -> str:
 def drop_node_overrides(
     directory: ClusterDirectory, config: ClusterConfig, settings_for: Callable[[NodePlan], Mapping[str, str]]
 ) -> dict[str, str]:
-    """Remove the per-node overrides, saved by CONFIG REWRITE, of settings that are now set for the cluster.
+    """Remove the per-node overrides of settings that are now set for the cluster. CONFIG REWRITE saved these
+    overrides.
 
     Returns the removed setting names, each with the affected nodes. Raises `SupervisorError`.
     """
@@ -217,7 +218,8 @@ def _change_users(
 def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) -> tuple[str, ...]:
     """Rewrite `ACL SETUSER name reset ...` with the rules that `acl set` would store; raises `InputError`.
 
-    This drops rules for commands that pycluster lacks, which a starting node skips but ACL SETUSER refuses.
+    This drops rules for commands that pycluster lacks. A starting node skips such rules, but ACL SETUSER
+    refuses them.
     """
     name, *rules = command[2:]
     if settings.get("acl-pubsub-default", "").lower() == "allchannels":

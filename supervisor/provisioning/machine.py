@@ -32,8 +32,8 @@ def check_open_file_limit() -> None:
 
 
 def check_socket_group(settings: Mapping[str, str]) -> None:
-    """Raise `InputError` if nodes cannot assign their Unix sockets to `unixsocketgroup`, and so would have
-    none.
+    """Raise `InputError` if nodes cannot assign their Unix sockets to `unixsocketgroup`, and so would have no
+    Unix sockets.
     """
     if group := settings.get("unixsocketgroup"):
         try:

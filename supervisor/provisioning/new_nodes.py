@@ -26,7 +26,7 @@ class AddNodesOptions:
         replicas: Replicas per new primary. None means the count that this host was created with, or
             `ack-replicas` if that is higher.
         port: The first node's port; the other nodes use consecutive ports. None picks free ports above the
-            cluster's.
+            cluster's existing ports.
     """
 
     count: int = 1
@@ -70,7 +70,7 @@ class AddNodesOptions:
             )
         required = spec_fields_from_settings(config.settings)["ack_replicas"]
         replicas = max(config.replicas, required) if self.replicas is None else self.replicas
-        # Other hosts can add the replicas later; slots do not move to the new shard before that.
+        # Other hosts can add the replicas later; slots do not move to the new shard until the replicas exist.
         if replicas < required and len(cluster_map.hosts) == 1:
             raise InputError(
                 f"writes must be acknowledged by {required} of the replicas, but each new primary would "

@@ -30,7 +30,7 @@ def plan_removal(
     """Plan the removal of a node, assuming that its slots have been migrated away.
 
     A replica of a removed primary moves to the shard with the fewest replicas, if that shard has fewer than
-    the configured count. Otherwise it is removed too. Replicas on other hosts are always kept.
+    the configured count. Otherwise the replica is removed too. Replicas on other hosts are always kept.
 
     Args:
         config: This host's cluster config.
@@ -82,7 +82,7 @@ def plan_removal(
 def _check_replica_count(
     config: ClusterConfig, shard: ShardRecord, primary: str, plan: NodePlan, remaining: int, is_forced: bool
 ) -> None:
-    """Raise `InputError` if removing this replica would leave too few."""
+    """Raise `InputError` if removing this replica would leave too few replicas."""
     required = spec_fields_from_settings(config.settings)["ack_replicas"]
     if remaining < required:
         raise InputError(

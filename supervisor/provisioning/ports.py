@@ -95,7 +95,8 @@ def check_bus_port(config: ClusterConfig) -> None:
 def with_http_ports(
     config: ClusterConfig, metrics_port: int | None, console: tuple[str, int] | None
 ) -> ClusterConfig:
-    """Return `config` with the metrics and console ports set. 0 disables one, and None leaves it unchanged.
+    """Return `config` with the metrics and console ports set. 0 disables a port, and None leaves it
+    unchanged.
 
     Raises:
         InputError: the cluster already uses the port for something else.

@@ -28,7 +28,7 @@ class Secrets(NamedTuple):
 def without_weak_secrets(
     directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig, *, takes_guests: bool
 ) -> ClusterConfig:
-    """Return `config` with new secrets if an older version derived weak ones for `before`.
+    """Return `config` with new secrets if `before` has weak secrets that an older version derived.
 
     If other hosts share the secrets, the config is only marked for rotation, and the running hosts rotate
     them together. `takes_guests` means that the host was started as a node that accepts joins by password.
@@ -68,8 +68,8 @@ def choose_secrets(
     """Return the secrets to adopt, and whether the old secrets `before` can be dropped.
 
     `others` are the current secrets of the other hosts. A host that has adopted anything other than `before`
-    never generates new secrets and only switches to lower ones. So once all hosts have been observed with the
-    same secrets, none will switch again.
+    never generates new secrets and only switches to secrets that sort lower. So once all hosts have been
+    observed with the same secrets, none will switch again.
     """
     known = {own, *others} - {before}
     best = min(known, default=new)
@@ -77,7 +77,7 @@ def choose_secrets(
 
 
 def set_node_secret(directory: ClusterDirectory, config: ClusterConfig, secret: str) -> None:
-    """Set the secret of the running nodes, so that they accept no other. Blocks.
+    """Set the secret of the running nodes, so that they accept no other secret. Blocks.
 
     Raises:
         StartError: a node does not respond or runs an older version.

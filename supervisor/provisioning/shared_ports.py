@@ -25,7 +25,8 @@ def with_plain_ports(
 ) -> ClusterConfig:
     """Return `config` with a shard for each of these plain ports, with the configured number of replicas.
 
-    If `remote_primaries` has a primary on another host for a port, this host gets a replica of it instead.
+    If `remote_primaries` has a primary on another host for a port, this host gets a replica of that primary
+    instead.
 
     Raises:
         InputError: a port is already assigned, or the node limit is reached.

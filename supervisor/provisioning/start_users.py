@@ -49,14 +49,15 @@ def without_user_changes(
             f"added {join_with_and(new)} on this host only; to add a user on all hosts, run "
             f"`{_acl_command(path, 'set', new[:1])}`"
         )
-        # The default user's line is always preserved, with the password from these options if there is one.
+        # The default user's line is always preserved, with the password from these options if they include a
+        # password.
         existing_lines = [line for name, line in _lines_by_name(before.given).items() if name != DEFAULT_USER]
         settings[USERS] = "\n".join([*existing_lines, *(local_users[name] for name in new)])
     return settings, notes
 
 
 def config_file_user_notes(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
-    """Return a note if a config file defines no users although an earlier `up` defined some."""
+    """Return a note if a config file defines no users although an earlier `up` defined users."""
     names = [] if USERS in given else _previously_defined_users(config)
     return (
         [

@@ -43,7 +43,9 @@ def parse_databases(fields: Mapping[str, str]) -> dict[int, DatabaseState]:
 
 
 class CommandRateMeter:
-    """Computes per-database command rates from consecutive samples. The first covers the node's uptime."""
+    """Computes per-database command rates from consecutive samples. The first rate covers the node's
+    uptime.
+    """
 
     def __init__(self) -> None:
         self._previous: dict[str, tuple[int, Mapping[int, DatabaseState]]] = {}

@@ -39,7 +39,9 @@ def describe_limits(nodes: Iterable[NodeLimit], memcached_ports: Sequence[Memcac
 
 
 def describe_ports(node_names: Sequence[str], shared_ports: Sequence[int]) -> str:
-    """Name a group of nodes by its plain and memcached ports, or by the nodes' own ports if it has none."""
+    """Name a group of nodes by its plain and memcached ports, or by the nodes' own ports if the group has no
+    such ports.
+    """
     if shared_ports:
         return f"port{'s' if len(shared_ports) > 1 else ''} {join_with_and([*map(str, shared_ports)])}"
     if len(node_names) == 1:

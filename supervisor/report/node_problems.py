@@ -15,8 +15,8 @@ HIT_RATE_GAIN_MIN = 3.0
 """The minimum hit rate gain, in percentage points, for which a change is recommended."""
 _ADVICE_FIELD_PREFIX = "advice_hit_rate_"
 LINK_GRACE_S = 5
-"""How long a replica may lag or be disconnected unreported, as happens after a restart or with a large
-value.
+"""How long a replica may lag or be disconnected before that is reported. Both happen briefly after a restart
+or with a large value.
 """
 
 

@@ -254,7 +254,7 @@ def _parse_cluster_nodes_line(line: str) -> ClusterNodesEntry:
     fields = line.split(" ")
     try:
         node_id, flags, primary_id = fields[0], frozenset(fields[2].split(",")), fields[3]
-        # A bracketed slot is being migrated. Its owner also lists it among its slots.
+        # A bracketed slot is being migrated. The owner also includes the slot in its regular slot list.
         slots = tuple(_parse_range(text) for text in fields[8:] if text and not text.startswith("["))
     except (IndexError, ValueError) as exc:
         raise ProbeError(f"malformed CLUSTER NODES line: {line!r}") from exc

@@ -44,7 +44,9 @@ def unready_components(state: ClusterState) -> list[str]:
 
 
 def unsynced_peers(state: ClusterState, node_id: str) -> dict[str, bool]:
-    """Map each other node of this node's shard that is out of sync to whether it is loading or syncing."""
+    """Return the other out-of-sync nodes of this node's shard, each mapped to whether it is loading or
+    syncing.
+    """
     return _unsynced_in_shard(state, node_id, is_own=False)
 
 
@@ -96,7 +98,7 @@ def _unsynced_members(state: ClusterState, cluster_map: ClusterMap) -> Iterator[
 def _is_in_sync(state: ClusterState, cluster_map: ClusterMap, member: MemberRecord) -> bool:
     run_id = _in_sync_incarnation(cluster_map, member)
     if run_id is None:
-        # For a node that need not be in the in-sync set, its own host checks the replication link.
+        # If a node need not be in the in-sync set, the node's own host checks its replication link.
         return is_colocated_standby(cluster_map, member)
     return state.incarnations.get(member.node_id, run_id) == run_id
 

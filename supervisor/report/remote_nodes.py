@@ -1,4 +1,4 @@
-"""Completes a report with the nodes of other hosts that only the bus knows.
+"""Completes a report with remote nodes that are known only to the bus.
 
 `CLUSTER NODES` omits nodes behind plain ports, and a host without a running node cannot query it at all.
 """

@@ -107,7 +107,7 @@ class NodeReport:
 
     @property
     def slot_text(self) -> str:
-        """The slot ranges, such as `0-5460`, or the plain port of a primary that serves one."""
+        """The slot ranges, such as `0-5460`, or the plain port if the primary serves a plain port."""
         if self.plain_port and self.role == "primary":
             return f"port {self.plain_port}"
         return " ".join(str(start) if start == end else f"{start}-{end}" for start, end in self.slots)
@@ -142,7 +142,8 @@ class ClusterReport:
         memcached_ports: The ports for memcached clients.
         unix_sockets: The directory of the nodes' Unix sockets; empty if there are none or they belong to
             another cluster.
-        replication_stalls: Describes shards that accept writes although running replicas do not receive them.
+        replication_stalls: Describes shards that accept writes although running replicas do not receive those
+            writes.
     """
 
     cluster_id: str

@@ -26,7 +26,7 @@ Send = Callable[[RestartHost | RestartStatusRequest], RestartStatus]
 
 
 def other_hosts_in_restart_order(cluster_map: ClusterMap, own_id: HostId) -> list[HostRecord]:
-    """Return all other hosts, with those that have no nodes last."""
+    """Return all other hosts, ordered so that hosts without nodes come last."""
     with_nodes = {member.host_id for member in cluster_map.members}
     others = (host for host in cluster_map.hosts if host.host_id != own_id)
     return sorted(others, key=lambda host: host.host_id not in with_nodes)

@@ -23,8 +23,8 @@ SYNTAX_HINT = (
 class MemcachedPort:
     """A `port` that serves one `database` of a plain port over the memcached protocol.
 
-    If `plain_port` equals `port`, the port has its own shard, which is not served over the Redis protocol
-    there. A `plain_port` of 0 requests that the port be closed.
+    If `plain_port` equals `port`, the port has its own shard, and does not serve that shard over the Redis
+    protocol. A `plain_port` of 0 requests that the port be closed.
     """
 
     port: int

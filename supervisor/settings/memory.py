@@ -92,7 +92,8 @@ def parse_plain_ports(values: Sequence[str]) -> dict[int, dict[str, str]]:
 
 
 def split_closed_ports(values: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
-    """Split `--plain-port` values into those that open a port, and the ports that `PORT=0` closes.
+    """Split `--plain-port` values into two groups: the values that open a port, and the ports that `PORT=0`
+    closes.
 
     Raises `InputError` if a port is in both groups.
     """

@@ -24,7 +24,7 @@ EXAMPLE_VALUES = {
     "replicaof": '"HOST PORT"',
 }
 OUTPUT_BUFFER_SETTING = "client-output-buffer-limit"
-"""The setting for which CONFIG SET only changes the client classes that the value names."""
+"""CONFIG SET updates this setting partially: it changes only the client classes named in the value."""
 # Settings whose values are never shown.
 SECRET_SETTING_NAMES = frozenset(
     {"requirepass", "primaryauth", "masterauth", "primaryuser", "masteruser", "tls-key-file-pass", USERS}

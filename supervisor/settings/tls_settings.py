@@ -32,8 +32,8 @@ def check_tls(
     Args:
         settings: All settings of the cluster.
         has_hosts: Whether other hosts can join the cluster.
-        is_new: Whether the settings were just given. A cluster that has already run with them starts even
-            with an expired certificate, because local clients can still use it.
+        is_new: Whether the settings were just given. If a cluster has already run with these settings, it
+            starts even with an expired certificate, because local clients can still use the cluster.
         has_files: Whether the files exist yet. False if this host is about to generate them.
 
     Raises:

@@ -106,7 +106,9 @@ class _MigrationRequest:
         return MigrationResult(moved, total, "" if self._is_cancelled else self._problem, self._is_cancelled)
 
     async def _handle_signals(self, signals: AsyncIterator[int], work: trio.CancelScope) -> None:
-        """Cancel the migration on the first signal. Abort on the second, or if the bus is not connected."""
+        """Cancel the migration on the first signal. Abort on the second signal, or if the bus is not
+        connected.
+        """
         async for _signum in signals:
             self._is_aborted, self._is_cancelled = self._is_cancelled, True
             if self._is_aborted or self._frames is None:

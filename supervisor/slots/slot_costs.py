@@ -54,7 +54,7 @@ def _cpu_seconds(shard: Shard) -> float:
 class MemoryUsage:
     """A primary's memory usage in bytes. `limit` is 0 if there is none.
 
-    `backlog` is the current size of the replication backlog, which writes grow up to `backlog_max`.
+    `backlog` is the current size of the replication backlog, which grows with writes up to `backlog_max`.
     """
 
     used: int

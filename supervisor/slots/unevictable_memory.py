@@ -1,8 +1,8 @@
 """Estimates the non-evictable memory that a node needs to receive migrated slots.
 
 No policy can free the replication backlog, protected keys, keys without an expiry under a `volatile` policy,
-or keys that are still being imported. A migration that exceeds the limit with these would empty the cache and
-then fail.
+or keys that are still being imported. A migration that exceeds the limit with such memory alone would empty
+the cache and then fail.
 """
 
 from collections import Counter

@@ -146,7 +146,7 @@ def _options_by_name(config: ClusterConfig) -> dict[str, str]:
 
 
 def _reverted_port_settings(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
-    """Return the values that the nodes of plain ports fall back to where a per-port setting was removed."""
+    """For each removed per-port setting, return the fallback value that the plain port's nodes now use."""
     values = {}
     for plan in after.active_nodes:
         port, settings = plan.plain_port, effective_settings(after, plan)

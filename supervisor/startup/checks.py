@@ -90,7 +90,7 @@ def confirm_data_loss(
     # A stopped cluster refuses to close a plain port.
     if (after == before and maxmemory is None) or (up_options.closed_ports and not is_running):
         return
-    # Imported late, because a start without changes does not need them.
+    # Imported late, because a start without changes does not need these modules.
     from pycluster.supervisor.provisioning.cluster_wide_options import cluster_wide_setting_names
     from pycluster.supervisor.provisioning.data_loss import predict_impact
 

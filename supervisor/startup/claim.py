@@ -123,9 +123,9 @@ def claim_directory(
     Returns None if `allow_running` is set and a running supervisor has applied the given settings or already
     had them. Blocks while another `up` is changing the cluster.
 
-    `is_replacement` means that this process replaces a supervisor and inherits its bus and nodes. If they
-    have all exited since, it starts nothing. Without `assume_yes`, a user at a terminal must confirm a change
-    that evicts or deletes data.
+    `is_replacement` means that this process replaces a supervisor and inherits its bus and nodes. If the bus
+    and nodes have all exited in the meantime, this process starts nothing. Without `assume_yes`, a user at a
+    terminal must confirm a change that evicts or deletes data.
 
     Raises:
         InputError: the options are invalid for this cluster, or a supervisor is already running.
@@ -258,7 +258,8 @@ def _lock_directory(directory: ClusterDirectory, config: ClusterConfig, *, is_ne
     if not lock.acquire():
         return None
     if control.is_listening(directory.control_socket):
-        # A supervisor is running, but another process deleted its lock file as a leftover.
+        # A supervisor is running, but another process mistook the supervisor's lock file for a leftover and
+        # deleted it.
         lock.release()
         return None
     with _release_on_error(lock):

@@ -44,7 +44,9 @@ class Query(Protocol[F_co]):
 
 @attrs.frozen(kw_only=True)
 class NodeResult(Generic[F]):
-    """A node's parsed reply, or the `problem` that prevented it. `host` is the address that clients use."""
+    """A node's parsed reply, or the `problem` that prevented a reply. `host` is the address that
+    clients use.
+    """
 
     plan: NodePlan
     host: str

@@ -101,7 +101,7 @@ class StatsQuery:
         return cls(b"".join(map(pack_command, pipeline)), len(pipeline), is_plain)
 
     def parse(self, replies: Sequence[object]) -> NodeStats:
-        """Parse the replies. Raise `ProbeError` if INFO failed, as it can early in startup."""
+        """Parse the replies. Raise `ProbeError` if INFO failed, which can happen early in startup."""
         info, histograms, *rest = replies
         if not isinstance(info, str):
             raise ProbeError(str(info))

@@ -136,7 +136,9 @@ class Overview:
 
 
 def build_overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds: float) -> Overview:
-    """Build the overview from two samples taken `seconds` apart. `before` is the earlier one, by node id."""
+    """Build the overview from two samples taken `seconds` apart. `before` is the earlier sample, by
+    node id.
+    """
     records = _node_records_by_id(sample.bus)
     hosts = {answer.host for answer in sample.results}
     rows = [

@@ -174,8 +174,8 @@ class ChildManager:
             self.emit(child, ChildEvent.EXITED)
 
     async def _watch_bus(self, identity: ProcessIdentity) -> None:
-        """Run the bus watchdog. It waits for startup first, as the bus may take seconds to reply while many
-        nodes start.
+        """Run the bus watchdog. The watchdog first waits for startup to finish, as the bus may take seconds
+        to reply while many nodes start.
         """
         with trio.move_on_after(BUS_WATCHDOG_DELAY_S):
             await self._wait_serving()

@@ -1,4 +1,4 @@
-"""Implements CLUSTER MEET, which merges this host's empty cluster into another one."""
+"""Implements CLUSTER MEET, which merges this host's empty cluster into another cluster."""
 
 from collections.abc import Iterator
 

@@ -20,7 +20,7 @@ class DisplayOptions:
         maxclients: The number of clients that each node should accept; 0 skips the check.
         origin: Whether the cluster was created or loaded, and where; empty to omit the line.
         is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is
-            dropped, because it would go to the log, which already has it.
+            dropped, because it would go to the log, which already contains the same information.
     """
 
     started_ms: int

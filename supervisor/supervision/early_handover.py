@@ -1,7 +1,7 @@
 """Switches over to a replica before a primary that runs an older version is stopped.
 
-Such a node closes connections whose writes are still awaiting acknowledgement. After a switchover there are
-none.
+Such a node closes connections whose writes are still awaiting acknowledgement. After a switchover, no such
+writes remain.
 """
 
 import logging
@@ -30,7 +30,7 @@ def runs_legacy_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
 
 
 def switch_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:
-    """Switch over to an in-sync replica, if this node is a primary and has one. Blocks.
+    """Switch over to an in-sync replica, if this node is a primary with such a replica. Blocks.
 
     Returns True on success. Otherwise the node performs its own switchover when it exits.
     """

@@ -192,7 +192,7 @@ class Membership:
                 self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=DECISION_TIMEOUT_S
             )
         except BusUnresponsiveError as exc:
-            # The bus that replaces this one will know the nodes from its state file.
+            # The next bus process will know the nodes from its state file.
             log.info("cannot get the member list from the bus: %s", exc)
             return
         members = {each.record.node_id for each in status.nodes}
@@ -224,12 +224,13 @@ class Membership:
             self._tree.apply_config(config)
             self._tree.start_added_nodes()
             raise
-        # Keep redirecting clients with stale slot maps for a moment; some stall for longer if nothing
+        # Keep redirecting clients with stale slot maps for a moment; some clients stall for longer if nothing
         # answers.
         await trio.sleep(REDIRECT_GRACE_S)
         await self._tree.remove(node_ids)
         await trio.to_thread.run_sync(self._delete_nodes, leaving)
-        # A previous supervisor may have marked them as leaving, but the other nodes' shares still count them.
+        # A previous supervisor may have marked these nodes as leaving, but the other nodes' shares still
+        # count them.
         before = self._tree.config.with_nodes(attrs.evolve(plan, is_leaving=False) for plan in leaving)
         config = before.without_nodes(node_ids)
         if ports := {plan.plain_port for plan in leaving if plan.plain_port}:

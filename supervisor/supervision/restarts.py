@@ -1,4 +1,4 @@
-"""Planned node restarts: one at a time, each once another node of its shard can take over."""
+"""Planned node restarts: one node at a time, and only after another node of the same shard can take over."""
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
@@ -33,7 +33,7 @@ data is unavailable meanwhile.
 SYNC_TIMEOUT_MS = 600_000
 """How long to wait for replicas that are making progress."""
 FORCED_TIMEOUT_MS = 60_000
-"""How long a forced restart waits for replicas. Data that they lack is lost, but the node has to stop
+"""How long a forced restart waits for replicas. Data that the replicas lack is lost, but the node has to stop
 soon.
 """
 POLL_INTERVAL_S = 0.2
@@ -57,8 +57,8 @@ class NodeRestarter:
 
         Raises:
             InputError: there is no such node.
-            StartError: the node cannot save data that no other node has and keeps serving, or it does not
-                come back.
+            StartError: the node keeps serving because it cannot save data that no other node has, or the node
+                does not come back.
         """
         async with self._lock:
             node = self._child_of(self._tree.config.find_node(name))
@@ -128,8 +128,8 @@ class NodeRestarter:
         *,
         timeout_ms: int,
     ) -> tuple[ClusterState | None, list[str]]:
-        """Wait until no replica is lagging, or the lagging ones stall. Return the last cluster state and
-        their names.
+        """Wait until no replica is lagging, or the lagging replicas stall. Return the last cluster state and
+        the names of the lagging replicas.
         """
         assert node.plan is not None, "the child is a node, not the bus"
         started_ms = last_progress_ms = clock.monotonic_ms()

@@ -67,13 +67,13 @@ class RunOptions:
     Attributes:
         lifeline: A socket descriptor, or None. One JSON line is written to it when the cluster serves, and
             everything is stopped when its other end closes.
-        on_serving: Called when the cluster serves, with whether the nodes have applied the new settings. A
-            daemon uses it to detach from its terminal.
+        on_serving: Called when the cluster serves, with a flag for whether the nodes have applied the new
+            settings. A daemon uses it to detach from its terminal.
         keep_on_failure: Processes were already running, so a failed start must not stop them.
         to_restart: Adopted nodes that need a restart to apply changed settings.
         unapplied_settings: By node id, the names of settings that adopted nodes have not applied.
         initial_files: Persistence files that adopted nodes are writing for new settings. The cluster is
-            announced only once they are done.
+            announced only once these files are done.
         settings_rejected: Whether adopted nodes rejected their new settings.
     """
 
@@ -137,7 +137,7 @@ class SupervisorRun:
 
         Raises:
             StartError: the cluster failed to start, and the processes that were started have been stopped.
-            KeyboardInterrupt: a signal arrived during startup, or a second one during shutdown.
+            KeyboardInterrupt: a signal arrived during startup, or a second signal arrived during shutdown.
         """
         # Install this before the first checkpoint: trio's default Ctrl-C handling would leave processes
         # behind.
@@ -408,7 +408,8 @@ class SupervisorRun:
             existing = {plan.node_id for plan in after.nodes}
             leaving = [plan for plan in wanted.nodes if plan.is_leaving]
             if added := [plan for plan in wanted.nodes if plan.node_id not in existing]:
-                # Counting both the new and the leaving nodes would evict more than the final shares require.
+                # Counting both the new and the leaving nodes would evict more keys than the final shares
+                # require.
                 await self._membership.add(
                     added, memcached_ports=wanted.memcached_ports, defers_shares=bool(leaving)
                 )

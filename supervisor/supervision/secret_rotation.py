@@ -1,8 +1,8 @@
 """Rotates the cluster's secrets while it runs, without locking any process out.
 
-Older versions derived the secrets of individually started nodes from their password, so anyone who knew the
-password, or that there was none, could compute them. Such a cluster gets new secrets as soon as all its nodes
-run a version that supports rotation.
+Older versions derived the secrets of individually started nodes from their password, so the secrets could be
+computed by anyone who knew the password or knew that no password was set. Such a cluster gets new secrets as
+soon as all its nodes run a version that supports rotation.
 """
 
 import logging
@@ -23,7 +23,9 @@ log = logging.getLogger(__name__)
 INTERVAL_FIRST_S, INTERVAL_MAX_S = 1, 15
 """Backoff for polling the other hosts, which may run an older version for a long time."""
 ATTEMPTS_MAX = 30
-"""Attempts, one per second, on an unresponsive node. After that it keeps the old secret until it restarts."""
+"""The number of attempts, one per second, on an unresponsive node. After the last attempt, the node keeps the
+old secret until it restarts.
+"""
 
 
 class SecretRotation:
@@ -49,7 +51,7 @@ class SecretRotation:
         self._change_lock = change_lock
 
     async def switch_to(self, after: ClusterConfig, prepare: Callable[[], None]) -> None:
-        """Switch to a config with different secrets. `prepare` writes it while the bus is stopped.
+        """Switch to a config with different secrets. `prepare` writes the config while the bus is stopped.
 
         The old secrets remain valid until the switch is complete.
 
@@ -73,7 +75,7 @@ class SecretRotation:
             await trio.sleep(1)
 
     async def rotate_weak_secrets(self) -> None:
-        """Rotate weak secrets together with the other hosts that share them, retrying until done."""
+        """Rotate weak secrets together with the other hosts that share those secrets, retrying until done."""
         interval_s = INTERVAL_FIRST_S
         while len(secrets_of((before := self._tree.config).secret)) > 1:
             try:

@@ -83,7 +83,7 @@ class SettingsSync:
 
     async def _listen(self, frames: FrameStream) -> None:
         # An older bus closes the connection if the first message is unknown, but only replies with an error
-        # to a later one. The connection then ends when that bus is replaced.
+        # to a later unknown message. The connection then ends when that bus is replaced.
         await frames.send(encode(BusStatusRequest(with_nodes=False)))
         await frames.send(encode(WatchSettings(request_id=0)))
         while (frame := await frames.receive()) is not None:

@@ -27,7 +27,8 @@ START_TIMEOUT_PER_NODE_S = 0.1
 PROGRESS_TIMEOUT_S = 10
 # A node that crashes this often during startup is considered unable to start.
 STARTUP_CRASHES_MAX = 4
-# Such a node's replicas take over after the node timeout. This is the extra time allowed for that failover.
+# If a node cannot start, its replicas take over after the node timeout. This is the extra time allowed for
+# that failover.
 FAILOVER_GRACE_S = 5
 POLL_INTERVAL_S = 0.25
 # Enough time for hosts that start together to find each other.
@@ -144,7 +145,7 @@ class StartupMonitor:
         return max(PROGRESS_TIMEOUT_S - (clock.monotonic_ms() - newest_ms) / 1_000, 0)
 
     async def _wait_for_failover(self, stop_requested: trio.Event) -> bool:
-        """Wait for the running nodes to take over from the failed ones. Return True if they do."""
+        """Wait for the running nodes to take over from the failed nodes. Return True if they do."""
         timeout_s = (
             spec_fields_from_settings(self._tree.config.settings)["node_timeout_ms"] / 1_000
             + FAILOVER_GRACE_S

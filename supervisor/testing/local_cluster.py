@@ -24,7 +24,8 @@ from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.testing.port_retries import PortRetries
 
-# Longer than the supervisor's own startup timeout for any number of nodes, so that its error is reported.
+# Longer than the supervisor's own startup timeout for any number of nodes, so that the supervisor's error is
+# reported.
 START_TIMEOUT_S = 150
 STOP_TIMEOUT_S = 35
 # How many port ranges are tried, as another process may take a free port before the cluster binds it.
@@ -46,7 +47,7 @@ class LocalCluster:
         memcached_port: A port for memcached clients, served by a dedicated cache. 0 picks a free port; None
             disables it.
         settings: Additional Redis settings for all nodes, by name. Unless `save` is given, a new cluster has
-            no save points, and an existing cluster in `directory` keeps its own.
+            no save points, and an existing cluster in `directory` keeps its save points.
 
     Raises (from `start` and on entering the block):
         InputError: the configuration is invalid.
@@ -219,7 +220,8 @@ class LocalCluster:
 
     def _start_with_port_retries(self) -> None:
         retries = PortRetries(is_port_fixed=bool(self._port))
-        # A plain or memcached port adds a shard, whose nodes listen on the ports after those of the others.
+        # A plain or memcached port adds a shard, whose nodes listen on the ports after the other nodes'
+        # ports.
         extra_shards = sum(port is not None for port in (self._plain_port, self._memcached_port))
         node_count = self._nodes + extra_shards * (1 + self._replicas)
         while True:

@@ -7,7 +7,7 @@ class PortRetries:
     """Bounds the retries of a start on automatically chosen ports, which another process may take first.
 
     The failure comes from a child process, so its cause is not available as a type. A failure that repeats
-    unchanged on other ports does not depend on them, and is final.
+    unchanged on other ports does not depend on the ports, and is final.
     """
 
     def __init__(self, *, is_port_fixed: bool) -> None:

@@ -41,7 +41,7 @@ class Response:
     headers: Mapping[str, str] = attrs.field(factory=dict)
 
     def encode(self, connection: h11.Connection, *, with_body: bool) -> bytes:
-        """Serialize the response as the next one on ``connection``."""
+        """Serialize the response as the next response on ``connection``."""
         headers = {"Content-Type": self.content_type, "Content-Length": str(len(self.body)), **self.headers}
         head = h11.Response(status_code=self.status, reason=self.status.phrase, headers=[*headers.items()])
         events = (head, h11.Data(data=self.body if with_body else b""), h11.EndOfMessage())
@@ -125,7 +125,8 @@ async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11
     """
     with trio.move_on_after(IDLE_TIMEOUT_S):
         while (event := connection.next_event()) is h11.NEED_DATA:
-            # h11 limits only incomplete heads, so never buffer enough to complete an oversized one.
+            # h11 limits the size of a request head only while the head is incomplete, so never buffer enough
+            # bytes to complete an oversized head.
             capacity = HEAD_BYTES_MAX - len(connection.trailing_data[0])
             if capacity <= 0:
                 raise h11.RemoteProtocolError(

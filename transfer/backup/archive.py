@@ -51,7 +51,7 @@ class Archive:
 
 
 class _BoundedReader(io.RawIOBase):
-    """A seekable file wrapper that rejects very large reads, which `zipfile` only makes for the central
+    """A seekable file wrapper that rejects very large reads. `zipfile` makes such reads only for the central
     directory.
     """
 

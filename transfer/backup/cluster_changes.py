@@ -46,7 +46,7 @@ def check_settings_change(path: Path, settings: Settings) -> None:
 
 
 def configs_before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, ClusterConfig]:
-    """Return the cluster's current configuration and the one with these settings applied. Raises
+    """Return the cluster's current configuration and the configuration with these settings applied. Raises
     InputError.
     """
     directory, config = open_cluster(path)

@@ -63,7 +63,7 @@ class Snapshot:
         part: its manifest entry, before any slots are attributed to it.
         slot_key_counts: the shard's key count in each requested slot.
         keys_total: the shard's total key count.
-        slots: a bitmap of the requested slots that it fully covers.
+        slots: a bitmap of the requested slots that the snapshot fully covers.
         migrations: migrating slots, which are covered once the importing node's keys are copied too.
     """
 
@@ -110,5 +110,6 @@ def _may_have_migrated_back(before: PrimaryState, after: PrimaryState) -> bool:
     old, new = before.counters, after.counters
     if old.run_id != new.run_id or (old.sent != new.sent and old.received != new.received):
         return True
-    # A new epoch means that it gained slots. If its slots are the same as before, they left and came back.
+    # A new epoch means that the primary gained slots. If its slots are the same as before, they left and came
+    # back.
     return before.ownership.epoch != after.ownership.epoch and before.ownership.slots == after.ownership.slots

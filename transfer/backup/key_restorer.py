@@ -33,7 +33,7 @@ PROGRESS_INTERVAL_S = 0.25
 REJECTIONS_MAX = 10
 """The maximum number of rejected keys to record per RDB file."""
 _UNKNOWN_TYPE_ERRORS = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
-"""RESTORE's errors for a value type that the server is too old to know. They only affect that key."""
+"""RESTORE's errors for a value type that is too new for the server. Such an error affects only one key."""
 
 ExistingKeyPolicy = Literal["kept", "replaced"]
 """How to treat keys that already exist in the target."""
@@ -126,7 +126,7 @@ class KeyRestorer:
             BackupError: an RDB file cannot be read.
             ClusterError: the target is not responding.
         """
-        # Use a new event: a failure of an earlier data set may have set the old one.
+        # Use a new event: a failure of an earlier data set may have set the old event.
         self._cancelled = threading.Event()
         owner_keys: set[bytes] = set()
         for are_supplements in (False, True):
@@ -250,8 +250,8 @@ class _PartWorker:
             if self._options.dry_run:
                 pipeline.run(Request((b"EXISTS", key), key, Access.READ))
             else:
-                # Safe to retry: a second RESTORE finds the key written by the first, and keeps or replaces
-                # it.
+                # Safe to retry: a second RESTORE finds the key written by the first RESTORE, and keeps or
+                # replaces it.
                 args = (b"RESTORE", key, b"%d" % (expiry_ms or 0), lower_rdb_version(value), *flags)
                 pipeline.run(Request(args, key, Access.IDEMPOTENT))
         # If the entire pipeline fails, its keys remain counted as unconfirmed.

@@ -36,7 +36,7 @@ class Part:
         slots: the slots that it covers, such as ``0-5460``, or None for a server without slots.
         open_slots: the subset of `slots` that was migrating. A supplement holds the rest of their keys.
         is_supplement: whether it holds keys that had already migrated away from their slot's owner. If both
-            files contain a key, the owner's version wins, as it did for clients.
+            files contain a key, the owner's version wins, because clients saw that version.
         keys: the key count, approximate because clients kept writing.
         databases: the non-empty databases.
         memory_bytes: the data's memory usage on the server, or 0 if unknown.

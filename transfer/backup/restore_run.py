@@ -304,7 +304,7 @@ class RestoreRun:
         return line
 
     def _other_keyspace_has_data(self) -> bool:
-        """Return whether another keyspace of the cluster, which shares the same users, has keys. Raises
+        """Return whether another keyspace of the cluster has keys. All keyspaces share the same users. Raises
         ClusterError.
         """
         if self._plan.path is None:
@@ -336,7 +336,8 @@ class RestoreRun:
         return differing
 
     def _check_no_new_eviction(self, settings: Settings) -> list[int]:
-        """Raise InputError if `settings` would make keys evictable that are currently safe from eviction.
+        """Raise InputError if `settings` would allow the eviction of keys that are currently safe from
+        eviction.
 
         This also applies with ``replace``, which keeps the keys that are not in the backup. Returns the plain
         ports whose memory settings change, with 0 for the sharded keyspace.

@@ -19,11 +19,12 @@ _POLICY_SETTING = "maxmemory-policy"
 
 @attrs.frozen(kw_only=True)
 class Settings:
-    """Settings to apply with ``up``: those for all nodes, the ``--cache`` size, and those of each plain port.
+    """Settings to apply with ``up``: the settings for all nodes, the ``--cache`` size, and each plain port's
+    settings.
 
     ``restored_ports`` receive the backup's data, so the backup's eviction policy applies to them too.
-    ``pinned`` are settings that already have the right value, but that `up` would change as a side effect
-    unless they are passed explicitly.
+    ``pinned`` are settings that already have the right value. Unless they are passed explicitly, `up` would
+    change them as a side effect.
     """
 
     shared: Mapping[str, str] = attrs.field(factory=dict)
@@ -77,7 +78,7 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
         if each.plain_port
     }
     shared = _diff_settings(manifest.settings, config.settings)
-    # A backup has both if `config set maxmemory` overrode `--cache`.
+    # A backup has both `maxmemory` and a `--cache` size if `config set maxmemory` overrode `--cache`.
     restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
     side_effects = {STOP_WRITES_SETTING: "save" in shared, _POLICY_SETTING: restores_cache}
     return Settings(

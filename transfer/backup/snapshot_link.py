@@ -124,7 +124,7 @@ class SnapshotLink:
             self._received += view[: self._receive_into(view)]
 
     def _copy_until_eof_mark(self, mark: bytes, write: Callable[[memoryview], object]) -> None:
-        """Copy everything before the EOF marker. The server sends nothing after it until the replica
+        """Copy everything before the EOF marker. The server sends nothing after the marker until the replica
         acknowledges.
         """
         buffer = bytearray(RECEIVE_BYTES)

@@ -108,7 +108,8 @@ class Snapshotter:
             if slots & missing
         ]
         snapshots = self._copy_all(jobs)
-        # Snapshot the importing nodes last: a key missing from the owner's snapshot has arrived there by now.
+        # Snapshot the importing nodes last: a key missing from the owner's snapshot has reached the importing
+        # node by now.
         migrations = [migration for snapshot in snapshots for migration in snapshot.migrations]
         supplements = self._copy_all(
             [partial(self._snapshot_importing_node, origin, migration) for migration in migrations]
@@ -187,8 +188,8 @@ class Snapshotter:
             # Count keys before checking slot ownership, so that the counts of all covered slots are complete.
             slot_key_counts = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
             after = origin.state_after_snapshot(primary)
-            # Slots that left before the snapshot started may be missing from it. The next round copies them
-            # from their new owner.
+            # Slots that left before the snapshot started may be missing from the snapshot. The next round
+            # copies them from their new owner.
             covered, still_open = stable & covered_slots(before, after), open_slots(before, after)
             migrations = [
                 attrs.evolve(migration, slots=both)

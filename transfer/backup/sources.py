@@ -22,8 +22,8 @@ REPLICA_WAIT_MS = 1_000
 """How long to wait for a replica to catch up to its primary's position."""
 POLL_INTERVAL_S = 0.01
 KEYS_COMPARED_MAX = 1_000
-"""If a node has imported more keys of a slot than this, they are not compared with the owner's and count as
-stray.
+"""If a node has imported more keys of a slot than this, the keys count as stray and are not compared with the
+owner's keys.
 """
 ALL_SLOTS = (1 << SLOT_COUNT) - 1
 """The bitmap of all slots. Also used for a server without slots."""
@@ -73,8 +73,8 @@ class BackupSource:
         return MigrationCounters.from_info(info(self.client, primary, "commandstats", "server"))
 
     def stray_slots(self, owner: Address, ownership: SlotOwnership, slots: int) -> dict[Peer, int]:
-        """Find slots that `owner` is not migrating, but for which an importing node has keys that the owner
-        lacks.
+        """Find slots in which an importing node has keys that `owner` lacks, although `owner` is not
+        migrating those slots.
 
         The owner does not know about such a node, so all primaries are queried. Returns slot bitmaps by node.
         """

@@ -15,8 +15,8 @@ TABLE_BYTES_PER_KEY = 8
 """The minimum size of a key's entry in the hash table, which `used_memory_dataset` does not include."""
 
 ESTIMATE_TOLERANCE = 1.05
-"""The estimate must exceed the free memory by this factor, so that a full server's backup fits a target of
-the same size.
+"""The estimate must exceed the free memory by this factor, so that the backup of a full server still fits in
+a target of the same size.
 """
 
 COMMAND_BYTES_PER_KEY = 64
@@ -45,7 +45,7 @@ class TargetState:
         keys: the key count across all databases.
         free_bytes: the memory left below `maxmemory`, or None if there is no limit.
         backlog_bytes: how much its replication backlogs can still grow with writes.
-        datasets: its primaries by run ID and replication ID. The key changes on restart or promotion.
+        datasets: its primaries by run ID and replication ID. This dict key changes on restart or promotion.
         policies: the eviction policies of its primaries.
     """
 
@@ -88,7 +88,8 @@ def fetch_target_state(client: Cluster[bytes]) -> TargetState:
         backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
         policies=frozenset(each.get("maxmemory_policy", "") for each in fields.values()),
         datasets={
-            # The replication ID changes when a replica is promoted, which may have lost the latest writes.
+            # The replication ID changes when a replica is promoted. The promoted replica may lack the latest
+            # writes.
             f"{each.get('run_id')} {each.get('master_replid')}": PrimaryDataset(
                 owners[node], int(each.get("evicted_keys", 0))
             )
@@ -124,7 +125,7 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
             milliseconds. It reads the dump files, so it is called only if the complete data set does not fit.
 
     Raises:
-        TargetFullError: The keys that the target cannot evict do not fit.
+        TargetFullError: The non-evictable keys do not fit in the target.
     """
     if not _describe_memory_shortage(data, state, 1.0):
         return ""

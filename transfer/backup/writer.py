@@ -93,7 +93,7 @@ class BackupWriter(ABC):
 
 
 class DirectoryWriter(BackupWriter):
-    """Writes into a private `.partial` folder. Use it as a context manager, which removes a failed backup.
+    """Writes into a private `.partial` folder. Use it as a context manager; it then removes a failed backup.
 
     A new folder gets its name by a rename. An existing folder may be a mount point, which a rename cannot
     replace: the `.partial` folder is then inside it, and the files are moved up with the manifest last.
@@ -225,7 +225,7 @@ class _UncachedFile:
         self._cached_bytes += len(data)
         if self._cached_bytes >= PAGE_CACHE_DROP_BYTES:
             self._cached_bytes = 0
-            # Starts writeback of dirty pages and drops clean ones. The final fsync reports any I/O errors.
+            # Starts writeback of dirty pages and drops clean pages. The final fsync reports any I/O errors.
             with contextlib.suppress(OSError):
                 os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 

@@ -82,7 +82,8 @@ class Session:
         try:
             return bool(self._client.execute("COMMAND", "GETKEYS", *args, node=self._node))
         except ResponseError:
-            # The command has no keys, or has invalid arguments, which executing it reports.
+            # The command has no keys, or has invalid arguments. Executing the command reports invalid
+            # arguments.
             return False
 
     def _run_in_transaction(self, transaction: Transaction[bytes], args: list[bytes]) -> Iterator[object]:

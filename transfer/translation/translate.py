@@ -52,11 +52,11 @@ class Flush:
 class ResolveKeys:
     """A command whose keys must be resolved with COMMAND GETKEYS.
 
-    If the target can resolve them, :meth:`Translator.route` continues with those keys. Otherwise they are
+    If the target can resolve them, :meth:`Translator.route` continues with those keys. Otherwise the keys are
     queried from the source and marked dirty.
 
     Attributes:
-        args: The command for the target, or None if the target does not have it.
+        args: The command for the target, or None if the target does not have the command.
         original: The command under the name that the source uses.
     """
 

@@ -57,8 +57,8 @@ pub fn run_until(config: &Config, should_stop: &mut dyn FnMut() -> bool) -> Resu
     match &ranges {
         None => fleet.use_standalone_server(&config.host, address),
         Some(ranges) => {
-            // Use the address that accepted the connection, not the host name, whose other addresses may have
-            // no listener.
+            // Use the address that accepted the connection, not the host name. The name's other addresses may
+            // have no listener.
             if !fleet.apply_slot_table(ranges, &address.ip().to_string()) {
                 let answer = "no server in its slot table can be reached".to_owned();
                 return Err(RunError::NoCluster { address: address.to_string(), message: answer });
@@ -231,8 +231,8 @@ impl<'a> Driver<'a> {
     }
 
     fn dispatch_idle_clients(&mut self, now_ns: u64) {
-        // A client that becomes idle during this loop, because an operation failed immediately, waits for the
-        // next call.
+        // A client can become idle during this loop if an operation fails immediately. That client waits for
+        // the next call.
         for client in std::mem::take(&mut self.idle_clients) {
             let OpSource::Closed { quota, pipeline } = &mut self.source else {
                 return;

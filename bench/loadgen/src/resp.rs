@@ -1,4 +1,5 @@
-//! RESP2 replies: a fast scanner that finds where each ends, and a parser for the few whose content matters.
+//! RESP2 replies: a fast scanner that finds where each reply ends, and a parser for the few replies whose
+//! content matters.
 
 use std::fmt;
 

@@ -82,7 +82,8 @@ fn parse_slot_range(row: &Value) -> Option<SlotRange> {
     (start <= end && end < SLOT_COUNT).then_some(range)
 }
 
-/// Split `host:port`, as MOVED and ASK name a node; the host may be empty or an IPv6 address.
+/// Split `host:port`, the format of a node's address in MOVED and ASK. The host may be empty or an IPv6
+/// address.
 pub(crate) fn split_host_port(endpoint: &str) -> Option<(&str, u16)> {
     let (host, port) = endpoint.rsplit_once(':')?;
     Some((host, port.parse().ok()?))

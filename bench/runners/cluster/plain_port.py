@@ -34,7 +34,7 @@ def measure_plain_port(
 ) -> dict[str, float]:
     """Alternate the same load between a plain port and a standalone node, and return the ratios.
 
-    Neither has a replica, because replication costs the same for both.
+    Neither setup has a replica, because replication costs the same for both.
     """
     _require_pycluster(kind)
     requests = benchmark.requests_quick if quick else benchmark.requests

@@ -93,8 +93,8 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
 class AsyncCache:
     """A cache for Python values, stored in a cluster. Tasks of one event loop can share an instance.
 
-    Inside an ``async with`` block, early and stale refreshes run in the background. Otherwise the caller that
-    triggers a refresh performs it.
+    Inside an ``async with`` block, early and stale refreshes run in the background. Outside such a block, the
+    caller that triggers a refresh performs it.
 
     Args:
         cluster: The client to use.

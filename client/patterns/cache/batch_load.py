@@ -39,7 +39,7 @@ log = logging.getLogger(__name__)
 POLL_INTERVAL_MIN_MS: Final = 5
 _ABSENT: Final = object()
 _active_flights: ContextVar[frozenset[InFlightLoad]] = ContextVar("_loading", default=frozenset())
-"""The loads that the current caller is running. A loader that requests these values must not wait for
+"""The loads that are being run by the current caller. A loader that requests these values must not wait for
 itself.
 """
 

@@ -91,8 +91,8 @@ class Cached(DecoratedFunction, Generic[P, R]):
 class Cache:
     """A cache for Python values, stored in a cluster. Threads can share an instance.
 
-    Inside a ``with`` block, early and stale refreshes run in the background. Otherwise the caller that
-    triggers a refresh performs it.
+    Inside a ``with`` block, early and stale refreshes run in the background. Outside such a block, the
+    caller that triggers a refresh performs it.
 
     Args:
         cluster: The client to use.

@@ -33,8 +33,8 @@ def encode_failure(error: BaseException | None) -> bytes:
 
     Cancellation and errors of the cache itself give :data:`NO_RESULT_MESSAGE`. An exception that would not
     round-trip exactly gives :data:`UNSHAREABLE_ERROR_MESSAGE`, because its handler may need the lost details.
-    So does a
-    SerializationError: every waiter would hit the same error, one after another.
+    A SerializationError gives the same message, because otherwise every waiter would hit the same error, one
+    after another.
     """
     if isinstance(error, SerializationError):
         return UNSHAREABLE_ERROR_MESSAGE

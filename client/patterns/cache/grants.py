@@ -1,13 +1,13 @@
-"""Load locks acquired by the read itself: GETORLOCK carries a lock that pycluster stores if the key is
+"""Load locks acquired by the read itself: GETORLOCK carries a lock, which pycluster stores if the key is
 missing.
 
-A caller that is cancelled during the read, or gets no reply, does not know whether it holds the lock. It does
-not check, because nearly all reads are hits, which must not wait or write. Instead, a granted lock has a
-reduced TTL. Unless it is renewed early, other clients (including earlier versions) soon consider its holder
-dead.
+A caller that is cancelled during the read, or gets no reply, does not know whether it holds the lock. The
+caller does not check, because nearly all reads are hits, which must not wait or write. Instead, a granted
+lock has a reduced TTL. Unless the lock is renewed early, other clients (including earlier versions) soon
+consider its holder dead.
 
-Within a process, a granted lock does not belong to the reader. It goes to the single-flight leader, so that
-the leader never waits for a lock whose holder is waiting for the leader.
+Within a process, a granted lock does not belong to the reader. The lock goes to the single-flight leader, so
+that the leader never waits for a lock whose holder is waiting for the leader.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _LOCK_TEMPLATE: Final = LoadLock(RENEWABLE_PREFIX + b"%016x").raw
 
 
 class LockGrants:
-    """The locks that one cache's reads have offered and that no caller has taken yet.
+    """The locks offered by one cache's reads, until a caller takes them.
 
     Thread-safe, because each step is a single atomic dict operation.
 

@@ -1,11 +1,12 @@
 """Load locks for stampede protection: one caller loads a value while callers in all processes wait for it.
 
-A load lock is stored under the value's own key. It has a TTL of one minute, which its holder renews every
-second. Waiters query the remaining TTL, so they detect a dead holder within seconds without comparing clocks.
-A holder that is merely slow can still store its value, provided the lock has not been deleted or replaced. A
-caller that takes over appends its token to the previous holder's, and the first to finish stores the value.
+A load lock is stored under the value's own key. The lock has a TTL of one minute, and its holder renews it
+every second. Waiters query the remaining TTL, so they detect a dead holder within seconds without comparing
+clocks. A holder that is merely slow can still store its value, provided the lock has not been deleted or
+replaced. A caller that takes over appends its token to the previous holder's token. The first caller to
+finish stores the value.
 
-If the server supports it, the read that misses also stores the lock
+If the server supports it, a read also stores the lock on a miss
 (:mod:`~pycluster.client.patterns.cache.grants`).
 """
 
@@ -64,7 +65,7 @@ def wakeup_key(key: str, load_lock: LoadLock) -> str:
 
 
 def wakeup_commands(key: str, load_lock: LoadLock, message: bytes = NO_RESULT_MESSAGE) -> list[Request[Any]]:
-    """Return the commands that notify all waiters that a load has finished, and of its result."""
+    """Return the commands that wake all waiters of a finished load and pass them its result."""
     wake = wakeup_key(key, load_lock)
     return [write_request("RPUSH", wake, message), write_request("PEXPIRE", wake, WAKEUP_TTL_MS)]
 
@@ -176,7 +177,9 @@ class LoadLocks:
         return Renewal(renew, max(1, fresh_ms // 2))
 
     def remaining_lease_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
-        """Return how long the lock's holder has left to renew it, or 0 if it is considered dead."""
+        """Return the time that remains for the holder to renew the lock, or 0 if the holder is considered
+        dead.
+        """
         return (yield from self._remaining_leases_ms({key: load_lock})).get(key, HOLDER_TIMEOUT_MS)
 
     def find_stale_locks(self, load_locks: Mapping[str, LoadLock]) -> Steps[set[str]]:
@@ -188,7 +191,9 @@ class LoadLocks:
         }
 
     def _remaining_leases_ms(self, load_locks: Mapping[str, LoadLock]) -> Steps[dict[str, int]]:
-        """Return :meth:`remaining_lease_ms` for each lock that still exists and is of the renewed kind."""
+        """Return :meth:`remaining_lease_ms` for each lock that still exists and is of the kind that holders
+        renew.
+        """
         keys = [key for key, one in load_locks.items() if one.token.startswith(RENEWABLE_PREFIX)]
         replies = (yield SendAll([read_request("PTTL", key) for key in keys])) if keys else []
         for reply in replies:
@@ -204,8 +209,8 @@ class LoadLocks:
         """Wait until a load finishes, but not much longer than its holder's ``lease_ms``.
 
         Returns:
-            The exception that the holder's loader raised, or its result if that is not cached. None means
-            that the caller should read the key again.
+            The exception that the holder's loader raised, or the loader's result if that result is not
+            cached. None means that the caller should read the key again.
         """
         wake = wakeup_key(key, load_lock)
         if len(self._blocked) >= self._blocked_max:

@@ -56,8 +56,8 @@ def argument_repr(value: Any) -> str | None:
 
 
 def _fields_of(value: Any) -> Any:
-    """Return the state of a pydantic model, or of a dataclass or attrs instance hashed by value. Otherwise
-    None.
+    """Return the state of a pydantic model, or of a dataclass or attrs instance that is hashed by value.
+    Return None for any other object.
     """
     kind: Any = type(value)
     if isinstance(value, (*_STABLE_REPR_TYPES, *_PRIMITIVE_BASE_TYPES, list, tuple, set, frozenset, dict)):
@@ -242,7 +242,8 @@ class _Fingerprint:
     wrappers: tuple[str, ...]
 
     def describe_difference(self, other: _Fingerprint) -> str:
-        """Describe how the two functions differ. Return "" if they do not, or if one redefines the other.
+        """Describe how the two functions differ. Return "" if they do not differ, or if one function
+        redefines the other.
 
         Redefinition is common in notebooks.
         """
@@ -279,7 +280,8 @@ class FunctionRegistry:
         self._fingerprints[name.text] = fingerprint
 
     def add_template(self, template: str, function: str) -> None:
-        """Register a function with an explicit key template, and warn if another function uses the same one.
+        """Register a function with an explicit key template, and warn if another function uses the same
+        template.
 
         This is not an error, because the functions may share their results on purpose.
         """

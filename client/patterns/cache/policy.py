@@ -41,15 +41,15 @@ class Policy:
             (stale-while-revalidate).
         absent_ttl_ms: ``absent_ttl``: how long None or one of the ``absent_errors`` stays fresh. Defaults to
             ``ttl``.
-        omitted_ttl_ms: How long to cache that a batch loader omitted a key: ``absent_ttl`` if set, otherwise
-            0.
+        omitted_ttl_ms: How long to cache the absence of a key that a batch loader omitted: ``absent_ttl`` if
+            set, otherwise 0.
         absent_errors: Loader exceptions (including subclasses) that mean the value does not exist. They are
             cached like None and re-raised.
         early: How eagerly a value is refreshed before it expires, to prevent a stampede (XFetch). Slower
             loads are refreshed earlier. 0 disables early refresh.
         ahead_ms: ``refresh_ahead``: a read within this time before expiry triggers a refresh.
-        load_timeout_ms: ``load_timeout``: a caller that has waited twice this long for another caller's load
-            loads the value itself.
+        load_timeout_ms: ``load_timeout``: a caller waits up to twice this long for another caller's load. It
+            then loads the value itself.
         keep: Returns the TTL for a given value, True for the default TTL, or False to skip caching it.
         cancel_after_ms: How long an async loader may run before it is cancelled. Set only if ``load_timeout``
             was given.

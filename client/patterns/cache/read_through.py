@@ -1,10 +1,10 @@
 """Read-through caching: returns the cached value, or lets one caller at a time load it.
 
-All state that processes coordinate on is stored under the value's own key. A caller that misses stores a load
-lock and calls the loader, while other callers wait (:mod:`~pycluster.client.patterns.cache.load_locks`). The
-value is stored only if the lock is still in place. A key deleted during a load therefore stays deleted,
-because the loaded value may predate the deletion. A caller that refreshes a usable value first marks it as
-fresh, so that other callers do not refresh it too.
+All coordination state is stored under the value's own key. On a miss, a caller stores a load lock and calls
+the loader, while other callers wait (:mod:`~pycluster.client.patterns.cache.load_locks`). The value is stored
+only if the lock is still in place. A key deleted during a load therefore stays deleted, because the loaded
+value may predate the deletion. Before refreshing a usable value, a caller marks it as fresh, so that other
+callers do not refresh it too.
 """
 
 from __future__ import annotations

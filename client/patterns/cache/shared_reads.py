@@ -13,7 +13,9 @@ from pycluster.client.patterns.steps.steps import Steps, WaitForEvent
 R = TypeVar("R")
 
 UNSHARED_READS_MAX: Final = 16
-"""Maximum number of concurrent uncoalesced reads of a key. More would mostly wait for connections."""
+"""Maximum number of concurrent uncoalesced reads of a key. Additional reads would mostly wait for
+connections.
+"""
 WAIT_TIMEOUT_MS: Final = 5_000
 
 _UNSET: Final = object()

@@ -1,9 +1,9 @@
 """Tags: names shared by many values, used to invalidate them together.
 
-Each tag is a small key holding a random version. A value records the versions that its tags had when its load
-started, and is valid only while they are unchanged. Deleting a tag's key therefore invalidates any number of
-values with one write and leaves no index to clean up. If the key is lost to eviction or a failover, its
-values are reloaded. An invalidated value never becomes valid again.
+Each tag is a small key holding a random version. A value records its tags' versions at the start of its load.
+The value is valid only while those versions are unchanged. Deleting a tag's key therefore invalidates any
+number of values with one write and leaves no index to clean up. If the key is lost to eviction or a failover,
+the tag's values are reloaded. An invalidated value never becomes valid again.
 """
 
 from __future__ import annotations
@@ -63,8 +63,8 @@ class Tags:
         return [read_request("GET", key) for key in self.keys]
 
     def encode_versions(self, versions: Sequence[Any]) -> bytes | None:
-        """Encode the tag versions as a valid value stores them. Return None if a tag has no version (no value
-        is valid).
+        """Encode the tag versions in the form in which a valid value stores them. Return None if a tag has no
+        version (no value is valid).
         """
         lines = []
         for name, version in zip(self.names, versions, strict=True):
@@ -79,7 +79,7 @@ class Tags:
         """Create any missing tag versions, and return the encoded versions for a value with a TTL of
         ``ttl_ms``.
 
-        Call this before loading the value, so that an invalidation during the load applies to it.
+        Call this before loading the value, so that an invalidation during the load applies to that value.
         """
         if not self.names:
             return b""

@@ -93,7 +93,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     def _suppress_outages(self) -> Iterator[None]:
         """Suppress outage errors if ``ignore_exceptions`` is set.
 
-        For commands sent to all nodes, which wait for an unavailable node.
+        Used for commands that are sent to all nodes. Such commands wait for an unavailable node.
         """
         try:
             yield

@@ -1,5 +1,5 @@
-"""Shared clients for Django caches. Django creates a backend per thread and task, and all of them reuse
-these.
+"""Shared clients for Django caches. Django creates a backend per thread and task, and all backends reuse
+these clients.
 """
 
 from __future__ import annotations

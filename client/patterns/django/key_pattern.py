@@ -21,7 +21,7 @@ class KeyPattern(NamedTuple):
 
     Attributes:
         glob: A pattern for SCAN, which may match other keys as well.
-        regex: Matches the cache's keys among the results. None matches all of them.
+        regex: Matches the cache's keys among the results. If it is None, every result matches.
     """
 
     glob: str
@@ -36,8 +36,8 @@ class KeyPattern(NamedTuple):
 def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern:
     """Run the key function on sample keys, and generalise its results.
 
-    Where the function embeds key and version unchanged, wildcards replace them. Keys that it hashes or
-    rewrites are recognised by their common prefix, or as bare hexadecimal digests. If neither exists, the
+    Where the function embeds key and version unchanged, wildcards replace them. Keys that the function hashes
+    or rewrites are recognised by their common prefix, or as bare hexadecimal digests. If neither exists, the
     pattern matches every key.
 
     Args:

@@ -28,7 +28,8 @@ FOREVER_MS: Final = 2**63
 
 # The lock's name is its key, and deleting that key releases the lock. A cached value may have the same name,
 # so the owner is also written to a second key, which becomes authoritative once other data is stored under
-# the name. A trailing asterisk records this, in case that data is later removed.
+# the name. A trailing asterisk records that the second key is authoritative, in case that data is later
+# removed.
 _HOLDER_PRELUDE_LUA: Final = """
 local kind = redis.call('TYPE', KEYS[1]).ok
 local there = kind == 'string' and redis.call('GET', KEYS[1])
@@ -67,8 +68,8 @@ return 1
 """,
     repeatable=True,
 )
-# Wakes one waiter. If there is none, the wakeup message expires after the lock's TTL, and causes at most one
-# spurious check.
+# Wakes one waiter. If there is no waiter, the wakeup message expires after the lock's TTL, and causes at most
+# one spurious check.
 _RELEASE_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA
     + """
@@ -241,7 +242,7 @@ class LockSteps:
         return True
 
     def _release_if_owner(self, owner: str) -> Steps[bool]:
-        """Delete the lock and wake one waiter if ``owner`` holds it. Return whether it did."""
+        """Delete the lock and wake one waiter if ``owner`` holds it. Return whether the lock was deleted."""
         return bool(
             (
                 yield from _RELEASE_SCRIPT.call(

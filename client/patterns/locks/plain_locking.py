@@ -1,4 +1,6 @@
-"""The steps of the redis-py-compatible lock. Programs that use either library exclude each other."""
+"""The steps of the redis-py-compatible lock. Mutual exclusion also holds between programs that use redis-py
+and programs that use this library.
+"""
 
 from __future__ import annotations
 
@@ -120,7 +122,7 @@ class PlainLocking:
     def _release_steps(self) -> Steps[None]:
         token = self._require_token("released")
         was_held = yield from _RELEASE_SCRIPT.call([self.name], token, cleanup=True)
-        if self._token == token:  # keep the token of another thread that has since acquired the lock
+        if self._token == token:  # if another thread has since acquired the lock, keep that thread's token
             self.local.token = None
         if not was_held:
             raise LockLostError(
@@ -153,7 +155,9 @@ class PlainLocking:
         return self
 
     def _handle_release_error(self, lost: LockError, failed: bool) -> None:
-        """Raise or log a release error when a block exits. It is only logged if the block itself raised."""
+        """Raise or log a release error when a block exits. If the block itself raised, the release error is
+        only logged.
+        """
         if self.raise_on_release_error and not failed:
             raise lost
         log.warning("%s", lost)

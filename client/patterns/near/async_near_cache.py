@@ -117,7 +117,7 @@ class AsyncNearCache(NearState):
             try:
                 replies = await link.execute_many([("GET", keys[at]) for at in positions])
             except BaseException:
-                # Includes cancellation. Otherwise the next caller would receive this reply.
+                # This also applies to cancellation. Otherwise the next caller would receive this reply.
                 await self._disconnect(node, link)
                 raise
             for position, reply in zip(positions, replies, strict=True):

@@ -17,12 +17,12 @@ COUNTED_KEYS_MAX: Final = 10_000
 HOT_KEYS_COMMAND: Final = ("HOTKEYS", "TOP", "READS", "COUNT", "100")
 """Queries a server for its most frequently read keys, across all clients."""
 REPORT_TTL_MS: Final = 60_000
-"""How long a key that a server reported stays hot. Once clients cache it, the server sees fewer reads
-of it.
+"""How long a key stays hot after a server has reported it. Once clients cache the key, the server sees fewer
+reads of it.
 """
 REPORTS_MAX: Final = 1_000
 CANDIDATE_THRESHOLD_DIVISOR: Final = 100
-"""A process that reads a key at 1/100 of the hot threshold queries the server for the key's total read
+"""If a process reads a key at 1/100 of the hot threshold, it queries the server for the key's total read
 rate.
 """
 

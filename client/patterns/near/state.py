@@ -28,8 +28,8 @@ HEARTBEAT_COMMAND: Final = ("CLUSTER", "INFO")
 """The heartbeat command. A reply shows that the server is alive, and its epoch changes when slots move."""
 
 Decode: TypeAlias = Callable[[Sequence[Any]], tuple[Callable[[], Any], int | None] | None]
-"""Maps the values of several keys to a factory for the result and its validity in ms, or to None if
-uncacheable.
+"""Takes the values of several keys. Returns a factory for the result and the result's validity in ms, or None
+if the result is uncacheable.
 """
 
 

@@ -26,7 +26,7 @@ class NearEntry:
         value: The value itself, if it is immutable.
         until_ns: The expiry time on the monotonic clock.
         valid: False once any of the keys has changed since the read started.
-        used: The reference bit: whether it has been read since eviction last considered it.
+        used: The reference bit: whether the copy has been read since eviction last considered it.
     """
 
     keys: Sequence[str]

@@ -27,7 +27,7 @@ write.
 """
 HOT_KEYS_QUERY_INTERVAL_MS: Final = 1_000
 HOT_KEYS_QUERY_BACKOFF_MS: Final = 60_000
-"""Delay before retrying a server that does not report hot keys. It may have been replaced by then."""
+"""Delay before retrying a server that does not report hot keys. The server may have been replaced by then."""
 
 
 class _SpreadSteps:

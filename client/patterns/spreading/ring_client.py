@@ -21,8 +21,9 @@ DOWN_BACKOFF_MS: Final = 1_000
 class RingClient:
     """A thread-safe client that shards keys across independent servers by consistent hashing.
 
-    While a server is unreachable, its keys map to the next server on the ring. Its values appear to be
-    missing, as after an eviction, and may reappear later. Set an expiry on values that must not be stale.
+    While a server is unreachable, its keys map to the next server on the ring. The unreachable server's
+    values appear to be missing, as after an eviction, and may reappear later. Set an expiry on values that
+    must not be stale.
 
     Args:
         nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights.
@@ -44,7 +45,7 @@ class RingClient:
                 f"copies must be between 1 and the number of servers ({len(self.ring)}), got {copies}"
             )
         self._copies = copies
-        # Fail over to the next server immediately. Retries would only wait for the dead one.
+        # Fail over to the next server immediately. Retries would only wait for the dead server.
         self._settings: Any = {"retries_max": 0, **settings}
         self._clients = self._new_clients()
         self._closed = False
@@ -73,8 +74,8 @@ class RingClient:
         """Delete a key and return whether it existed.
 
         Raises if a server that may hold the key is unreachable, because the value would reappear when that
-        server returns. The key is still deleted on the reachable servers, including the one standing in for
-        it.
+        server returns. The key is still deleted on the reachable servers, including the server that stands in
+        for the unreachable server.
         """
         existed, reply_count, failed = False, 0, list[Exception]()
         for node in self.ring.nodes(encode(key), len(self.ring)):

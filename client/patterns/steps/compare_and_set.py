@@ -48,7 +48,9 @@ class Swap:
 
 @attrs.define
 class CompareAndSet:
-    """Compare-and-set using native commands or scripts, as the servers support. Shared by their callers."""
+    """Compare-and-set using native commands or scripts, depending on what the servers support. Shared by all
+    callers of those servers.
+    """
 
     _has_commands: bool = attrs.field(default=True, init=False)
 

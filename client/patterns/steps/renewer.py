@@ -82,7 +82,8 @@ class Renewer:
 
     def _try_exit(self) -> bool:
         with self._lock:
-            # Clear `_thread` first, so that a new caller either starts a new thread or is seen by this one.
+            # Clear `_thread` first, so that a new caller either starts a new thread or is seen by the current
+            # thread.
             thread, self._thread = self._thread, None
             if self._jobs:
                 self._thread = thread

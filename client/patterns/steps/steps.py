@@ -71,7 +71,7 @@ class Renewal:
 
 @attrs.define(eq=False)
 class CallLoader:
-    """Call the loader. The result is its return value, and its exception is raised.
+    """Call the loader. The result is the loader's return value. An exception from the loader is raised.
 
     Attributes:
         key: The key being loaded.
@@ -124,7 +124,7 @@ def blocking_request(*args: Argument, key: str, block_ms: int) -> Request[Any]:
     """Build a request that may block on the server for ``block_ms``. It does not use a multiplexed
     connection.
 
-    Losing the popped element along with the reply must be harmless.
+    If the reply is lost, the popped element is lost too, so that loss must be harmless.
     """
     return Request(args, key, Access.IDEMPOTENT, binary=True, block_ms=block_ms)
 

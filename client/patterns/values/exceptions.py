@@ -73,7 +73,8 @@ def _from_record(record: list[Any], known: Mapping[tuple[str, str], type[Excepti
     """Build an exception from its record. Raises one of several exception types on failure."""
     module, name, _, args, state, *more = record
     kind = known.get((module, name)) or _find_loaded_class(module, name, Exception)
-    # Use the first `__new__` implemented in C, because those of Python classes may take different arguments.
+    # Use the first `__new__` implemented in C, because the `__new__` of a Python class may take different
+    # arguments.
     constructors = (vars(one).get("__new__") for one in kind.__mro__)
     error: Exception = next(one for one in constructors if isinstance(one, types.BuiltinFunctionType))(kind)
     _ARGS_DESCRIPTOR.__set__(error, tuple(_from_plain(one, known) for one in args))

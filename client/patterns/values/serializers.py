@@ -2,7 +2,7 @@
 
 JSON is the default, because every language can read it. MessagePack is more compact and supports more Python
 types. Pickle supports nearly all types, but lets anyone who can write to the cache execute code in its
-readers. Only a cache created with :data:`PICKLE` therefore reads pickles.
+readers. A cache therefore reads pickles only if it was created with :data:`PICKLE`.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ class JsonSerializer:
         try:
             text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
             data = text.encode("utf-8")
-            # A miss returns the loader's value and a hit returns the decoded one, so the two must not differ.
+            # A miss returns the loader's value and a hit returns the decoded value, so the two values must
+            # not differ.
             round_trips = _preserves_types(value) if self._exact else json.loads(text) == value
         except (TypeError, ValueError, RecursionError) as exc:
             raise SerializationError(
@@ -214,7 +215,7 @@ NATIVE_TYPES_BY_SERIALIZER: Final = {
 class Codec:
     """Writes with the cache's serializer, and reads with it or any safe built-in serializer.
 
-    This lets programs that share a cache use different serializers, or switch to another.
+    This lets programs that share a cache use different serializers, or switch serializers.
 
     Args:
         serializer: Used for all values except bytes.

@@ -1,7 +1,7 @@
 """Cache-aside invalidation: removes changed values from the cache only after the database commit.
 
 If they were removed before the commit, a reader could immediately cache the old row again. After the commit,
-an in-progress load that read the old row is not stored (see
+if an in-progress load has read the old row, its result is not stored (see
 :mod:`~pycluster.client.patterns.cache.read_through`).
 """
 

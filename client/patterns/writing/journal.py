@@ -1,4 +1,6 @@
-"""The write-behind journal: a stream that holds changes until one process at a time writes them."""
+"""The write-behind journal: a stream that holds changes until they are written. Only one process at a time
+writes them.
+"""
 
 from __future__ import annotations
 
@@ -45,9 +47,9 @@ class Change:
     """A change to be written to the database.
 
     Attributes:
-        id: The journal entry ID. IDs increase in the order of the changes and can serve as fencing tokens: a
-            database that stores the ID with each row and rejects lower IDs is safe from a stalled writer that
-            resumes.
+        id: The journal entry ID. IDs increase in the order of the changes and can serve as fencing tokens:
+            the database can store the ID with each row and reject lower IDs. It is then safe from a stalled
+            writer that resumes.
         key: The key.
         value: The new value.
     """

@@ -60,7 +60,8 @@ class WriteBehind:
     def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
         """Cache a value and queue it for writing.
 
-        Outside the ``with`` block, the change stays in the journal until some process is inside its block.
+        Outside the ``with`` block, the change stays in the journal until some process is inside its own
+        ``with`` block.
 
         Raises:
             JournalFullError: too many changes are pending, and this change was rejected.

@@ -1,8 +1,8 @@
 """The container's entry point: start this pod's host of the cluster.
 
-A pod whose volume holds cluster state resumes from it. Among pods with empty volumes, pod 0 bootstraps the
-cluster and the others join. Pod 0 bootstraps only once a majority of the pods report empty volumes: if its
-own volume was lost, the other pods hold the data and may be slower to start.
+A pod whose volume holds cluster state resumes from that state. Among pods with empty volumes, pod 0
+bootstraps the cluster and the others join. Pod 0 bootstraps only once a majority of the pods report empty
+volumes: if its own volume was lost, the other pods hold the data and may be slower to start.
 """
 
 import hashlib
@@ -56,8 +56,9 @@ def main() -> None:
 def config_options(config: Path, *, has_cluster: bool) -> list[str]:
     """Return the `--config` options for the settings and the users.
 
-    An upgrade can move files from the ConfigMap to a Secret, which a pod mounts only once it is replaced. If
-    its container restarts before that, it uses the settings and users that are stored on its volume.
+    An upgrade can move files from the ConfigMap to a Secret, and a pod mounts that Secret only after the pod
+    is replaced. If the container restarts before that, the pod uses the settings and users that are stored on
+    its volume.
     """
     missing = [name for name in CONFIG_FILES if not (config / name).exists()]
     if missing:
@@ -110,7 +111,9 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
 
 
 def wait_for_member(pods: int) -> str:
-    """Wait for a pod that is a cluster member and return its hostname, or "" if this pod should bootstrap."""
+    """Wait for a pod that is a cluster member, and return its hostname. Return "" if this pod should
+    bootstrap.
+    """
     name, _, number = os.environ["POD_NAME"].rpartition("-")
     others = [
         peer_pod_hostname(os.environ, f"{name}-{index}") for index in range(pods) if index != int(number)

@@ -175,7 +175,7 @@ pub const PATCHES: &[Patch] = &[
          }\n\n\
          LUA_API int lua_error (lua_State *L) {\n",
     ),
-    // A script that is being terminated cannot catch the error that terminates it.
+    // A script that is being terminated cannot catch the termination error.
     patch("lstate.h", "  lu_byte gcstate;", "  lu_byte ended;\n  lu_byte gcstate;"),
     patch("lstate.c", "  g->gcpause = LUAI_GCPAUSE;\n", "  g->ended = 0;\n  g->gcpause = LUAI_GCPAUSE;\n"),
     patch(

@@ -134,7 +134,7 @@ pub fn write_field(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     bytes[first..end].copy_from_slice(&window.to_be_bytes()[..end - first]);
 }
 
-/// Loads the bytes starting with the one that contains bit `offset`, as a big-endian integer.
+/// Loads the bytes starting with the byte that contains bit `offset`, as a big-endian integer.
 #[inline]
 fn field_window(bytes: &[u8], offset: u64) -> u128 {
     let mut window = [0; 16];

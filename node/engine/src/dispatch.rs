@@ -240,8 +240,8 @@ fn slot_of_exec(spec: &CommandSpec, session: &Session) -> Option<SlotIndex> {
     transaction.watches().all(|watch| watch.name.slot == slot).then_some(slot)
 }
 
-/// Checks that the command may run on this node now, and runs it. If `SLOW_PATH` is false, the client has none
-/// of the `SessionFlags::SLOW_PATH` flags and their checks are compiled out.
+/// Checks that the command may run on this node now, and runs it. If `SLOW_PATH` is false, the client has
+/// none of the `SessionFlags::SLOW_PATH` flags and their checks are compiled out.
 ///
 /// Any condition that rejects or postpones a write here must also prevent GETORLOCK from storing its lock.
 #[inline]
@@ -279,7 +279,7 @@ fn check_and_run<const SLOW_PATH: bool>(
         if transaction.watches_len() > 0 {
             flags |= Flags::READS_DATA;
         }
-        // EXEC itself is allowed on stale data, but only if all of its queued commands are.
+        // EXEC itself is allowed on stale data, but only if all of its queued commands are allowed too.
         if needs_replication_check(&core.server) && !transaction.allows_stale_data() {
             flags.remove(Flags::STALE);
         }

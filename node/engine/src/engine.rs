@@ -137,8 +137,8 @@ impl Engine {
         TlsStream::connect(connector, host).map_err(EngineError::Invalid)
     }
 
-    /// Stores the TLS state of the connection that is passed to [`Engine::attach`] or
-    /// [`Engine::export_slots`] next.
+    /// Stores the TLS state of the connection that will be passed to the next call of [`Engine::attach`] or
+    /// [`Engine::export_slots`].
     pub fn attach_tls(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
         self.pending_tls = Some((fd.as_raw_fd(), stream));
     }

@@ -5,9 +5,9 @@
 //! file. State that outlives a command, such as subscriptions, watched keys and cached scripts, does count.
 //!
 //! Eviction blocks the event loop, so the excess caused by lowering the limit is freed in time slices. Memory
-//! that commands and clients have added since then is freed before the next command runs, however long that
-//! takes. A small overshoot is tolerated, so that a single large value delays other clients by at most one
-//! slice.
+//! that commands and clients have added since the limit was lowered is freed before the next command runs,
+//! however long that takes. A small overshoot is tolerated, so that a single large value delays other clients
+//! by at most one slice.
 
 use crate::clock::{Now, monotonic_us};
 use crate::evict::{Evictor, NoCandidate, Policy, time_budget_us, unevictable_bytes};
@@ -28,8 +28,8 @@ const HIGH_PRESSURE_US: u64 = 2_000;
 /// When the time budget runs out, usage may remain above the limit by 1/256 of the limit.
 const OVERSHOOT_TOLERANCE_SHIFT: u32 = 8;
 
-/// Eviction continues below the limit by `limit >> AHEAD_SHIFT`, at most `HEADROOM_BYTES_MAX`, so that not every
-/// new key triggers it.
+/// Eviction continues below the limit by `limit >> AHEAD_SHIFT`, at most `HEADROOM_BYTES_MAX`, so that not
+/// every new key triggers it.
 const HEADROOM_SHIFT: u32 = 14;
 const HEADROOM_BYTES_MAX: u64 = 64 << 10;
 
@@ -38,8 +38,8 @@ const REQUEST_EVICTION_SHIFT: u32 = 1;
 /// Requests up to this size always pass the size checks.
 const ALWAYS_ALLOWED_REQUEST_BYTES: u64 = 1 << 20;
 
-/// Reads allocate a little memory for stats and logs. Until the next write, this may exceed the limit by this
-/// many bytes, or by 1/8 of the limit if that is less.
+/// Reads allocate a little memory for stats and logs. Until the next write, these allocations may exceed the
+/// limit by this many bytes, or by 1/8 of the limit if that is less.
 const READ_OVERHEAD_BYTES_MAX: u64 = 1 << 20;
 const READ_OVERHEAD_SHIFT: u32 = 3;
 
@@ -64,7 +64,8 @@ pub struct MemoryPressure {
     unevictable_bytes: u64,
     /// The keyspace's change counter when usage was last known to be within the limit.
     dirty_at_last_fit: Option<u64>,
-    /// Bytes above the limit that were allocated since then without any change to the data.
+    /// Bytes above the limit that were allocated without any change to the data, since usage was last known
+    /// to be within the limit.
     read_overhead_bytes: u64,
     /// Whether the last eviction cycle failed for lack of evictable keys.
     pub has_no_candidate: bool,
@@ -174,8 +175,8 @@ pub fn added_bytes_max(keyspace: &Keyspace, server: &Server) -> u64 {
     request_bytes_max(keyspace, server, 0, charged_bytes(keyspace, server).saturating_sub(before_bytes))
 }
 
-/// Returns the maximum size of a request. `received_bytes` of it have already arrived and been charged, and
-/// the client has already queued `queued_bytes`.
+/// Returns the maximum size of a request. Of that request, `received_bytes` have already arrived and been
+/// charged. The client has already queued `queued_bytes`.
 pub fn request_bytes_max(
     keyspace: &Keyspace,
     server: &Server,
@@ -217,7 +218,7 @@ pub fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 }
 
 /// Returns the bytes waiting to be written to replicas, other nodes or files. Evicting keys would only
-/// increase them.
+/// increase this pending output.
 fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.snapshot_retained_bytes()
         + server.snapshots.pending_bytes()

@@ -6,9 +6,9 @@ use std::io;
 /// very little.
 const SLICE_NS: u64 = 500_000;
 
-/// Requests a short time slice for the calling thread. Its CPU share is unchanged, but when a request wakes
-/// it, it preempts threads with longer slices instead of waiting for them. Threads that it spawns get the
-/// default slice.
+/// Requests a short time slice for the calling thread. Its CPU share is unchanged, but when woken by a
+/// request, the thread preempts other threads with longer slices instead of waiting for them. Threads that it
+/// spawns get the default slice.
 ///
 /// A thread with a non-default policy or a raised priority is left unchanged. Linux before 6.12 ignores the
 /// request.

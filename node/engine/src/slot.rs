@@ -141,7 +141,8 @@ pub fn key_slot(key: &[u8]) -> SlotIndex {
 }
 
 /// Returns the single slot that contains all keys matching a glob pattern, if that can be determined. This is
-/// the case if the pattern has no special characters, or has a complete hash tag before the first one.
+/// the case if the pattern has no special characters, or has a complete hash tag before the first special
+/// character.
 pub fn pattern_slot(pattern: &[u8]) -> Option<SlotIndex> {
     let special = pattern.iter().position(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'));
     let Some(special) = special else {

@@ -1,4 +1,4 @@
-//! Unit test fixtures: a node without sockets for testing commands, and one with sockets for testing
+//! Unit test fixtures: a node without sockets for testing commands, and a node with sockets for testing
 //! interactions between clients.
 
 mod host;

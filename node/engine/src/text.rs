@@ -1,4 +1,4 @@
-//! Escaping of text from clients, for output in which a line break or a terminal escape sequence has a meaning.
+//! Escapes text from clients. Used for output where line breaks or terminal escape sequences are significant.
 
 use std::fmt::Write;
 

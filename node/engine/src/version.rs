@@ -2,13 +2,15 @@
 
 use std::fmt;
 
-/// The default of `redis-version`: the newest Redis whose core commands are implemented. Clients choose features by it.
+/// The default of `redis-version`: the newest Redis whose core commands are implemented. Clients choose
+/// features by it.
 pub const REDIS_VERSION: Version = Version([8, 6, 2]);
 /// The `redis-ver` field of RDB files. As in Valkey, it is independent of the version reported to clients.
 pub const RDB_REDIS_VERSION: &str = "7.2.4";
 /// The Valkey version whose commands and settings are implemented.
 pub const VALKEY_VERSION: Version = Version([9, 1, 0]);
-/// The server name in HELLO. redis-py enables client-side caching only with this name and version 7.4 or later.
+/// The server name in HELLO. redis-py enables client-side caching only with this name and version 7.4 or
+/// later.
 pub const HELLO_SERVER_NAME: &str = "redis";
 /// The memcached version whose protocol is implemented.
 pub const MEMCACHED_VERSION: &str = "1.6.41";

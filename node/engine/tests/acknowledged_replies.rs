@@ -2,8 +2,8 @@
 //!
 //! A primary makes changes that never reach its replica, and the replica is promoted. The promoted replica is
 //! the oracle: every reply that the old primary has released must match the new primary's reply. Replies that
-//! the old primary has deferred must become errors, even if it becomes the primary again and its new history
-//! passes their offsets.
+//! the old primary has deferred must become errors, even if that node becomes the primary again and its new
+//! history passes the offsets of those replies.
 
 #[path = "fuzz/commands.rs"]
 #[allow(dead_code)]
@@ -39,7 +39,8 @@ const SETUP_COMMANDS: &[&str] = &[
 const KEYS: &[&str] = &["string", "{string}2", "hll", "list", "set", "zset", "hash", "stream"];
 const LIBRARY_SOURCE: &str = "#!lua name=x\nredis.register_function{function_name='x', flags={'no-writes'}, callback=function() return 1 end}";
 
-/// Valid forms of the commands for which arguments generated from the usage line are rarely valid or effective.
+/// Valid forms of certain commands. For these commands, arguments generated from the usage line are rarely
+/// valid or effective.
 const EXAMPLE_COMMANDS: &[&str] = &[
     "BITFIELD string SET i8 0 1",
     "BITOP NOT {string}3 string",
@@ -134,7 +135,7 @@ impl Shard {
         self.primary.core.keyspace.stats.dirty != before
     }
 
-    /// Promotes the replica and checks all replies. Returns how many the old primary had released.
+    /// Promotes the replica and checks all replies. Returns how many replies the old primary had released.
     fn fail_over(mut self, is_diagnostic: bool, fails_back: bool) -> usize {
         self.replica.core.become_primary();
         let requests = std::mem::take(&mut self.requests);
@@ -171,8 +172,8 @@ impl Shard {
         released.len()
     }
 
-    /// Makes the old primary sync from the new one, get promoted again, and confirm offsets beyond its old
-    /// history.
+    /// Makes the old primary sync from the new primary, get promoted again, and confirm offsets beyond its
+    /// old history.
     fn fail_back(&mut self) {
         let (old, new) = (&mut self.primary, &mut self.replica);
         let (old_end, client) = (old.offset(), new.connect());

@@ -1,4 +1,4 @@
-//! Checks that a node that is defragmented between commands behaves like one that is not.
+//! Checks that defragmentation between commands does not change a node's behaviour.
 
 use proptest::prelude::*;
 

@@ -87,7 +87,8 @@ fn transfer(source: &mut Peer, target: &mut Peer) -> Vec<String> {
     target.run_replicated(&pieces.iter().map(AsRef::as_ref).collect::<Vec<&[u8]>>().concat())
 }
 
-/// Acknowledges pending stream entries that were deleted, because no command can recreate them as pending.
+/// Acknowledges deleted stream entries that are still pending, because no command can recreate them as
+/// pending.
 fn ack_deleted_stream_entries(peer: &mut Peer) {
     // Inside a transaction, the XACK commands would only be queued.
     peer.run(&[b"DISCARD".to_vec()]);

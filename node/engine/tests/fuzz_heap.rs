@@ -15,7 +15,8 @@ use node::{Node, generate_commands};
 /// Warm-up rounds, after which all bounded lists, statistics and the backlog have reached their maximum size.
 const WARMUP_ROUNDS: usize = 900;
 const ROUNDS: usize = 900;
-/// The lowest of several readings is used, because a large recent request or reply can inflate one.
+/// The lowest of several readings is used, because a large recent request or reply can inflate a single
+/// reading.
 const HEAP_SAMPLE_COUNT: usize = 3;
 const ROUNDS_PER_SAMPLE: usize = 100;
 const BYTES_PER_ROUND: usize = 200;

@@ -25,7 +25,7 @@ impl fmt::Debug for Fragment {
     }
 }
 
-/// Generates request fragments that, when concatenated at random, are mostly almost valid.
+/// Generates request fragments. Most random concatenations of these fragments are almost valid.
 fn fragment() -> impl Strategy<Value = Fragment> {
     let count = prop_oneof![
         4 => (0i64..4).prop_map(|count| count.to_string()),

@@ -107,8 +107,8 @@ fn snapshot_buffers_do_not_cause_evictions() {
         node.set(&format!("key:{index}"), "");
     }
     let keyspace = &mut node.engine.core_mut().keyspace;
-    // The snapshot's output is never drained. Evicted keys are written to it first, so evicting them frees
-    // nothing at first.
+    // The snapshot's output is never drained. Keys are written to that output before they are evicted, so
+    // eviction initially frees nothing.
     keyspace.begin_snapshot_walk(Encoder::new(Format::Redis10), Policy::AllKeysLru);
     let limit = node.used_bytes() - 1_000 * MEMORY_PER_KEY_BYTES;
     node.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"));

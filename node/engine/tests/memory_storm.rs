@@ -173,7 +173,7 @@ fn lowered_limit_is_reached_while_clients_write() {
         server.write_burst(10, 5, 2_000);
         longest_us = longest_us.max(start.elapsed().as_micros());
     }
-    // Much less than evicting the entire excess at once would take, even on a loaded machine.
+    // Even on a loaded machine, this is much less than the time needed to evict the entire excess at once.
     assert!(longest_us < 5_000_000, "{longest_us} us");
     server.engine.core_mut().server.stats.memory_peak_bytes = 0;
     server.write_burst(10, 80, 100_000);

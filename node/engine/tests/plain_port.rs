@@ -1,5 +1,5 @@
-//! Tests a plain port whose listening socket is shared by two nodes: which node accepts clients, and how they
-//! are drained.
+//! Tests a plain port whose listening socket is shared by two nodes: which node accepts clients, and how the
+//! clients are drained.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -160,7 +160,7 @@ fn restore_accepts_payloads_from_newer_servers() {
         let replies = run_commands(&mut engine(), &[&format!("RESTORE key 0 \"{text}\""), "HGETALL key"]);
         assert_eq!(replies[..6], ["+OK", "*4", "a", "1", "name", "two"]);
     }
-    // This payload refers to a hash template from a snapshot, which RESTORE does not have.
+    // This payload refers to a hash template from a snapshot. RESTORE does not have that template.
     let payload = r"\x20\x05\xc0\x01\xc0\x02\x0f\x00\x00\x00\x00\x00\x00\x00\x00\x00";
     let replies = run_commands(&mut engine(), &[&format!("RESTORE key 0 \"{payload}\"")]);
     assert_eq!(replies[0], "-ERR Bad data format");

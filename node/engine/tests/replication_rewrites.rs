@@ -253,7 +253,7 @@ fn stream_entries_are_replicated_with_explicit_ids_and_exact_trimming() {
             "XADD t NOMKSTREAM MINID ~ 3 9999999999999-1 a 1",
             "XADD t NOMKSTREAM MINID = 1-2 9999999999999-1 a 1",
         ),
-        // Valkey keeps LIMIT, which only its own replicas accept together with an exact bound.
+        // Valkey keeps LIMIT, but only Valkey replicas accept LIMIT together with an exact bound.
         ("XADD t MAXLEN ~ 1 LIMIT 10 9999999999999-2 a 1", "XADD t MAXLEN = 5 9999999999999-2 a 1"),
         ("XTRIM t MAXLEN 1", "XTRIM t MAXLEN 1"),
         ("XTRIM t MAXLEN ~ 0", "XTRIM t MAXLEN = 0"),

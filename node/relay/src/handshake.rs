@@ -1,7 +1,7 @@
 //! The handshake with which the relay introduces a client to the primary before it forwards any data.
 //!
 //! The primary replies `+OK` when it accepts the client. No client data is therefore lost to a node that is
-//! no longer the primary, and the relay can retry with the new one.
+//! no longer the primary, and the relay can retry with the new primary.
 
 use std::net::SocketAddr;
 
@@ -23,7 +23,7 @@ pub enum HandshakeResponse {
 
 /// Encodes the handshake command that identifies the client. A loopback address is meaningless on another
 /// host, so it is sent as `-`, and the primary reports the relay's host instead. For a memcached client,
-/// `memcached_port` is the port to which it connected.
+/// `memcached_port` is the port that the client connected to.
 pub fn encode_handshake(client: Option<SocketAddr>, token: &str, memcached_port: Option<u16>) -> Vec<u8> {
     let remote = client.filter(|address| !address.ip().to_canonical().is_loopback());
     let address = remote.map_or_else(|| "-".to_owned(), |address| address.to_string());

@@ -28,8 +28,8 @@ fn main() -> ExitCode {
 fn inherit_fd(arg: &str) -> Option<OwnedFd> {
     let number: RawFd = arg.parse().ok().filter(|number| *number > 2)?;
     // SAFETY: the parent process passes ownership of the descriptor and lists it only once. If it is not
-    // open, `fcntl_setfd` fails and it is forgotten without being closed. Nothing else has been opened yet
-    // that could reuse its number.
+    // open, `fcntl_setfd` fails and the descriptor is forgotten without being closed. Nothing else has been
+    // opened yet that could reuse its number.
     let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
     if fcntl_setfd(&descriptor, FdFlags::CLOEXEC).is_err() {
         std::mem::forget(descriptor);

@@ -75,7 +75,7 @@ pub struct ConnectionPair {
     /// True if the pair is in the relay's busy list.
     pub is_busy: bool,
     accepted_at: Instant,
-    /// Deadline for closing a connection to a former primary, or one that the primary has closed.
+    /// Deadline for closing a connection to a former primary, or a connection that the primary has closed.
     close_at: Option<Instant>,
     to_primary: Flow,
     to_client: Flow,
@@ -162,7 +162,7 @@ impl ConnectionPair {
     }
 
     /// Returns true if the pair appears to have no request in flight, judging by traffic alone, without
-    /// parsing it.
+    /// parsing the data.
     pub fn is_idle(&self, now: Instant) -> bool {
         let is_drained = self.to_primary.is_empty() && self.to_client.is_empty() && self.is_answered;
         matches!(self.state, UpstreamState::Open) && is_drained && now >= self.copied_at + IDLE_THRESHOLD

@@ -9,8 +9,8 @@ use crate::pair::ConnectionPair;
 pub struct ConnectionPairs {
     slots: Vec<Option<ConnectionPair>>,
     free: Vec<usize>,
-    /// Indexes removed since the last [`ConnectionPairs::recycle_indexes`]. They cannot be reused yet, because already polled
-    /// events may refer to them.
+    /// Indexes removed since the last [`ConnectionPairs::recycle_indexes`]. They cannot be reused yet,
+    /// because already polled events may refer to them.
     removed: Vec<usize>,
     timers: BTreeSet<(Instant, usize)>,
     deadlines: Vec<Option<Instant>>,

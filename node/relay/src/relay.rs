@@ -1,4 +1,5 @@
-//! The event loop. Accepts clients while their port's primary is on another host, and forwards them to it.
+//! The event loop. Accepts clients while their port's primary is on another host, and forwards those clients
+//! to that primary.
 
 use std::ffi::OsStr;
 use std::io;
@@ -28,8 +29,8 @@ const RESERVED_FDS: usize = 32;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The supervisor's message that starts a graceful shutdown.
 const SHUTDOWN_MESSAGE: &[u8] = b"leave\n";
-/// How long clients have to receive their replies during shutdown. `DRAIN_POLL_INTERVAL` is the interval between checks for
-/// idle clients.
+/// How long clients have to receive their replies during shutdown. `DRAIN_POLL_INTERVAL` is the interval
+/// between checks for idle clients.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -236,7 +237,7 @@ impl<'a> Relay<'a> {
     }
 
     /// Enables the listeners whose primary is on another host, as long as there is capacity. Other clients
-    /// wait in the listen backlog, where the next relay accepts them if this one shuts down.
+    /// wait in the listen backlog, where the next relay accepts them if this relay shuts down.
     fn update_listeners(&mut self) {
         let may_accept = self.accept_paused_until.is_none() && self.shutdown_at.is_none();
         let has_capacity = may_accept && self.pairs.len() < self.pairs_max;

@@ -15,8 +15,8 @@ pub struct AccessControl {
     pub log: AclLog,
     pub denied: DeniedCounts,
     /// The secret that authenticates the cluster's own processes, independently of the ACL users. During a
-    /// rotation it has two lines: the current secret, then the previous one, which other processes may still
-    /// use.
+    /// rotation the value has two lines: the current secret, then the previous secret. Other processes may
+    /// still use the previous secret.
     pub internal_secret: Vec<u8>,
     /// The `requirepass` value that was last applied to the default user.
     password: Vec<u8>,
@@ -76,7 +76,7 @@ impl AccessControl {
     }
 
     /// Returns whether the client still has to log in. A client that connected while no password was required
-    /// never has to.
+    /// never has to log in.
     #[inline]
     pub fn is_unauthenticated(&self, session: &Session) -> bool {
         session.flags.contains(SessionFlags::UNAUTHENTICATED) && !self.users.allows_anonymous()
@@ -85,7 +85,7 @@ impl AccessControl {
     /// Authenticates the client as user `name` and returns whether that succeeded. On failure the client
     /// keeps its current user.
     pub fn log_in(&self, session: &mut Session, name: &[u8], password: &[u8]) -> bool {
-        // Accept the secret as a password too: a client that has it could also pass the challenge.
+        // Accept the secret as a password too: a client that has the secret could also pass the challenge.
         let is_internal = name == INTERNAL_USER
             && self.secrets().next().is_some_and(|secret| constant_time_eq(secret, password));
         if is_internal {
@@ -115,8 +115,8 @@ impl AccessControl {
     }
 
     /// Adds a user or replaces the user of the same name. Connected clients get the new permissions, and are
-    /// disconnected if they are subscribed to a channel that is now forbidden. `current_client` is the client whose
-    /// command is running.
+    /// disconnected if they are subscribed to a channel that is now forbidden. `current_client` is the client
+    /// whose command is running.
     pub fn put_user(&mut self, clients: &mut Clients, current_client: Option<&mut Session>, user: User) {
         let user = Arc::new(user);
         if let Some(old) = self.users.put(user.clone()) {
@@ -132,7 +132,7 @@ impl AccessControl {
     }
 
     /// Replaces all users. If `users` has no explicit rules for the default user, a non-empty `password`
-    /// becomes its password.
+    /// becomes the default user's password.
     pub fn load_users(&mut self, clients: &mut Clients, users: Users, password: &[u8]) {
         let old = std::mem::replace(&mut self.users, users);
         if !self.users.has_explicit_default() && !password.is_empty() {

@@ -126,8 +126,8 @@ impl AllowedCommands {
         Ok(())
     }
 
-    /// Records a rule and drops the rules that it supersedes: those for the same name and for its
-    /// subcommands.
+    /// Records a rule and drops the rules that it supersedes: the rules for the same name and for that
+    /// command's subcommands.
     fn record_rule(&mut self, allow: bool, name: &str) {
         self.rules.retain(|rule| {
             let rest = rule[1..].strip_prefix(name);

@@ -4,7 +4,8 @@ use super::user::User;
 use crate::command_table::CommandSpec;
 use crate::resp::Args;
 
-/// The reason why a request is denied. If several selectors deny it, the greatest variant is reported.
+/// The reason why a request is denied. If several selectors deny the request, the greatest variant is
+/// reported.
 ///
 /// Every variant except `Command` holds the index of the offending argument; 0 means the selected database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

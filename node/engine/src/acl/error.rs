@@ -8,7 +8,7 @@ pub enum RuleError {
     /// The rule is unknown or contains forbidden characters.
     Syntax,
     UnknownCommand,
-    /// A first-argument rule was given for a subcommand; only top-level commands support one.
+    /// A first-argument rule was given for a subcommand; only top-level commands support such a rule.
     FirstArgOfSubcommand,
     KeysAfterAllKeys,
     ChannelsAfterAllChannels,

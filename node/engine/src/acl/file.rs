@@ -43,7 +43,7 @@ impl Users {
     }
 
     /// Parses the `user` lines of a configuration, given without the `user` keyword. Arguments are split as
-    /// in configuration files, so those that contain spaces must be quoted.
+    /// in configuration files, so arguments that contain spaces must be quoted.
     ///
     /// # Errors
     /// Returns the first error found.
@@ -135,7 +135,7 @@ fn parse_line(
                 errors.extend(format!("{location}: Error in applying operation '{rule}': {error}. ").bytes());
             }
             Err(error) => {
-                // Report only the first error, as later ones may be its consequences.
+                // Report only the first error, because it may be the cause of the later errors.
                 if !std::mem::replace(&mut has_reported, true) {
                     let hint = if is_quoted(rule) { " (rules must not be quoted)" } else { "" };
                     errors.extend(format!("{location}: {error}{hint}. ").bytes());

@@ -17,8 +17,8 @@ impl IgnoredRules {
         self.0.iter().map(String::as_str)
     }
 
-    /// Returns the rules of a user's line without those for unsupported commands. A selector may span one or
-    /// several arguments.
+    /// Returns the rules of a user's line, omitting the rules for unsupported commands. A selector may span
+    /// one or several arguments.
     pub(super) fn filter(&mut self, args: &[impl AsRef<[u8]>]) -> Vec<Vec<u8>> {
         let filtered = |arg: &[u8]| match arg {
             [b'+' | b'-' | b'(', ..] => {
@@ -30,7 +30,8 @@ impl IgnoredRules {
         args.iter().map(AsRef::as_ref).map(filtered).collect()
     }
 
-    /// Returns the rule unchanged or, if it is ignored, only the selector parentheses around it.
+    /// Returns the rule unchanged unless it is ignored. For an ignored rule, returns only the surrounding
+    /// selector parentheses.
     fn filter_rule(&mut self, arg: &[u8]) -> Vec<u8> {
         let rule = arg.strip_prefix(b"(").unwrap_or(arg);
         let begin = arg.len() - rule.len();

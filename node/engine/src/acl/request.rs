@@ -30,7 +30,7 @@ impl<'a> Request<'a> {
         Self { spec: entry.spec, id: entry.id, args, db, db_count }
     }
 
-    /// Checks that every database that the command accesses is allowed.
+    /// Checks that the command accesses only allowed databases.
     pub(super) fn check_databases(&self, allows: impl Fn(usize) -> bool) -> Result<(), Denial> {
         let spec = self.spec;
         for index in self.db_arg_indexes().unwrap_or_default() {
@@ -133,8 +133,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Checks that every channel that the command publishes or subscribes to is allowed. The second argument
-    /// of `allows` is true for a pattern.
+    /// Checks that the command publishes or subscribes only to allowed channels. The second argument of
+    /// `allows` is true for a pattern.
     #[inline]
     pub(super) fn check_channels(&self, allows: impl Fn(&[u8], bool) -> bool) -> Result<(), Denial> {
         if !self.spec.flags.contains(Flags::PUBSUB) {

@@ -14,13 +14,13 @@ pub struct RuleContext {
 }
 
 /// Returns whether `text` is a valid user name or pattern. Whitespace and NUL are forbidden because they
-/// would split it when the rules are parsed again.
+/// would split the text when the rules are parsed again.
 pub(super) fn is_valid_name(text: &[u8]) -> bool {
     !text.iter().any(|byte| matches!(byte, b' ' | b'\t' | b'\n' | 0x0B | 0x0C | b'\r' | 0))
 }
 
-/// Rejoins selectors that were split into several arguments, from one that starts with `(` to the next that
-/// ends with `)`.
+/// Rejoins selectors that were split into several arguments, from an argument that starts with `(` to the
+/// next argument that ends with `)`.
 ///
 /// # Errors
 /// Returns the first argument of an unterminated selector.

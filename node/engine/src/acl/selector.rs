@@ -11,7 +11,7 @@ use crate::command_table::Registry;
 use crate::glob::Pattern;
 
 /// A set of allowed commands, keys, channels and databases. A request is allowed only if a single selector
-/// allows all of it.
+/// allows the entire request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector {
     commands: AllowedCommands,
@@ -196,8 +196,8 @@ fn matches_key(patterns: &[KeyPattern], key: &[u8], access: Access) -> bool {
     patterns.iter().any(|known| known.access.contains(access) && known.pattern.matches(key))
 }
 
-/// Returns whether any of the patterns allows `channel`. A PSUBSCRIBE pattern must equal one of them
-/// literally.
+/// Returns whether any of the patterns allows `channel`. A PSUBSCRIBE pattern must equal one of the allowed
+/// patterns literally.
 pub(super) fn matches_channel(patterns: &[Pattern], channel: &[u8], is_pattern: bool) -> bool {
     patterns.iter().any(|known| if is_pattern { known.text() == channel } else { known.matches(channel) })
 }

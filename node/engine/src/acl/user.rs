@@ -137,7 +137,8 @@ impl User {
         self.all_selectors().any(allows)
     }
 
-    /// Returns whether this user is allowed every channel that `other` is, comparing the patterns literally.
+    /// Returns whether this user may use every channel that `other` may use, comparing the patterns
+    /// literally.
     pub fn covers_channels_of(&self, other: &Self) -> bool {
         let has_pattern = |pattern: &Pattern| {
             self.all_selectors().any(|selector| selector.channel_patterns().contains(pattern))

@@ -7,7 +7,7 @@ use super::ignored_rules::IgnoredRules;
 use super::rules::{RuleContext, is_valid_name, merge_selectors};
 use super::user::User;
 
-/// The user that clients have until they log in. It always exists.
+/// The default user, which applies to clients until they log in. It always exists.
 pub const DEFAULT_USER: &[u8] = b"default";
 
 /// Returns the unrestricted user for the node itself and the cluster's own processes. It is not in the user
@@ -19,7 +19,7 @@ pub fn superuser() -> &'static Arc<User> {
 
 /// The ACL users, indexed by name.
 ///
-/// Users are immutable: a change creates a new value, which must be passed to every holder of the old one.
+/// Users are immutable: a change creates a new value, which must be passed to every holder of the old value.
 #[derive(Clone, Debug)]
 pub struct Users {
     by_name: BTreeMap<Vec<u8>, Arc<User>>,
@@ -36,7 +36,7 @@ impl Default for Users {
 }
 
 impl Users {
-    /// Creates the table, adding an unrestricted default user if `by_name` has none.
+    /// Creates the table, adding an unrestricted default user if `by_name` has no default user.
     pub(super) fn new(mut by_name: BTreeMap<Vec<u8>, Arc<User>>, ignored_rules: IgnoredRules) -> Self {
         let has_explicit_default = by_name.contains_key(DEFAULT_USER);
         let default = by_name.entry(DEFAULT_USER.to_vec());
@@ -49,7 +49,7 @@ impl Users {
         self.by_name.get(name)
     }
 
-    /// Returns the user that clients have until they log in.
+    /// Returns the default user, which applies to clients until they log in.
     #[inline]
     pub fn default_user(&self) -> &Arc<User> {
         &self.default

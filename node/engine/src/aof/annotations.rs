@@ -37,7 +37,7 @@ pub(super) fn scan_annotation(bytes: &[u8]) -> Annotation {
 ///
 /// The commands after it are the replication stream byte for byte, so the position is known wherever the file
 /// ends. Other servers ignore the line, and the commands that they append are not part of the stream. See
-/// [`Manifest::is_exclusive`](super::manifest::Manifest::is_ours).
+/// [`Manifest::is_exclusive`](super::manifest::Manifest::is_exclusive).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PositionMarker {
     pub position: ReplicationInfo,
@@ -68,7 +68,8 @@ impl PositionMarker {
 /// An annotation that records the final replication ID and offset when a node closes its AOF:
 /// `#REPL:ID:OFFSET:DB:BYTES`.
 ///
-/// It is valid only as the very last line. Releases that predate [`PositionMarker`] resume replication from it.
+/// It is valid only as the very last line. Releases that predate [`PositionMarker`] resume replication from
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EndMarker {
     pub position: ReplicationInfo,

@@ -84,7 +84,8 @@ impl Appender {
     ///
     /// # Errors
     /// Returns any I/O error. The unsynced bytes must then be treated as lost, even if a later fsync
-    /// succeeds, because the kernel discards pages that it failed to write. See [`Appender::discard_unsynced`].
+    /// succeeds, because the kernel discards pages that it failed to write. See
+    /// [`Appender::discard_unsynced`].
     pub fn sync(&mut self) -> io::Result<()> {
         if self.is_dirty() {
             self.target.sync()?;

@@ -246,8 +246,8 @@ impl Directory {
         OpenOptions::new().read(true).write(true).open(self.path_of(&last.name)).map(Some)
     }
 
-    /// Installs [`Directory::temporary_base_path`] as the base and returns its size in bytes. It replaces the old
-    /// base and all but the last `keep_count` incremental files. If `is_first_rewrite` is set,
+    /// Installs [`Directory::temporary_base_path`] as the base and returns its size in bytes. It replaces the
+    /// old base and all but the last `keep_count` incremental files. If `is_first_rewrite` is set,
     /// [`Directory::temporary_incremental_path`] becomes the only incremental file.
     ///
     /// # Errors

@@ -21,7 +21,8 @@ pub struct AofFile {
 }
 
 /// Suffix of a history entry whose file never exists. Any other server that starts from the directory removes
-/// the entry from the manifest, which reveals that it may have appended to the files.
+/// the entry from the manifest, and the missing entry reveals that another server may have appended to the
+/// files.
 const CANARY_ENTRY_SUFFIX: &str = ".tripwire";
 
 /// The files that make up the AOF.
@@ -131,7 +132,7 @@ impl Manifest {
     }
 
     /// Returns true if only servers that write position markers have appended to the files. Other servers and
-    /// earlier releases of this one do not write them.
+    /// earlier releases of this server do not write position markers.
     pub fn has_no_foreign_writes(&self) -> bool {
         self.is_exclusive
     }

@@ -6,8 +6,8 @@ use std::ops::Range;
 use super::annotations::{EndMarker, PositionMarker};
 use crate::rdb::write::ReplicationInfo;
 
-/// Maximum number of stream ranges to remember. It is enough to refill a backlog even if timestamp
-/// annotations split the stream frequently.
+/// Maximum number of stream ranges to remember. This many ranges are enough to refill a backlog even if
+/// timestamp annotations split the stream frequently.
 const STREAM_RANGES_MAX: usize = 4_096;
 
 /// Derives the replication position from a file's position markers and the command bytes that follow them.
@@ -68,8 +68,9 @@ impl PositionTracker {
         has_gap
     }
 
-    /// Returns the replication position after the commands up to file offset `end`, if known. If `is_exclusive` is
-    /// false, another server may have appended commands, so a marker is trusted only if nothing follows it.
+    /// Returns the replication position after the commands up to file offset `end`, if known. If
+    /// `is_exclusive` is false, another server may have appended commands, so a marker is trusted only if
+    /// nothing follows it.
     pub fn position_at(&self, end: u64, is_exclusive: bool) -> Option<ReplicationInfo> {
         let command_bytes = end.saturating_sub(self.from);
         let position =

@@ -46,8 +46,8 @@ pub fn rdb_file_position(path: &Path) -> io::Result<Option<ReplicationInfo>> {
     Ok(loaded_position(&loader))
 }
 
-/// Returns the replication position at the end of an AOF's files, if known. `is_exclusive` means that no other
-/// server has appended to them.
+/// Returns the replication position at the end of an AOF's files, if known. `is_exclusive` means that no
+/// other server has appended to them.
 ///
 /// # Errors
 /// Returns any I/O error.
@@ -82,7 +82,7 @@ fn position_at_end(
     let mut before = length;
     for _ in 0..FALSE_MATCHES_MAX {
         let Some(last) = find_last_marker(file, &MARKER_PREFIXES, from, before)? else { return Ok(None) };
-        // An end marker has no version of the shard's cluster map entry, so scan from the preceding `#PLACE`
+        // An end marker does not record the shard's entry version, so scan from the preceding `#PLACE`
         // marker.
         let near = last.saturating_sub(2 * MARKER_INTERVAL_BYTES).max(from);
         let start = find_last_marker(file, &[POSITION_MARKER_PREFIX], near, before)?.unwrap_or(last);

@@ -24,8 +24,8 @@ use crate::replication::{Log, write_command};
 /// is no batching if replies wait for the fsync.
 const BATCH_DELAY_US_MAX: u64 = 1_000;
 const BATCH_BYTES_MAX: u64 = 256 << 10;
-/// A position marker is repeated after this many stream bytes, so that one can always be found near the end
-/// of the file.
+/// A position marker is repeated after this many stream bytes, so that a marker can always be found near the
+/// end of the file.
 pub(super) const MARKER_INTERVAL_BYTES: u64 = 16 << 20;
 /// Backpressure threshold: the data thread blocks while more bytes than this await the writer.
 const QUEUED_BYTES_MAX: u64 = 64 << 20;
@@ -83,8 +83,8 @@ impl Aof {
         self.is_loadable().then(|| self.synced_offset())
     }
 
-    /// Starts appending the stream from `offset` to the files that were loaded. With `replace_files`, appends to new
-    /// files instead, which replace the old ones when the first rewrite completes.
+    /// Starts appending the stream from `offset` to the files that were loaded. With `replace_files`, appends
+    /// to new files instead, which replace the old files when the first rewrite completes.
     ///
     /// # Errors
     /// Fails if the files cannot be opened.
@@ -137,7 +137,7 @@ impl Aof {
     }
 
     /// Returns true if the batched stream data should now be passed to the writer thread. Waking that thread
-    /// for every batch of requests would cost as much as executing them.
+    /// for every batch of requests would cost as much as executing the requests.
     #[inline]
     pub fn is_flush_due(&mut self, log: &Log, now_us: u64) -> bool {
         let new_bytes = log.end() - self.submitted_offset;
@@ -213,7 +213,7 @@ impl Aof {
         self.timestamps.stop();
     }
 
-    /// Returns the offset before which the AOF no longer needs the log.
+    /// Returns the oldest log offset that the AOF still needs.
     #[inline]
     pub fn log_retention_offset(&self) -> Option<u64> {
         self.thread.as_ref().map(|_| self.submitted_offset)

@@ -62,7 +62,7 @@ impl StreamWriter {
         self.next = match std::mem::replace(&mut self.next, Phase::End) {
             Phase::Entries(from) => match self.write_entries(out, key, stream, from) {
                 Some(next) => Phase::Entries(next),
-                // Deleting placeholders changes the metadata, so it is written afterwards.
+                // Deleting placeholders changes the metadata, so the metadata is written afterwards.
                 None if self.has_deleted => FIRST_GROUP_PHASE,
                 None => Phase::Metadata,
             },

@@ -67,8 +67,8 @@ impl fmt::Debug for Task {
 }
 
 impl Aof {
-    /// Installs a finished base. If the AOF is enabled, the writer thread does so and keeps the current
-    /// incremental file. Otherwise a background task makes the base the only file in `directory`.
+    /// Installs a finished base. If the AOF is enabled, the writer thread installs the base and keeps the
+    /// current incremental file. Otherwise a background task makes the base the only file in `directory`.
     ///
     /// # Errors
     /// Fails if the thread or the eventfd cannot be created.

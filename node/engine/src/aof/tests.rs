@@ -151,7 +151,7 @@ fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
             );
             let mut restarted = start_node(&scratch);
             assert_eq!(dump_keyspace(&mut restarted), states[index].1, "truncated to {length} bytes");
-            // The torn tail was truncated, so new commands follow a complete one.
+            // The torn tail was truncated, so new commands follow a complete command.
             append(&mut restarted, &["SET after 1"]);
             let expected = dump_keyspace(&mut restarted);
             drop(restarted);
@@ -278,7 +278,7 @@ fn rewrite(node: &mut Node) {
 }
 
 /// Copies the files as a crash would leave them. Retries if the manifest changes meanwhile, because files
-/// exist only while it lists them.
+/// exist only while the manifest lists them.
 fn copy_files_as_if_crashed(scratch: &TempDir) -> TempDir {
     let folder = scratch.path().join("appendonlydir");
     let manifest = || fs::read(folder.join("appendonly.aof.manifest")).unwrap();

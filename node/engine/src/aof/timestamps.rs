@@ -10,7 +10,7 @@ pub(super) struct Timestamps {
 
 impl Timestamps {
     /// Returns true if `unix_s` is later than the current timestamp. Timestamps never decrease: if the clock
-    /// is set back, no new one is written until it has caught up.
+    /// is set back, no new timestamp is written until the clock has caught up.
     #[inline]
     pub fn is_outdated(&self, unix_s: i64) -> bool {
         self.unix_s.is_none_or(|current_s| current_s < unix_s)

@@ -117,7 +117,8 @@ fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     write_memcached_metadata(out, entry);
 }
 
-/// Writes a key's memcached metadata, if it has any. It must follow the command that creates the value.
+/// Writes a key's memcached metadata, if it has any. The metadata must follow the command that creates the
+/// value.
 pub fn write_memcached_metadata(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     let item = entry.memcached_item();
     if !item.is_default() {

@@ -300,7 +300,7 @@ mod tests {
     use super::*;
     use crate::testing::TempDir;
 
-    /// The manifest line that shows that no other server has appended to the files.
+    /// The manifest line indicating that no other server has appended to the files.
     const CANARY_ENTRY_LINE: &str = "file appendonly.aof.tripwire seq 1 type h\n";
 
     struct Fixture {

@@ -2,9 +2,10 @@
 //!
 //! A blocking command that finds no data ends with `Call::block_on_keys` (`commands/blocking`), and its
 //! request stays in the client's input buffer. When one of its keys changes (the handler calls
-//! `call.changed`, as for every change), the command is re-executed from the start, right after the command
-//! or transaction that made the change and before any other. If it blocks again, it keeps its queue position
-//! and its deadline. Clients blocked on a key are therefore served in FIFO order.
+//! `call.changed`, as for every change), the blocked command is re-executed from the start. This happens
+//! right after the command or transaction that made the change, and before any other command. If the command
+//! blocks again, it keeps its queue position and its deadline. Clients blocked on a key are therefore served
+//! in FIFO order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -58,7 +59,7 @@ pub struct BlockedClients {
     clients: HashMap<u64, ClientKey>,
     /// Timeouts, as `(deadline_us, client id)`.
     deadlines: BTreeSet<(u64, u64)>,
-    /// Scheduled retries of commands that the passage of time alone can unblock, as `(due_us, client id)`.
+    /// Scheduled retries of commands that can be unblocked by elapsed time alone, as `(due_us, client id)`.
     retries: BTreeSet<(u64, u64)>,
     /// Keys that have changed, in order of change.
     ready: Vec<KeyName>,
@@ -152,7 +153,7 @@ impl BlockedClients {
         }
     }
 
-    /// Marks all keys of a database that have blocked clients as ready.
+    /// In one database, marks as ready all keys that have blocked clients.
     pub fn signal_all_keys_ready(&mut self, db: usize) {
         for (name, queue) in self.keys.iter_mut().filter(|(name, queue)| name.db == db && !queue.ready) {
             queue.ready = true;

@@ -10,7 +10,7 @@ struct WatchedKeyState {
     watchers: usize,
     /// Logical time of the last modification.
     changed_at: u64,
-    /// Logical time of the last flush or swap of its database that left the key absent.
+    /// Logical time of the last database flush or swap after which the key was absent.
     flushed_at: u64,
 }
 

@@ -25,7 +25,8 @@ pub struct ClientBufferUsage {
 pub struct BufferTotal {
     is_enabled: bool,
     owned_bytes: u64,
-    /// Large values and snapshot chunks that only unsent replies keep alive, as of the last [`BufferTotal::measure_reply_only_values`].
+    /// Large values and snapshot chunks that are kept alive only by unsent replies, as of the last
+    /// [`BufferTotal::measure_reply_only_values`].
     orphan_bytes: u64,
     /// A reply has referred to a large value since the last measurement.
     may_have_orphans: bool,

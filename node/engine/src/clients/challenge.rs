@@ -1,6 +1,6 @@
-//! Challenge-response authentication for the cluster's own processes, which never sends the cluster secret.
+//! Challenge-response authentication for the cluster's own processes. The cluster secret is never sent.
 //!
-//! The caller sends a nonce and receives a fresh one from the node. Both the caller's proof and the node's
+//! The caller sends a nonce and receives a fresh nonce from the node. Both the caller's proof and the node's
 //! answer are HMACs over the two nonces, so neither side's messages can be replayed.
 //! `runtime/member_login.py` implements the caller.
 
@@ -63,7 +63,7 @@ impl Challenge {
     }
 }
 
-/// Returns the token that a relay presents to the incarnation to which it forwards clients, or an empty
+/// Returns the token that a relay presents when it forwards clients to an incarnation. Returns an empty
 /// string if there is no secret. `bus/plain/relay.py` computes the same token.
 ///
 /// An eavesdropper who learns the token gains only an ordinary client's rights, plus the ability to choose

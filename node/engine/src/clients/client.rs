@@ -107,7 +107,7 @@ impl Client {
     }
 
     /// Returns whether the client's input is about to be stored in the keyspace. A short request is assumed
-    /// to be like the previous one.
+    /// to be like the previous request.
     #[inline]
     pub fn is_sending_data(&self) -> bool {
         self.long_request_stores.unwrap_or_else(|| {

@@ -22,7 +22,7 @@ pub struct ControlRequest {
     pub is_from_script: bool,
 }
 
-/// Control requests that Python has not fetched yet, and the requester of each unanswered one.
+/// Control requests that Python has not fetched yet, and the requester of each unanswered request.
 #[derive(Debug, Default)]
 pub struct ControlQueue {
     last_id: u64,
@@ -73,7 +73,8 @@ impl ControlQueue {
         self.waiting.remove(&id);
     }
 
-    /// Marks the request just queued as coming from a script whose client connected to `local_address`.
+    /// Marks the most recently queued request as coming from a script whose client connected to
+    /// `local_address`.
     pub fn assign_to_script(&mut self, id: u64, local_address: &str) {
         self.waiting.insert(id, Requester::Script);
         if let Some(request) = self.outgoing.last_mut().filter(|request| request.id == id) {

@@ -10,13 +10,13 @@ use crate::resp::memcached_binary::RequestId;
 pub struct DeferredReplies {
     pub marks: VecDeque<DeferredReply>,
     /// A wrapping offset to add to the positions of all marks. It accounts for earlier replies that were
-    /// replaced by longer or shorter ones.
+    /// replaced by longer or shorter replies.
     pub shift: u64,
     /// Whether the client is in the server's list of clients with deferred replies.
     pub listed: bool,
 }
 
-/// A deferred range of output: one reply, or several whose writes become durable together.
+/// A deferred range of output: one reply, or several replies whose writes become durable together.
 #[derive(Clone, Copy, Debug)]
 pub struct DeferredReply {
     /// The range's position in the client's output since it connected, excluding [`DeferredReplies::shift`].
@@ -30,15 +30,17 @@ pub struct DeferredReply {
     pub deadline_us: Option<u64>,
     /// True if the request changed data, false if it only read an unconfirmed change.
     pub is_write: bool,
-    /// The range is exactly one complete reply, so an error can replace it without desynchronising the client.
+    /// The range is exactly one complete reply, so an error can replace it without desynchronising the
+    /// client.
     pub is_one_reply: bool,
-    /// The request to which such an error responds in memcached's binary protocol.
+    /// In memcached's binary protocol, the request that the error answers if the reply is replaced by an
+    /// error.
     pub request: RequestId,
 }
 
 impl DeferredReply {
     /// Creates a mark that holds back the output from `start` until `deadline_us` at the latest, and never
-    /// replaces it.
+    /// replaces that output.
     pub fn with_deadline(start: u64, offset: u64, condition: ReleaseCondition, deadline_us: u64) -> Self {
         let (deadline_us, request) = (Some(deadline_us), RequestId::default());
         Self {
@@ -111,7 +113,7 @@ impl DeferredReplies {
     }
 
     /// Removes and returns the first mark if its deadline has passed. Later marks need no check, as they
-    /// cannot be sent before it.
+    /// cannot be sent before the first mark.
     pub fn pop_expired(&mut self, now_us: u64) -> Option<DeferredReply> {
         self.next_deadline_us().filter(|deadline_us| *deadline_us <= now_us)?;
         self.marks.pop_front()

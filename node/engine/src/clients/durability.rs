@@ -20,7 +20,8 @@ pub enum ReleaseCondition {
 pub enum UnconfirmedWrites {
     None,
     Some,
-    /// A full sync has replaced the data since, so replicas that acknowledge the current history may lack them.
+    /// A full sync has replaced the data since the connection's writes, so replicas that acknowledge the
+    /// current history may lack those writes.
     Lost,
 }
 

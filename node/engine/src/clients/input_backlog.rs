@@ -36,8 +36,8 @@ impl InputBacklog {
         self.chunks.len() * CHUNK_BYTES
     }
 
-    /// Calls `receive` with a chunk that has spare capacity. `receive` appends to it and returns the number
-    /// of bytes added.
+    /// Calls `receive` with a chunk that has spare capacity. `receive` appends to the chunk and returns the
+    /// number of bytes added.
     pub fn receive<E>(&mut self, receive: impl FnOnce(&mut Vec<u8>) -> Result<usize, E>) -> Result<usize, E> {
         if self.chunks.back().is_none_or(|last| last.capacity() - last.len() < CHUNK_BYTES / 4) {
             self.chunks.push_back(Vec::with_capacity(CHUNK_BYTES));

@@ -55,7 +55,7 @@ impl ClientMemory {
             && let Some((bytes, key)) = found.pop()
         {
             let Some(client) = clients.get_mut(key) else { continue };
-            // Avoid subtracting its usage again when the client is closed.
+            // Avoid subtracting the client's usage again when the client is closed.
             client.counted_bytes = 0;
             self.total_bytes -= bytes;
             count += 1;

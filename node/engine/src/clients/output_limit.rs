@@ -40,8 +40,8 @@ impl Client {
         let limit = self.session.output_limit(config);
         let queued_bytes = self.reply.queue.len() as u64;
         let waiting_bytes = match &self.session.replica {
-            // A snapshot is produced only as fast as the replica reads it. If it counted, a snapshot larger
-            // than the limit could never be sent.
+            // A snapshot is produced only as fast as the replica reads it. If snapshots counted towards the
+            // limit, a snapshot larger than the limit could never be sent.
             Some(link) if link.is_receiving_snapshot() => link.excess_bytes,
             Some(link) => queued_bytes + link.excess_bytes,
             None => queued_bytes,

@@ -1,7 +1,7 @@
 //! Assembles the reply to an EXEC that includes commands handled in Python.
 
 /// A reply with gaps for pending control requests. The commands after the first gap have already run, but
-/// their replies must wait for it.
+/// their replies must wait until that gap is filled.
 #[derive(Debug)]
 pub struct PartialReply(Vec<ReplyPlaceholder>);
 
@@ -10,7 +10,7 @@ struct ReplyPlaceholder {
     /// The id of the control request whose reply fills this gap.
     id: u64,
     answer: Option<Vec<u8>>,
-    /// The output that follows this gap, up to the next one.
+    /// The output that follows this gap, up to the next gap.
     rest: Vec<u8>,
 }
 

@@ -72,7 +72,7 @@ impl Pauses {
     /// Wakes all paused clients so that they retry their commands.
     pub fn wake_clients(&self, clients: &mut Clients, keyspace: &mut Keyspace) {
         keyspace.expiry_paused = self.is_active();
-        // Clients to which another pause still applies will be paused again.
+        // A client is paused again if another pause still applies to it.
         let waiting = clients.others().filter(|client| client.session.waiting == WaitReason::Pause);
         let keys: Vec<_> = waiting.map(|client| client.key).collect();
         for key in keys {

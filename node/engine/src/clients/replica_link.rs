@@ -36,7 +36,7 @@ pub struct ReplicaLink {
     /// The address on which the replica serves clients, if it has announced one.
     pub port: u16,
     pub host: Option<String>,
-    /// The replica's incarnation, if it is a cluster node that has announced one.
+    /// The replica's incarnation, if the replica is a cluster node and has announced its incarnation.
     pub run_id: Vec<u8>,
     /// `capa eof`: the replica accepts a snapshot that is terminated by an EOF marker.
     pub supports_eof_marker: bool,
@@ -44,7 +44,7 @@ pub struct ReplicaLink {
     pub supports_psync2: bool,
     /// The replica understands pycluster's own replication records.
     pub supports_records: bool,
-    /// The replica has announced its version, which Valkey 8 and later do and Redis does not.
+    /// The replica has announced its version. Valkey 8 and later announce a version, but Redis does not.
     pub is_valkey: bool,
     /// The replica sent PSYNC rather than SYNC, so it receives the replication id and acknowledges offsets.
     pub uses_psync: bool,
@@ -63,14 +63,14 @@ pub struct ReplicaLink {
     pub acknowledged: u64,
     pub fsynced: u64,
     /// The time of the last acknowledgement, on the clock that tracks which replicas are up to date. `None`
-    /// if there was none on this link.
+    /// if there was no acknowledgement on this link.
     pub acknowledged_us: Option<u64>,
     /// Since when the replica has been online but not up to date, on the monotonic clock in microseconds.
     pub behind_since_us: Option<u64>,
     /// When the replica was last active, and when it started waiting, on the monotonic clock in microseconds.
     pub last_seen_us: u64,
     pub waiting_since_us: u64,
-    /// The earliest time at which its full sync may start (retry backoff), on the monotonic clock.
+    /// The earliest time at which the replica's full sync may start (retry backoff), on the monotonic clock.
     pub sync_not_before_us: u64,
 }
 

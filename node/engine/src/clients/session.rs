@@ -133,14 +133,14 @@ pub enum WaitReason {
 }
 
 impl WaitReason {
-    /// Returns whether other clients or replicas end the wait. Such a wait is cancelled if the client
+    /// Returns whether the wait is ended by other clients or replicas. Such a wait is cancelled if the client
     /// disconnects.
     #[inline]
     pub fn depends_on_other_clients(self) -> bool {
         matches!(self, Self::Keys | Self::Replicas)
     }
 
-    /// Returns whether the wait may not end until the client has sent all its input, so the server must keep
+    /// Returns whether the wait might last until the client has sent all its input, so the server must keep
     /// reading.
     #[inline]
     pub fn needs_socket_reads(self) -> bool {
@@ -230,8 +230,8 @@ pub struct Session {
     pub partial_reply: Option<Box<PartialReply>>,
     /// Replies that are held back until the client's writes are durable and its subscriptions are announced.
     pub deferred: DeferredReplies,
-    /// The user names in the client's certificate, if certificate authentication is enabled. The client is
-    /// the first of them that exists, until it logs in.
+    /// The user names in the client's certificate, if certificate authentication is enabled. Until the client
+    /// logs in, it acts as the first of these users that exists.
     pub certificate_users: Vec<String>,
     /// The pending challenge for authenticating as one of the cluster's own processes.
     pub challenge: Option<Box<Challenge>>,
@@ -244,8 +244,8 @@ pub struct Session {
     pub write_offset: u64,
     /// Whether the client has writes that a later WAIT or WAITAOF would confirm.
     pub unconfirmed_writes: UnconfirmedWrites,
-    /// The replication offset of the latest change that the reply to the running request reveals, or 0 if
-    /// there is none.
+    /// The replication offset of the latest change revealed by the running request's reply, or 0 if the reply
+    /// reveals no change.
     pub revealed_offset: u64,
     /// The client uses the memcached protocol and has not sent a request yet.
     pub is_before_first_request: bool,
@@ -255,7 +255,8 @@ pub struct Session {
 }
 
 impl Session {
-    /// Creates the session for a new connection. It is the superuser until another user is assigned.
+    /// Creates the session for a new connection. The session runs as the superuser until another user is
+    /// assigned.
     pub fn new(id: u64, key: ClientKey, fd: i32, address: String, local_address: String, now: Now) -> Self {
         Self {
             id,
@@ -392,7 +393,7 @@ impl Session {
     }
 
     /// Returns the local host to which the client connected, without port and brackets. It is empty for a
-    /// Unix socket; clients interpret an empty host as the one they already use.
+    /// Unix socket; clients interpret an empty host as the host that they already use.
     pub fn local_host(&self) -> &str {
         if self.flags.contains(SessionFlags::UNIX_SOCKET) {
             return "";

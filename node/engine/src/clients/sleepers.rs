@@ -23,7 +23,7 @@ impl SleepingClients {
         self.due.first().map(|(until_us, _)| *until_us)
     }
 
-    /// Removes and returns the next client that is due. It may have disconnected.
+    /// Removes and returns the next client that is due. That client may have disconnected.
     #[inline]
     pub fn pop_due(&mut self, now_us: u64) -> Option<ClientKey> {
         let (until_us, key) = *self.due.first()?;

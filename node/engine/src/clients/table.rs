@@ -12,7 +12,7 @@ pub struct Clients {
     free: Vec<u32>,
     count: usize,
     last_id: u64,
-    /// Clients that another client's command has killed or given output to send.
+    /// Clients that were killed, or were given output to send, by another client's command.
     pub touched: VecDeque<ClientKey>,
     /// Killed clients that have not been closed yet.
     pub closing: VecDeque<ClientKey>,
@@ -86,8 +86,8 @@ impl Clients {
         self.entries.iter().filter_map(Option::as_deref)
     }
 
-    /// Iterates mutably over all clients except the running one. Call [`Clients::schedule_processing`] for each client that
-    /// is given output.
+    /// Iterates mutably over all clients except the running one. Call [`Clients::schedule_processing`] for
+    /// each client that is given output.
     pub fn others_mut(&mut self) -> impl Iterator<Item = &mut Client> {
         self.entries.iter_mut().filter_map(Option::as_deref_mut)
     }
@@ -120,8 +120,8 @@ impl Clients {
         self.buffers.set_enabled(is_enabled, self.entries.iter_mut().filter_map(Option::as_deref_mut));
     }
 
-    /// Adds the values that only unsent replies keep alive to [`Clients::buffers`]. `running` is the running
-    /// client's reply buffer.
+    /// Adds to [`Clients::buffers`] the values that are kept alive only by unsent replies. `running` is the
+    /// running client's reply buffer.
     pub fn measure_reply_only_values(&mut self, running: Option<&Reply>) {
         let clients = self.entries.iter().filter_map(Option::as_deref);
         self.buffers.measure_reply_only_values(clients.map(|client| &client.reply).chain(running));

@@ -155,7 +155,8 @@ impl Transaction {
             + self.watches_bytes
     }
 
-    /// Marks the transaction as aborted. Queued commands are discarded, and later ones will be too.
+    /// Marks the transaction as aborted. Queued commands are discarded, and later commands will be discarded
+    /// too.
     pub fn abort(&mut self) {
         self.clear();
         self.is_aborted = true;
@@ -177,8 +178,8 @@ impl Transaction {
     }
 }
 
-/// A cached empty transaction. Most transactions are so short that allocating one would cost as much as
-/// running it.
+/// A cached empty transaction. Most transactions are so short that allocating a transaction would cost as
+/// much as running it.
 #[derive(Debug, Default)]
 pub struct CachedTransaction(Option<Box<Transaction>>);
 

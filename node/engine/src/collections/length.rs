@@ -80,8 +80,8 @@ pub unsafe fn read_length_at(ptr: NonNull<u8>) -> (usize, usize) {
 pub unsafe fn write_length(ptr: NonNull<u8>, length: usize) -> NonNull<u8> {
     let prefix = LengthPrefix::new(length);
     let bytes = prefix.as_bytes();
-    // SAFETY: `bytes` is `length_prefix_size(length)` long, and the caller guarantees that much space at `ptr`.
-    // `bytes` is on this function's stack, so the ranges do not overlap.
+    // SAFETY: `bytes` is `length_prefix_size(length)` long, and the caller guarantees that much space at
+    // `ptr`. `bytes` is on this function's stack, so the ranges do not overlap.
     unsafe {
         ptr.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len());
         ptr.add(bytes.len())
@@ -100,8 +100,8 @@ mod tests {
             assert_eq!(read_length(bytes), (length, length_prefix_size(length)));
             let mut block = [0u8; 5];
             let ptr = NonNull::from(&mut block).cast::<u8>();
-            // SAFETY: `block` has five bytes, the largest encoded size, and `read_length_at` reads the length that
-            // was just written.
+            // SAFETY: `block` has five bytes, the largest encoded size, and `read_length_at` reads the length
+            // that was just written.
             unsafe {
                 assert_eq!(write_length(ptr, length), ptr.add(bytes.len()));
                 assert_eq!(read_length_at(ptr), (length, bytes.len()));

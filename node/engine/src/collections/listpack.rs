@@ -132,7 +132,7 @@ impl Appender<'_> {
         push_int(self.pack, value);
     }
 
-    /// Appends a string, encoded as an integer if it is a canonical one.
+    /// Appends a string, encoded as an integer if it is a canonical integer.
     #[inline]
     pub fn push_string(&mut self, bytes: &[u8]) {
         if bytes.len() <= INTEGER_BYTES_MAX

@@ -1,9 +1,9 @@
 //! Packed sequences: the elements of a small collection stored contiguously, each prefixed with its compact
 //! length.
 //!
-//! A hash is packed as alternating fields and values, a set as its members. The element count is not stored,
-//! because a search scans the sequence anyway. Modifications are expressed as [`Splice`]s, which the keyspace
-//! applies to the entry.
+//! A hash is packed as alternating fields and values, and a set is packed as its members. The element count
+//! is not stored, because a search scans the sequence anyway. Modifications are expressed as [`Splice`]s,
+//! which the keyspace applies to the entry.
 
 use super::length::{LengthPrefix, length_prefix_size, read_length};
 use crate::keyspace::Splice;
@@ -25,8 +25,8 @@ impl Element<'_> {
         Splice { at: self.start, remove: self.end - self.start, insert: &[] }
     }
 
-    /// Returns the splice that replaces the element. `insert` is the new element's [`LengthPrefix`] followed by its
-    /// bytes.
+    /// Returns the splice that replaces the element. `insert` is the new element's [`LengthPrefix`] followed
+    /// by its bytes.
     #[inline]
     pub fn replacement_splice<'p>(&self, insert: &'p [&'p [u8]]) -> Splice<'p> {
         Splice { at: self.start, remove: self.end - self.start, insert }

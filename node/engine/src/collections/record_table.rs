@@ -12,8 +12,8 @@ use crate::memory::SlabAllocator;
 /// The memory layout of one kind of record.
 ///
 /// # Safety
-/// For every view, `write` must write at most `size` bytes. Calling `read` on a cell that points to the
-/// written record, and whose volatile flag equals `is_volatile`, must return an equal view with the same
+/// For every view, `write` must write at most `size` bytes. If a cell points to the written record and its
+/// volatile flag equals `is_volatile`, then `read` on that cell must return an equal view with the same
 /// `read_key` and `size`.
 pub unsafe trait Record {
     /// The decoded form of a record. It borrows from the stored record after `read`, or from the caller's
@@ -48,8 +48,8 @@ pub unsafe trait Record {
 /// A hash table in which each record has its own slab block.
 ///
 /// The table owns its records but not the allocator, and every method must be given the same allocator.
-/// Dropping the table before [`free_step`](Self::free_step) has emptied it leaks the records. The cost of a
-/// modification does not depend on the size of the table.
+/// Dropping the table leaks the records unless [`free_step`](Self::free_step) has emptied the table first.
+/// The cost of a modification does not depend on the size of the table.
 pub struct RecordTable<R> {
     table: Table,
     hasher: KeyHasher,
@@ -139,7 +139,7 @@ impl<R: Record> RecordTable<R> {
             *record_bytes = *record_bytes - old_bytes + new_bytes;
             let block = write_record::<R>(slabs, new);
             // SAFETY: the old block was allocated from `slabs` for a record of `old_size`. The cell is
-            // redirected to the new block, so the table does not use the old one again.
+            // redirected to the new block, so the table does not use the old block again.
             unsafe { slabs.free(cell.pointer(), old_size) };
             cell.with_pointer(block).with_volatile(volatile)
         });
@@ -171,7 +171,7 @@ impl<R: Record> RecordTable<R> {
             let volatile = R::is_volatile(new);
             let block = write_record::<R>(slabs, new);
             // SAFETY: the old block was allocated from `slabs` for a record of `old_size`, and its data has
-            // been copied. The cell is redirected to the new block, so the table does not use the old one
+            // been copied. The cell is redirected to the new block, so the table does not use the old block
             // again.
             unsafe { slabs.free(cell.pointer(), old_size) };
             cell.with_pointer(block).with_volatile(volatile)
@@ -248,8 +248,8 @@ impl<R: Record> RecordTable<R> {
     }
 
     /// Moves the next batch of records out of slabs that are being drained, starting at the cursor `cursor`
-    /// (0 for the first call). Calls `on_moved` with each new address while the old one is still valid. Returns
-    /// the next cursor, or `None` after the last record.
+    /// (0 for the first call). Calls `on_moved` with each new address while the old address is still valid.
+    /// Returns the next cursor, or `None` after the last record.
     pub fn relocate(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -259,7 +259,7 @@ impl<R: Record> RecordTable<R> {
         self.table.relocate(slabs, cursor, &mut |slabs, cell| {
             let mut new = cell;
             // SAFETY: the record is a live block of `slabs`. The only pointers to it are the cell, which is
-            // updated here, and those that the caller updates in `on_moved`.
+            // updated here, and the pointers that the caller updates in `on_moved`.
             unsafe {
                 slabs.relocate(cell.pointer(), |block| {
                     on_moved(block);

@@ -31,7 +31,8 @@ bitflags! {
         /// Reads replicated data although Redis does not flag it `readonly`; COMMAND INFO does not list it.
         const READS_DATA = 1 << 20;
 
-        /// The reply to a command with any of these flags depends on the data. `NO_MANDATORY_KEYS` marks scripts.
+        /// The reply to a command with any of these flags depends on the data. `NO_MANDATORY_KEYS` marks
+        /// scripts.
         const USES_DATA = Self::WRITE.bits()
             | Self::READONLY.bits()
             | Self::NO_MANDATORY_KEYS.bits()

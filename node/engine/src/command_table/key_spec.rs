@@ -47,7 +47,7 @@ pub enum BeginSearch {
     /// The keys start at this argument index.
     Index(usize),
     /// The keys start after this keyword. The search begins at the given index, or runs backwards from the
-    /// end if it is negative.
+    /// end if the index is negative.
     Keyword(&'static str, i32),
     /// The start cannot be derived from argument positions.
     Unknown,

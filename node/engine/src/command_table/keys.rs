@@ -28,8 +28,8 @@ pub fn for_each_key(
     args: Args<'_>,
     mut visit: impl FnMut(KeyFlags, usize),
 ) -> Result<(), InvalidKeysError> {
-    // Prefer the key finder if there are several key specifications or the first key has no fixed index: it
-    // is more precise.
+    // Prefer the key finder if there are several key specifications or the first key has no fixed index: the
+    // key finder is more precise.
     if let Some(find) = spec.key_finder
         && (spec.key_specs.len() > 1 || spec.first_key_index.is_none())
     {

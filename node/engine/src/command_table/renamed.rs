@@ -14,7 +14,8 @@ impl RenamedCommands {
     /// no such command.
     pub fn rename(&mut self, registry: &Registry, command: &[u8], name: &[u8]) -> bool {
         let Some(entry) = registry.find(command) else { return false };
-        // The new name may be the hidden original name of another command; it now resolves to this one.
+        // The new name may be the hidden original name of another command; that name now resolves to
+        // `command`.
         self.names.retain(|(known, found)| found.is_some() || !known.eq_ignore_ascii_case(name));
         if self.find_override(command).is_none() {
             self.names.push((command.to_vec(), None));

@@ -65,8 +65,8 @@ pub struct CommandSpec {
     /// `<one | of>`, `[many ...]`. A container's HELP prints it, and COMMAND DOCS parses it.
     pub usage: &'static str,
     pub key_specs: &'static [KeySpec],
-    /// Finds the keys where key specifications are not enough: unknown positions, or flags that depend on
-    /// other arguments.
+    /// Finds the keys in cases that key specifications cannot describe: unknown positions, or flags that
+    /// depend on other arguments.
     pub key_finder: Option<KeyFinder>,
     /// The index of the first key, if it is known without parsing the other arguments.
     pub first_key_index: Option<usize>,

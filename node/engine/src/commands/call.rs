@@ -32,14 +32,14 @@ pub struct Call<'a> {
     pub slot: Option<SlotIndex>,
     /// The precomputed slot and hash of the first key. [`Call::key`] uses them.
     pub first_key: Option<FirstKey>,
-    /// The number of changes counted by [`Call::record_change`]. A write command that leaves it at 0 has changed
-    /// nothing.
+    /// The number of changes counted by [`Call::record_change`]. A write command that leaves it at 0 has
+    /// changed nothing.
     pub dirty: u64,
     /// The reply is an error that has already been counted in the error statistics.
     pub has_failed: bool,
     /// Whether the command's effects are replicated; see [`Call::replicate`].
     pub is_replicated: bool,
-    /// The handler has supplied rewritten commands to replicate instead of the original arguments.
+    /// The handler has supplied rewritten commands, which are replicated instead of the original arguments.
     pub has_custom_replication: bool,
 }
 

@@ -50,7 +50,7 @@ impl Command {
         Self { spec: CommandSpec { first_key_index: None, ..self.spec }, ..self }
     }
 
-    /// Sets the function that finds the keys where key specifications are not enough.
+    /// Sets the function that finds the keys in cases that key specifications cannot describe.
     pub const fn with_key_finder(self, key_finder: KeyFinder) -> Self {
         Self { spec: CommandSpec { key_finder: Some(key_finder), ..self.spec }, ..self }
     }

@@ -10,7 +10,8 @@ pub(super) enum EditOutcome {
     /// The collection is empty, so its key must be removed.
     Emptied,
     NonEmpty,
-    /// A hash whose field expiries need tracking: it has expiring fields, or has just lost its last one.
+    /// A hash whose field expiries need tracking: it has expiring fields, or has just lost its last expiring
+    /// field.
     WithExpiries,
 }
 

@@ -8,8 +8,8 @@ use crate::command_table::{Entry, FirstKey};
 use crate::resp::{Args, Reply};
 use crate::slot::SlotIndex;
 
-/// Runs nested commands like ordinary client commands. The clock is frozen at the start, however long they
-/// take, so that together they are atomic.
+/// Runs nested commands like ordinary client commands. The clock stays frozen at the start time, however long
+/// the commands take, so that together they are atomic.
 pub(super) struct NestedExecutor {
     frozen_now: Now,
     latest: Now,
@@ -21,7 +21,7 @@ impl NestedExecutor {
         Self { frozen_now: call.server.now, latest: call.server.now }
     }
 
-    /// Runs a command that has already passed the checks, and appends its reply to the outer command's.
+    /// Runs a command that has already passed the checks, and appends its reply to the outer command's reply.
     #[inline]
     pub fn run(
         &mut self,

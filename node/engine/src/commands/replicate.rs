@@ -77,8 +77,8 @@ impl Call<'_> {
         }
     }
 
-    /// Finishes replication after a command. Appends the deletions of keys that it found expired, and then
-    /// the command itself if it changed data and was not rewritten.
+    /// Finishes replication after a command. Appends the deletions of expired keys that the command found,
+    /// and then the command itself if it changed data and was not rewritten.
     #[inline]
     pub(crate) fn replicate_changes(&mut self) {
         self.server.replicate_effects(self.keys.keyspace);

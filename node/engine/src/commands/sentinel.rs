@@ -17,8 +17,8 @@ fn forward_sentinel_command(call: &mut Call<'_>) -> CommandResult {
     ))
 }
 
-/// CKQUORUM master-name: checks that a quorum of voters is reachable. This host's lease shows that, because
-/// the quorum grants it.
+/// CKQUORUM master-name: checks that a quorum of voters is reachable. This host's lease is the evidence,
+/// because the quorum grants the lease.
 fn ckquorum(call: &mut Call<'_>) -> CommandResult {
     if call.server.lease.is_expired() {
         let mut text = b"NOQUORUM ".to_vec();

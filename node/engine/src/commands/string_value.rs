@@ -71,7 +71,7 @@ pub(super) fn bytes_of(value: Value<'_>) -> Cow<'_, [u8]> {
     }
 }
 
-/// Returns a string as an integer, if it is one in canonical form.
+/// Returns a string as an integer, if the string is an integer in canonical form.
 #[inline]
 pub(super) fn integer_of(value: Value<'_>) -> Option<i64> {
     match value {

@@ -11,7 +11,7 @@ pub struct AofSettings {
     pub fsync: FsyncPolicy,
     /// Skip fsync while a snapshot is being written (`no-appendfsync-on-rewrite`).
     pub no_fsync_on_rewrite: bool,
-    /// The growth since the last rewrite, in percent, that triggers the next one once the AOF has reached
+    /// A rewrite starts when the AOF has grown by this percentage since the last rewrite and has reached
     /// `rewrite_min_bytes`. 0 disables automatic rewrites.
     pub rewrite_percentage: i64,
     pub rewrite_min_bytes: u64,

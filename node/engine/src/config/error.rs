@@ -43,7 +43,7 @@ impl ConfigError {
     }
 }
 
-/// Truncates a name at its first NUL, as Redis does when it quotes it.
+/// Truncates a name at its first NUL, as Redis does when it quotes a name.
 fn truncate_at_nul(name: &[u8]) -> &[u8] {
     name.split(|byte| *byte == 0).next().unwrap_or_default()
 }

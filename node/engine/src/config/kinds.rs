@@ -68,8 +68,8 @@ pub enum AllowedValues {
     Range(i64, i64),
     /// SHUTDOWN options, separated by single spaces.
     Shutdown,
-    /// Only the default, because any other value would promise unimplemented behaviour. Holds the reason for
-    /// rejecting other values.
+    /// Only the default is allowed, because any other value would promise unimplemented behaviour. Holds the
+    /// reason for rejecting other values.
     DefaultOnly(&'static str),
 }
 

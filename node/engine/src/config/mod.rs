@@ -121,8 +121,8 @@ pub struct Config {
     pub memcached_shutdown: bool,
     /// The size limits of the packed encodings.
     pub packed: PackedLimits,
-    /// The idempotency defaults of a new stream: how many seconds it remembers its producers' entries, and
-    /// how many per producer.
+    /// The idempotency defaults of a new stream: how many seconds the stream remembers its producers'
+    /// entries, and how many entries it remembers per producer.
     pub stream_idmp_duration: i64,
     pub stream_idmp_maxsize: i64,
     /// The save points, which trigger automatic snapshots.
@@ -177,7 +177,7 @@ pub struct Config {
 /// The threshold and maximum length of a command log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLimits {
-    /// A command is logged from this many microseconds or bytes. A negative value disables the log.
+    /// A command is logged if it reaches this many microseconds or bytes. A negative value disables the log.
     pub threshold: i64,
     pub max_len: i64,
 }
@@ -191,7 +191,7 @@ pub enum DebugAccess {
     Local,
 }
 
-/// Returns the working directory, or `.` if its path is not valid UTF-8, which a setting must be.
+/// Returns the working directory, or `.` if its path is not valid UTF-8. A setting must be valid UTF-8.
 fn current_dir() -> String {
     let path = std::env::current_dir().ok();
     path.and_then(|path| path.into_os_string().into_string().ok()).unwrap_or_else(|| ".".to_owned())
@@ -385,7 +385,8 @@ fn find(name: &[u8]) -> Option<(&'static Setting, &'static str)> {
     named.into_iter().find(|(_, known)| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// Returns whether a setting's value is a secret. An unknown name counts as one, because it may be a typo.
+/// Returns whether a setting's value is a secret. An unknown name counts as a secret, because it may be a
+/// typo.
 pub fn is_sensitive(name: &[u8]) -> bool {
     find(name).is_none_or(|(row, _)| row.sensitive)
 }

@@ -16,8 +16,8 @@ pub enum Consistency {
 /// The replication settings of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicationSettings {
-    /// The size of the replication backlog, and the seconds without any replica after which it is freed (0
-    /// means never).
+    /// The size of the replication backlog, and how many seconds the backlog is kept while there is no
+    /// replica (0 means never).
     pub backlog_bytes: u64,
     pub backlog_ttl_s: i64,
     pub ping_period_s: i64,
@@ -37,7 +37,7 @@ pub struct ReplicationSettings {
     pub announce_port: i64,
     pub consistency: Consistency,
     /// The number of replicas that must acknowledge a write before its reply is sent, and the timeout for
-    /// that in milliseconds.
+    /// those acknowledgements in milliseconds.
     pub ack_replicas: i64,
     pub ack_timeout_ms: i64,
 }
@@ -67,7 +67,7 @@ impl Default for ReplicationSettings {
 
 impl Config {
     /// Returns the effective size of the replication backlog. The backlog counts towards `maxmemory`, so the
-    /// default size is capped at a quarter of it, and any other size at half.
+    /// default size is capped at a quarter of `maxmemory`, and any other size at half of `maxmemory`.
     #[inline]
     pub fn backlog_bytes(&self) -> u64 {
         match (self.maxmemory, self.replication.backlog_bytes) {

@@ -11,7 +11,7 @@ const STAGGER_WINDOW_MAX_S: f64 = 60.0;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavePoints(Vec<SavePoint>);
 
-/// Triggers a save after `seconds` have passed since the last one, if there were at least `changes` changes.
+/// Triggers a save after `seconds` have passed since the last save, if there were at least `changes` changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SavePoint {
     seconds: i64,
@@ -46,8 +46,8 @@ impl SavePoints {
         self.0.is_empty()
     }
 
-    /// Returns whether any save point is reached. `stagger` is the node's stagger fraction on its host, 0 for a
-    /// single node. Without it, nodes with a similar write load would all save at once.
+    /// Returns whether any save point is reached. `stagger` is the node's stagger fraction on its host, 0 for
+    /// a single node. Without staggering, nodes with a similar write load would all save at once.
     pub fn is_any_reached(&self, elapsed_us: u64, changes: u64, stagger: f64) -> bool {
         let seconds = elapsed_us as f64 / 1e6;
         self.0.iter().any(|point| seconds > point.staggered_seconds(stagger) && changes >= point.changes)

@@ -1,8 +1,8 @@
 //! Writes files on a background thread, so that clients never wait for the disk.
 //!
-//! [`Disk`] is the data thread's handle. It submits [`Job`]s, which run in order, and receives [`JobReport`]s.
-//! Each report signals a [`Waker`] that is registered in the reactor's epoll instance. The queue is
-//! unbounded: the producer must apply backpressure based on [`Disk::pending_bytes`].
+//! [`Disk`] is the data thread's handle. It submits [`Job`]s, which run in order, and receives
+//! [`JobReport`]s. Each report signals a [`Waker`] that is registered in the reactor's epoll instance. The
+//! queue is unbounded: the producer must apply backpressure based on [`Disk::pending_bytes`].
 //!
 //! An error is reported once per file. Later jobs for that file are skipped, except for [`Job::Abandon`].
 
@@ -49,10 +49,10 @@ pub struct RdbOptions {
 /// Whether written data should stay in the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageCachePolicy {
-    /// Keep it, because the file will be read soon, for example at the next startup.
+    /// Keep the data cached, because the file will be read soon, for example at the next startup.
     Keep,
-    /// Drop it, because caching would use as much memory as the dataset for no benefit. Reusing a few pages
-    /// is also faster in a virtual machine, which has to request new pages from its host.
+    /// Drop the data from the cache, because caching would use as much memory as the dataset for no benefit.
+    /// Reusing a few pages is also faster in a virtual machine, which has to request new pages from its host.
     Release,
 }
 

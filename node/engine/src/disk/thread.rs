@@ -10,7 +10,8 @@ use std::sync::mpsc::{Receiver, Sender};
 use super::file::OutputFile;
 use super::{DiskError, FileId, FileOptions, Job, JobReport, Outcome, Waker, WritePayload};
 
-/// Added to the data thread's nice value, which gives this thread a third of its scheduling weight.
+/// Added to the data thread's nice value, which gives this thread a third of the data thread's scheduling
+/// weight.
 const NICE_INCREMENT: i32 = 5;
 
 /// While at most this many bytes are queued, the thread yields after each write. On a shared core, a request

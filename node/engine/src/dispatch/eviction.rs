@@ -7,7 +7,7 @@ use crate::memory_limit;
 use crate::resp::{Args, Parser, Reply, SHARED_BYTES_MIN};
 use crate::server::Core;
 
-/// Per client, searching the replies for orphaned values costs about as much as evicting this many bytes.
+/// Searching one client's replies for orphaned values costs about as much as evicting this many bytes.
 const SEARCH_COST_BYTES: usize = 16;
 
 /// Evicts keys until usage is within `maxmemory`, before a command with these flags runs.
@@ -33,8 +33,8 @@ pub(super) fn evict_if_needed(
     Ok(())
 }
 
-/// Evicts keys to make space for the commands that a client has just run and for the large argument that it
-/// is sending.
+/// Evicts keys to make space for the commands that a client has just run and for the large argument that the
+/// client is sending.
 #[inline]
 pub fn evict_for_input(core: &mut Core, client: &mut Client) {
     if is_over_limit(core) {

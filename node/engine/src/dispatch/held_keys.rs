@@ -1,6 +1,6 @@
 //! Postpones writes to keys that cannot be changed yet. A large value must first be written to the snapshot
-//! in progress, and a key that MIGRATE is transferring stays unchanged until it has arrived. During a slot
-//! migration, the keys that a command uses are sent ahead of the command.
+//! in progress, and a key that MIGRATE is transferring stays unchanged until it has arrived at the target.
+//! During a slot migration, the keys that a command uses are sent ahead of the command.
 
 use crate::clients::Session;
 use crate::command_table::{CommandSpec, FirstKey, Flags, KeyFlags, for_each_key};

@@ -43,7 +43,7 @@ pub fn run_memcached_binary(
 ) -> Outcome {
     let header = Header::read(args.get(0)).unwrap_or_default();
     reply.request = header.id;
-    // No response to a quiet request means a miss or a success, which the client infers from the next
+    // If a quiet request gets no response, it was a miss or a success. The client infers this from the next
     // response.
     let start = ReplyStart { empty_reply_is_result: true, ..ReplyStart::of(reply) };
     let needs_login = core.server.access.is_unauthenticated(session);

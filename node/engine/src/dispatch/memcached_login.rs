@@ -7,12 +7,12 @@ use crate::commands::{Outcome, handler, registry};
 use crate::resp::{Arg, Args, Reply};
 use crate::server::Core;
 
-/// Returns whether the first request on a connection that needs no authentication is a login anyway, so that
-/// its password is not stored as a value.
+/// Returns whether the first request on a connection is a login, even though the connection needs no
+/// authentication. This check prevents the password from being stored as a value.
 ///
 /// The protocol cannot distinguish a login from a `set`. A request counts as a login if its value holds valid
-/// credentials. It also counts if it has no expiry and a key that clients use for logins: `auth` with an
-/// existing user name, or `login` with any two words.
+/// credentials. A request also counts if it has no expiry and its key is one that clients use for logins:
+/// `auth` with an existing user name, or `login` with any two words.
 #[cold]
 pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
     let Some((name, password)) = parse_credentials(args).filter(|_| args.get(0) == b"set") else {

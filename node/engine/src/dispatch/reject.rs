@@ -62,8 +62,8 @@ pub(super) fn reject_unresolved(
     }
 }
 
-/// Rejects a request that was too large to buffer, with the redirect or OOM error that running it would have
-/// produced. Only its first key may be known.
+/// Rejects a request that was too large to buffer, with the redirect or OOM error that the request would have
+/// produced if it had run. Only its first key may be known.
 #[cold]
 pub(super) fn reject_oversized(
     core: &mut Core,

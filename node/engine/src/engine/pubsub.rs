@@ -9,8 +9,8 @@ use crate::links::ClosedLink;
 use crate::pubsub::AnnouncementBatch;
 
 impl Engine {
-    /// Publishes a message to local subscribers. On a server without slots, it also reaches the subscribers
-    /// of its replicas.
+    /// Publishes a message to local subscribers. On a server without slots, the message also reaches the
+    /// subscribers of the server's replicas.
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
@@ -70,7 +70,8 @@ impl Engine {
         self.core.server.peers.update_subscriptions(node_id, link, topic, added, removed);
     }
 
-    /// Starts a full resync of a peer's subscriptions. The old ones stay in effect until it finishes.
+    /// Starts a full resync of a peer's subscriptions. The old subscriptions stay in effect until the resync
+    /// finishes.
     pub fn begin_peer_resync(&mut self, node_id: &str) {
         if let Some(subscriptions) = self.core.server.peers.subscriptions_of(node_id) {
             subscriptions.begin_resync();

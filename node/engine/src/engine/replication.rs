@@ -7,7 +7,8 @@ use crate::replication::{Handshake, ReplicationEvent};
 use crate::tls::Transport;
 
 impl Engine {
-    /// Makes this node a replica of the primary at this address. [`Engine::attach_primary_link`] supplies the connection.
+    /// Makes this node a replica of the primary at this address. [`Engine::attach_primary_link`] supplies the
+    /// connection.
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
@@ -39,7 +40,7 @@ impl Engine {
         Ok(self.reactor.attach_primary_link(&mut self.core, socket, transport, handshake, received)?)
     }
 
-    /// Records that the data is that of the primary in this version of the shard's cluster map entry.
+    /// Records that the data belongs to the primary named in this version of the shard's cluster map entry.
     ///
     /// # Errors
     /// The engine is closed.

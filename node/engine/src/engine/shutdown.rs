@@ -51,7 +51,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Sets the in-sync replicas, whose acknowledgements alone confirm writes. While `next` is set, a write
+    /// Sets the in-sync replicas. Only their acknowledgements confirm writes. While `next` is set, a write
     /// also needs the same number of acknowledgements from that set.
     ///
     /// # Errors
@@ -75,8 +75,8 @@ impl Engine {
     }
 
     /// Returns whether every replica has acknowledged the stream up to `offset`. A replica in a full sync
-    /// counts as lagging, because it may already have loaded the snapshot and be serving it before this node
-    /// finds out.
+    /// counts as lagging, because, without this node's knowledge, it may already have loaded the snapshot and
+    /// be serving that data.
     pub fn is_replicated(&self, offset: u64) -> bool {
         let server = &self.core.server;
         // A replica does not wait: the data belongs to its primary, whose stream keeps advancing.
@@ -111,8 +111,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Schedules the rewrite that creates the missing AOF base, without which a restart would load stale data
-    /// or none. Cancels any running save.
+    /// Schedules the rewrite that creates the missing AOF base. Without the base, a restart would load stale
+    /// data or no data. Cancels any running save.
     ///
     /// # Errors
     /// The engine is closed.

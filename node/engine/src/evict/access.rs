@@ -98,7 +98,7 @@ impl AccessClock {
         self.decay_minutes = decay_minutes;
     }
 
-    /// Sets `maxmemory`, of which the small queue or window gets a share.
+    /// Sets `maxmemory`. The small queue or window gets a share of that limit.
     pub fn set_limit(&mut self, limit_bytes: u64) {
         self.queue_budget.set_limit(limit_bytes);
     }

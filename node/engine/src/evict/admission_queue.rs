@@ -15,7 +15,8 @@ use crate::slot::{SLOT_COUNT, SlotIndex};
 const CHUNK_LEN: usize = 64;
 /// Overdue keys are retained up to `1 / DUE_PART` of the target length.
 const OVERDUE_DIVISOR: usize = 8;
-/// How many keys ahead the slot's table, its cells and the entry are prefetched. Each stage reads what the previous one loaded.
+/// The prefetch distance, in keys, for each stage: the slot's table, its cells and the entry. Each stage
+/// reads what the previous one loaded.
 const TABLE_PREFETCH_DISTANCE: usize = 9;
 const CELLS_PREFETCH_DISTANCE: usize = 6;
 const ENTRY_PREFETCH_DISTANCE: usize = 3;
@@ -51,7 +52,7 @@ impl QueuedKey {
 }
 
 /// A FIFO queue of keys. The oldest key is due to leave when the queue exceeds the length given to
-/// [`set_target_len`](Self::set_length).
+/// [`set_target_len`](Self::set_target_len).
 #[derive(Debug, Default)]
 pub struct AdmissionQueue {
     chunks: VecDeque<Vec<QueuedKey>>,
@@ -101,7 +102,8 @@ impl AdmissionQueue {
         }
         self.chunks.back_mut().expect("the queue has a chunk with free space").push(QueuedKey::new(db, key));
         self.len += 1;
-        // Only evictions set the length, and none occurs while small keys fill the space of one large value.
+        // Only evictions set the length, and no eviction occurs while small keys fill the space of one large
+        // value.
         self.target_len += usize::from(self.freed_bytes > 0);
     }
 

@@ -179,8 +179,8 @@ mod tests {
         ((KEY_COUNT as f64).powf(rng.next_f64()) - 1.0) as u64
     }
 
-    /// Runs a cache-aside workload on a cache that holds `max_keys` keys. Returns the hit rate of the second half
-    /// in percent, and the final stats.
+    /// Runs a cache-aside workload on a cache that holds `max_keys` keys. Returns the hit rate of the second
+    /// half in percent, and the final stats.
     fn run_workload(
         policy: Policy,
         max_keys: u64,

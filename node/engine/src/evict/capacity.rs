@@ -10,14 +10,15 @@ use crate::keyspace::Keyspace;
 
 /// Keys per database in one sample.
 const SAMPLE_KEYS: usize = 32;
-/// The estimate is a moving average over this many samples. Until that many exist, every eviction takes a
-/// sample.
+/// The estimate is a moving average over this many samples. Until that many samples exist, every eviction
+/// takes a sample.
 const MOVING_AVERAGE_SAMPLES: u32 = 64;
 /// Evictions between later samples. Within these bounds, the average spans one turnover of the keys.
 const EVICTIONS_PER_SAMPLE_MIN: u64 = 256;
 const EVICTIONS_PER_SAMPLE_MAX: u64 = 2_048;
 
-/// A moving average of the sampled total. It stays valid when the mix of sizes changes, unlike the mean size of a key.
+/// A moving average of the sampled total. Unlike the mean size of a key, this average stays valid when the
+/// mix of sizes changes.
 #[derive(Debug, Default)]
 pub struct CapacityEstimator {
     bytes: f64,

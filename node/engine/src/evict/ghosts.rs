@@ -11,7 +11,7 @@ const TAG_MASK: u16 = (1 << FREQUENCY_SHIFT) - 1;
 /// The highest access count that a ghost entry can store.
 pub const FREQUENCY_MAX: u8 = 15;
 
-/// A bounded FIFO queue of key hashes that drops the oldest when it is full.
+/// A bounded FIFO queue of key hashes that drops the oldest hash when the queue is full.
 ///
 /// It is split into many short queues so that a lookup reads one cache line. As a result, retention varies by
 /// about 20%. The false positive rate is about 1 in 130.

@@ -61,7 +61,7 @@ pub enum Ranking {
 }
 
 impl Policy {
-    /// All policies. Redis's policies come first, in the order in which its error message lists them.
+    /// All policies. Redis's policies come first, in the order in which Redis's error message lists them.
     pub const ALL: [Policy; 14] = [
         Policy::VolatileLru,
         Policy::VolatileLfu,

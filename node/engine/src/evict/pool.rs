@@ -2,8 +2,8 @@
 
 /// Pool capacity. It exceeds the number of keys evicted between two sampling rounds.
 const POOL_SIZE: usize = 24;
-/// Once the pool has this many candidates, a key is added only if it outscores the worst one. Worse keys
-/// would mostly be displaced right away, and inserting a key costs more than scoring it.
+/// Once the pool has this many candidates, a key is added only if it outscores the worst candidate. Worse
+/// keys would mostly be displaced right away, and inserting a key costs more than scoring it.
 const SCORE_FILTER_MIN_CANDIDATES: usize = 12;
 /// Capacity that a candidate's key buffer retains for reuse.
 const KEY_BUFFER_CAPACITY: usize = 256;

@@ -1,10 +1,11 @@
 //! Converts the byte budget of S3-FIFO's small queue or W-TinyLFU's window into a number of keys.
 //!
-//! An entry records how many keys preceded it, not how many bytes. [`QueueBudget`] counts both and keeps checkpoints of the two
-//! totals, so it can compute how many of the newest keys fill a budget.
+//! An entry records how many keys preceded it, not how many bytes. [`QueueBudget`] counts both and keeps
+//! checkpoints of the two totals, so it can compute how many of the newest keys fill a budget.
 //!
-//! Values that grow in place are not counted when they change, which would slow down every write. In a full cache, growth
-//! causes evictions, so freed bytes that no insertion accounts for are counted instead.
+//! Values that grow in place are not counted when they change, because counting would slow down every write.
+//! In a full cache, growth causes evictions, so growth is measured instead as the freed bytes that no
+//! insertion accounts for.
 
 use std::collections::VecDeque;
 
@@ -15,8 +16,8 @@ const CHECKPOINT_COUNT: usize = 256;
 const TOLERANCE_DIVISOR: u64 = 64;
 /// The allowance for a large value shrinks by one byte per `LARGE_VALUE_DECAY_DIVISOR` bytes added or freed.
 const LARGE_VALUE_DECAY_DIVISOR: u64 = 4;
-/// Deleted keys keep their position in the queue, so its length may exceed the number of keys in the cache,
-/// by at most this factor.
+/// Deleted keys keep their position in the queue, so the queue's length may exceed the number of keys in the
+/// cache, by at most this factor.
 const QUEUE_ENTRIES_PER_KEY_MAX: u64 = 2;
 /// A computed length is reused until about `1 / REUSE_PART` of the queue has been replaced.
 const LENGTH_REFRESH_DIVISOR: u64 = 256;

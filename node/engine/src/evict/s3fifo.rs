@@ -1,12 +1,13 @@
 //! S3-FIFO state and access bits.
 //!
 //! A new key enters a small probationary queue. If it is not accessed twice there, it is evicted and recorded
-//! in the ghost queue. Otherwise it is promoted to the main queue, as is a key that is inserted again while
-//! it has a ghost entry. A key is evicted from the main queue when it reaches the tail with no accesses left.
+//! in the ghost queue. Otherwise it is promoted to the main queue. A key that is inserted again while it has
+//! a ghost entry also enters the main queue. A key is evicted from the main queue when it reaches the tail
+//! with no accesses left.
 //!
 //! Entries are not linked into lists. The 24 access bits of an entry hold its queue, its access count (up to
-//! 3) and an insertion stamp. The stamp gives its rank, because keys leave a queue only at the tail. The tail
-//! of the main queue is found by sampling, and that of the small queue in
+//! 3) and an insertion stamp. The stamp gives the entry's rank, because keys leave a queue only at the tail.
+//! The tail of the main queue is found by sampling. The tail of the small queue is found in
 //! [`admission_queue`](super::admission_queue).
 //!
 //! Source: Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache eviction", SOSP 2023.
@@ -29,7 +30,8 @@ const SMALL_QUEUE_DIVISOR: u64 = 7;
 const DISTINCT_STAMPS_MAX: u64 = 1 << 19;
 /// Clock units per stamp: the clocks are fixed-point numbers.
 const TICKS_PER_STAMP: u64 = 1 << 16;
-/// The small queue is reset if this many times its length is inserted without an eviction.
+/// The small queue is reset if the number of insertions without an eviction reaches this multiple of the
+/// queue's length.
 const RESET_AFTER_QUEUE_LENGTHS: u64 = 5;
 /// Offset added to main queue stamps, so that keys that predate the main queue rank as older.
 const MAIN_QUEUE_STAMP_OFFSET: u64 = 1 << 40;

@@ -7,10 +7,10 @@ use super::s3fifo::{QueuePosition, S3Fifo};
 use super::sweep::{EvictionScope, Sweep};
 use crate::keyspace::Keyspace;
 
-/// Sampling rounds per eviction. The eviction fails if they find only protected keys.
+/// Sampling rounds per eviction. The eviction fails if these rounds find only protected keys.
 const SAMPLING_ROUNDS_MAX: usize = 4;
-/// The first round in which a key that has not reached the tail of the small queue may be evicted, if there
-/// is no other candidate.
+/// From this round on, if there is no other candidate, a key may be evicted before it reaches the tail of the
+/// small queue.
 const FALLBACK_ROUND: usize = 1;
 /// Maximum number of keys reinserted during one eviction. After that, a key is evicted even if it was
 /// accessed. Without this limit, one eviction could traverse a cache full of hot keys up to three times.
@@ -77,7 +77,7 @@ impl S3FifoEvictor {
         false
     }
 
-    /// Evicts a sampled key: one from the tail of the main queue, or an overdue one from the small queue.
+    /// Evicts a sampled key: a key from the tail of the main queue, or an overdue key from the small queue.
     fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: EvictionScope) -> Result<(), NoCandidate> {
         let mut reinsertions = 0;
         for round in 0..SAMPLING_ROUNDS_MAX {

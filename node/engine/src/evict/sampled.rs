@@ -12,9 +12,9 @@ use super::tinylfu_evictor::TinyLfuEvictor;
 use crate::clock::Rng;
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// Random draws per eviction. The eviction fails if they find only protected keys.
+/// Random draws per eviction. The eviction fails if these draws find only protected keys.
 const RANDOM_DRAWS_MAX: usize = 16;
-/// Sampling rounds per eviction. The eviction fails if they find only protected keys.
+/// Sampling rounds per eviction. The eviction fails if these rounds find only protected keys.
 const SAMPLING_ROUNDS_MAX: usize = 4;
 /// Minimum keys sampled per eviction under S3-FIFO and W-TinyLFU. A higher `maxmemory-samples` overrides it.
 const QUEUE_SAMPLES_MIN: usize = 8;

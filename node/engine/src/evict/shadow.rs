@@ -60,7 +60,8 @@ impl ShadowCache {
     pub fn replay(&mut self, access: AccessEvent, keys: f64) -> bool {
         let before = self.keyspace.slab_bytes();
         let found = self.apply(access, keys);
-        // Slab memory is counted per keyspace, and nothing queries this one, so count it as heap memory.
+        // Slab memory is counted per keyspace, and nothing queries this keyspace, so count its memory as heap
+        // memory.
         record_slab_bytes_change(before, self.keyspace.slab_bytes());
         found
     }

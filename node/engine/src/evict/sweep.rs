@@ -17,7 +17,7 @@ pub struct Sweep {
     /// The scan cursor of each database.
     cursors: Vec<u64>,
     /// Keys sampled so far. Used as the next rank among keys with a TTL, because a scan cannot select only
-    /// those.
+    /// keys with a TTL.
     seen: u64,
     /// Evictions remaining until the next batch.
     remaining: usize,

@@ -71,8 +71,8 @@ struct Window {
     step: f64,
     hits: u64,
     requests: u64,
-    /// Keys that were evicted shortly before their second access. A key in a looping workload, which is best
-    /// served without a window, counts only once.
+    /// Keys that were evicted shortly before their second access. A key in a looping workload counts only
+    /// once. Such a workload is best served without a window.
     near_misses: u64,
     /// Hit rate in the period before the last adjustment.
     hit_rate: f64,

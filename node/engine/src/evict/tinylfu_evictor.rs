@@ -8,12 +8,12 @@ use super::tinylfu::TinyLfu;
 use super::weight::weight;
 use crate::keyspace::Keyspace;
 
-/// Sampling rounds per eviction. The eviction fails if they find only protected keys.
+/// Sampling rounds per eviction. The eviction fails if these rounds find only protected keys.
 const SAMPLING_ROUNDS_MAX: usize = 4;
 /// The first round in which a key inside the window may be evicted, if there is no other candidate.
 const FALLBACK_ROUND: usize = 1;
-/// While all victims come from the window, the main cache is resampled after this many keys have left it,
-/// because counts are halved over time.
+/// While all victims come from the window, the main cache is resampled after this many keys have left the
+/// window, because counts are halved over time.
 const DEQUEUES_PER_SAMPLE: u32 = 128;
 /// Extra samples taken before evicting a key that is used more often than recent victims. The least used keys
 /// may be few and large.
@@ -83,7 +83,8 @@ impl TinyLfuEvictor {
         false
     }
 
-    /// Samples keys into the eviction pool. Keys inside the window are skipped unless `include_window` is set.
+    /// Samples keys into the eviction pool. Keys inside the window are skipped unless `include_window` is
+    /// set.
     fn refill_pool(&mut self, keyspace: &Keyspace, scope: EvictionScope, include_window: bool) {
         let Self { sweep, pool, .. } = self;
         let tinylfu = &keyspace.access_clock.tinylfu;

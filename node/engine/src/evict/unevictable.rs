@@ -7,10 +7,11 @@ use crate::keyspace::Keyspace;
 /// Keys sampled per database.
 const SAMPLES_PER_DATABASE: usize = 64;
 
-/// Estimates by sampling the total bytes of keys that are protected or, under a volatile policy, have no TTL.
+/// Uses sampling to estimate the total bytes of unevictable keys: protected keys and, under a volatile
+/// policy, keys without a TTL.
 ///
 /// The median size is extrapolated rather than the mean, so that one long job queue in the sample does not
-/// count as thousands.
+/// count as thousands of such queues.
 pub fn unevictable_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> u64 {
     let volatile_only = policy.is_volatile_only();
     if !volatile_only && !keyspace.has_protected_patterns() {

@@ -1,5 +1,5 @@
-//! Sends the idle time or access frequency of migrated keys. Without them, the target would treat every key
-//! as just accessed.
+//! Sends the idle time or access frequency of migrated keys. Without these statistics, the target would treat
+//! every key as just accessed.
 
 use crate::evict::{AccessClock, AccessMetric, LFU_COUNT_INITIAL, Policy};
 use crate::keyspace::EntryRef;

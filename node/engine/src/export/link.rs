@@ -1,8 +1,8 @@
 //! The connection to the target of a slot migration. A background thread sends the queued data and reads the
 //! target's progress.
 //!
-//! The data thread therefore only copies bytes. The target replies only to marks, by echoing the mark's
-//! number, and with errors.
+//! The data thread therefore only copies bytes. The target sends only two kinds of reply: a mark's number,
+//! echoed in response to that mark, and errors.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -158,7 +158,7 @@ struct LinkThread {
     tls: Option<TlsStream>,
     pieces: Receiver<Chunk>,
     queue: VecDeque<Chunk>,
-    /// The bytes already sent of the first piece, and the total unsent bytes of all pieces.
+    /// The number of bytes of the first piece that have been sent, and the total unsent bytes of all pieces.
     front_sent_bytes: usize,
     unsent_bytes: u64,
     /// Buffered bytes of an incomplete reply.

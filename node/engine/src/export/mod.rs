@@ -1,10 +1,10 @@
 //! The source side of slot migration: sends all keys of some slots, and every later change to them, to the
 //! target node.
 //!
-//! A [`ExportWalk`] serializes the keys as commands and a [`Tap`](crate::replication::Tap) copies changes from the
-//! replication stream. Both write to one ordered queue, which a [`Link`] sends from a background thread. When
-//! the target has nearly caught up, writes to the slots are paused. The migration is complete once the target
-//! acknowledges the mark that follows the last write.
+//! A [`ExportWalk`] serializes the keys as commands and a [`Tap`](crate::replication::Tap) copies changes
+//! from the replication stream. Both write to one ordered queue, which a [`Link`] sends from a background
+//! thread. When the target has nearly caught up, writes to the slots are paused. The migration is complete
+//! once the target acknowledges the mark that follows the last write.
 
 mod access_stats;
 mod link;
@@ -41,8 +41,8 @@ pub struct Export {
     mark_sent_us: u64,
     /// The number of the last mark that the target acknowledged.
     acked_mark: u64,
-    /// The number of marks sent before writes were paused. Their acknowledgements do not cover the replicas
-    /// that the target has now.
+    /// The number of marks sent before writes were paused. The acknowledgements of those marks do not cover
+    /// the replicas that the target has now.
     marks_before_pause: u64,
     /// The number of bytes that the target has executed.
     executed_bytes: u64,
@@ -106,8 +106,8 @@ impl Export {
         self.is_closed
     }
 
-    /// Returns the progress. `tapped_bytes` is the number of bytes that the tap has collected, or `None` if there is
-    /// no tap any more. `is_paused` is true if writes to the slots are paused.
+    /// Returns the progress. `tapped_bytes` is the number of bytes that the tap has collected, or `None` if
+    /// there is no tap any more. `is_paused` is true if writes to the slots are paused.
     pub fn state(&self, tapped_bytes: Option<u64>, is_paused: bool) -> ExportState {
         ExportState {
             keys_total: self.keys_total,

@@ -11,8 +11,8 @@ const PIECE_BYTES: usize = 64 << 10;
 const BATCH_BYTES: u64 = 256 << 10;
 /// Backpressure threshold: the walk pauses while this many bytes are queued for the socket.
 const UNSENT_BYTES_MAX: u64 = 8 << 20;
-/// The interval between progress marks while keys are being sent, and once only changes remain. The latter is
-/// shorter because writes are paused only when the lag is small.
+/// The two intervals between progress marks. The first applies while keys are being sent, and the second when
+/// only changes remain. The second interval is shorter because writes are paused only when the lag is small.
 const MARK_INTERVAL_US: u64 = 5_000;
 const MARK_INTERVAL_AT_END_US: u64 = 1_000;
 
@@ -53,7 +53,7 @@ impl Export {
     }
 
     /// Returns true if the send queue is short enough for the walk to continue. Otherwise the data thread is
-    /// woken when it has drained.
+    /// woken when the queue has drained.
     pub fn has_capacity(&mut self, tap: &mut Tap) -> bool {
         let Some(link) = &mut self.link else { return true };
         if tap.pending_bytes() >= BATCH_BYTES {

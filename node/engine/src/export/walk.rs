@@ -1,9 +1,9 @@
 //! Iterates over the keys of migrating slots and serializes them as commands.
 //!
 //! This is not a point-in-time snapshot. Once the walk reaches a slot, changes to that slot's keys are
-//! forwarded too, and a key that a command is about to use is sent first ([`ExportWalk::send_key_early`]). The
-//! target therefore always holds each key as it was on the source at the last forwarded command. Slots that
-//! the walk has not reached add no overhead.
+//! forwarded too, and a key that a command is about to use is sent first ([`ExportWalk::send_key_early`]).
+//! The target therefore always holds each key as it was on the source at the last forwarded command. Slots
+//! that the walk has not reached add no overhead.
 
 use std::collections::VecDeque;
 
@@ -47,7 +47,7 @@ struct CurrentSlot {
     /// The scan cursor: keys before it have been sent, except those in `large`. `None` once the scan is
     /// complete.
     cursor: Option<u64>,
-    /// Keys ahead of the cursor that were sent early, or that forwarded commands create on the target.
+    /// Keys ahead of the cursor that were either sent early or created on the target by forwarded commands.
     sent_early: KeyTable<()>,
     /// Large values to send next. The first one may be partially sent.
     large: VecDeque<Box<[u8]>>,
@@ -186,7 +186,7 @@ impl ExportWalk {
     }
 
     /// Ensures that a key is sent before a forwarded command uses it. `is_removed` means that the command
-    /// discards the old value, so it need not be sent.
+    /// discards the old value, so that value need not be sent.
     ///
     /// Returns false if the value is large: it is then queued next, and the command must wait. With
     /// `cannot_wait`, the value is serialized immediately instead.

@@ -3,8 +3,8 @@
 use super::top_k::{KeyName, NAME_BYTES_MAX};
 use crate::keyspace::Keyspace;
 
-/// Number of keys tracked. It exceeds the number ever reported, because a deleted key is not immediately
-/// replaced by the next biggest.
+/// Number of keys tracked. It is larger than the maximum number of keys reported, because a deleted key is
+/// not immediately replaced by the next biggest key.
 const TRACKED_KEYS_MAX: usize = 128;
 /// Maximum number of keys waiting to be measured. Further keys are left to the background scan.
 const PENDING_KEYS_MAX: usize = 32;
@@ -38,8 +38,8 @@ struct ScanState {
     cursor: u64,
     /// The result of [`keyspace_version`] when the current scan started.
     started_version: Option<(u64, u64)>,
-    /// The result of [`keyspace_version`] when the last completed scan started. No new scan is needed while it is
-    /// unchanged.
+    /// The result of [`keyspace_version`] when the last completed scan started. No new scan is needed while
+    /// the version is unchanged.
     completed_version: Option<(u64, u64)>,
 }
 

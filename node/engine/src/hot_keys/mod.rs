@@ -90,8 +90,8 @@ impl HotKeys {
         summary.add(db, name, weight, now_us);
     }
 
-    /// Returns how many of a request's keys to sample. The rarer multi-key requests are, the more keys are
-    /// sampled, because a few keys that represent a thousand would appear hot.
+    /// Returns how many of a request's keys to sample. More keys are sampled when multi-key requests are
+    /// rarer. If a few sampled keys represented a thousand keys, those few would appear hot.
     pub fn keys_to_sample(&mut self, keys: usize, now_us: u64) -> usize {
         if keys <= SAMPLED_KEYS_MIN {
             return keys;
@@ -140,7 +140,7 @@ impl HotKeys {
 }
 
 /// Converts a decayed count to accesses per second. For a newly tracked key this averages all its accesses;
-/// for an old one, the recent accesses dominate.
+/// for a key tracked for longer, the recent accesses dominate.
 fn accesses_per_second(item: &Estimate<'_>, now_us: u64) -> f64 {
     let age_us = now_us.saturating_sub(item.since_us).max(AGE_US_MIN) as f64;
     item.lower_bound * 1e6 / (DECAY_TIME_US * (1.0 - (-age_us / DECAY_TIME_US).exp()))

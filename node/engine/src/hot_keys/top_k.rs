@@ -19,7 +19,7 @@ pub struct KeyName {
 #[derive(Clone, Copy, Debug)]
 struct Counter {
     count: f64,
-    /// Maximum overestimate: the part of `count` inherited from the key that this one replaced.
+    /// Maximum overestimate: the part of `count` that this key inherited from the key it replaced.
     error: f64,
     since_us: u64,
 }
@@ -35,7 +35,7 @@ pub struct Estimate<'a> {
     pub since_us: u64,
 }
 
-/// A fixed number of counters. When all are in use, a new key takes over the lowest one.
+/// A fixed number of counters. When all are in use, a new key takes over the lowest counter.
 ///
 /// Counts are exact while there are at most `capacity` distinct keys. Beyond that, every key with more than
 /// `1 / capacity` of the total has a counter, and no counter underestimates.

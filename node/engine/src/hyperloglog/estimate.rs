@@ -26,11 +26,13 @@ pub(super) fn estimate(histogram: &Histogram) -> u64 {
     }
     sum += registers * sigma(fraction(histogram[0]));
     let estimate = (ALPHA * registers * registers / sum).round();
-    // Register values that no hash can produce make the estimate infinite, which C converts to 2^63.
+    // If registers hold values that no hash can produce, the estimate is infinite. C converts infinity to
+    // 2^63.
     if estimate < OVERFLOW_ESTIMATE as f64 { estimate as u64 } else { OVERFLOW_ESTIMATE }
 }
 
-/// Ertl's sigma function: the correction for registers that are still zero. `fraction` is their fraction.
+/// Ertl's sigma function: the correction for registers that are still zero. `fraction` is the fraction of
+/// such registers.
 fn sigma(mut fraction: f64) -> f64 {
     if fraction == 1.0 {
         return f64::INFINITY;

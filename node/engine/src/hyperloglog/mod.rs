@@ -109,8 +109,8 @@ pub fn add_dense(bytes: &mut [u8], element: &[u8]) -> bool {
     dense::raise_register(&mut bytes[HEADER_BYTES..], index, value)
 }
 
-/// Adds an element to a HyperLogLog in either encoding and returns whether a register changed. A sparse one
-/// is converted to dense if it would exceed `sparse_bytes_max`.
+/// Adds an element to a HyperLogLog in either encoding and returns whether a register changed. A sparse
+/// HyperLogLog is converted to dense if it would exceed `sparse_bytes_max`.
 pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_bytes_max: usize) -> Result<bool, CorruptHll> {
     let (index, value) = register_of(element);
     raise_register(bytes, index, value, sparse_bytes_max)

@@ -121,7 +121,8 @@ pub(super) fn raise_register(
 /// The run that contains a given register.
 struct RunLocation {
     run: Run,
-    /// The byte offsets of the run and of the previous run. For the first run, both are its own offset.
+    /// The byte offsets of the run and of the previous run. For the first run, both values are the offset of
+    /// that run.
     offset: usize,
     previous_offset: usize,
     /// Index of the run's first register.

@@ -85,8 +85,8 @@ impl Cell {
         (self.0 >> POINTER_BITS) as u16
     }
 
-    /// Returns the raw bits, which sort by tag: they are at least `min_with_tag(tag)` if and only if the cell's tag
-    /// is at least `tag`.
+    /// Returns the raw bits, which sort by tag: they are at least `min_with_tag(tag)` if and only if the
+    /// cell's tag is at least `tag`.
     #[inline]
     pub fn bits(self) -> u64 {
         self.0

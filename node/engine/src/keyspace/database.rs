@@ -106,8 +106,8 @@ impl Database {
         self.hidden_total.keys
     }
 
-    /// Whether the tables are unallocated: no key, hidden or not, was stored since the database was created
-    /// or flushed.
+    /// Whether the tables are unallocated: no key (hidden or visible) has been stored since the database was
+    /// created or flushed.
     #[inline]
     pub(super) fn has_no_tables(&self) -> bool {
         self.tables.is_empty()
@@ -149,8 +149,8 @@ impl Database {
         self.use_fast_path = !self.tables.is_empty() && self.hidden.is_none();
     }
 
-    /// Returns the number of hashes that have fields with a TTL. Hashes that no longer have any are included
-    /// until active expiry visits them.
+    /// Returns the number of hashes that have fields with a TTL. Hashes that no longer have such fields are
+    /// included until active expiry visits them.
     pub fn field_expiries_len(&self) -> usize {
         self.field_deadlines.len()
     }
@@ -253,8 +253,8 @@ impl Database {
         self.scan_slots(cursor, count, ScanScope::All, SLOT_COUNT as usize - 1, &mut visit)
     }
 
-    /// Whether a scan of the key's slot that has reached `cursor` has passed the position of `key`. The key
-    /// need not exist.
+    /// Whether a scan of the key's slot, now at `cursor`, has passed the position of `key`. The key need not
+    /// exist.
     pub fn has_scan_passed(&self, cursor: u64, key: &HashedKey<'_>) -> bool {
         self.tables.get(key.slot.index()).is_some_and(|table| table.scan_position(key) < cursor >> SLOT_BITS)
     }
@@ -373,8 +373,8 @@ impl Database {
         found.into_iter().for_each(visit);
     }
 
-    /// Visits up to `remaining` keys in table order, starting at `rank`, and subtracts the number visited from
-    /// `remaining`.
+    /// Visits up to `remaining` keys in table order, starting at `rank`, and subtracts the number visited
+    /// from `remaining`.
     fn walk<'a>(
         &'a self,
         mut rank: u64,

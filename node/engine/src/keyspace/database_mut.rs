@@ -153,8 +153,8 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// Records that `key` was given a TTL: as an eviction candidate if those are being tracked, and as a
-    /// local expiry if a client of this replica set the TTL.
+    /// Records that `key` was given a TTL. The key is recorded as an eviction candidate if candidates are
+    /// being tracked. It is recorded as a local expiry if a client of this replica set the TTL.
     #[inline]
     fn record_ttl_set(&mut self, key: &HashedKey<'_>) {
         self.effects.track_candidate(self.index, key.bytes);

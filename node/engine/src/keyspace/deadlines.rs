@@ -1,10 +1,10 @@
-//! Tracks the next expiry time per slot, so that active expiry finds expired keys without scanning the
-//! others.
+//! Tracks the next expiry time per slot, so that active expiry finds expired keys without scanning the other
+//! keys.
 //!
 //! Nothing is stored per key. Each slot, and each group of slots, has a lower bound on the expiry times of
-//! its keys. A large table also has one per subtree (see [`Table`](super::table::Table)). Setting a TTL
-//! lowers the bounds that cover the key. Removing a TTL leaves them unchanged: the slot is then scanned once
-//! without result, which corrects its bound.
+//! its keys. A large table also has a bound per subtree (see [`Table`](super::table::Table)). Setting a TTL
+//! lowers the bounds that cover the key. Removing a TTL leaves the bounds unchanged: the slot is then scanned
+//! once without result, which corrects its bound.
 
 use std::collections::BTreeSet;
 

@@ -10,8 +10,8 @@ use crate::slot::{SLOT_COUNT, SlotIndex};
 const BATCH_BYTES: usize = 64 << 10;
 /// Empty slots skipped between two checks of the time budget.
 const BATCH_SLOTS: usize = 256;
-/// Fragmentation that a round could not reclaim triggers another round only after it has grown by
-/// `1 / GROWTH_PART`.
+/// If a round could not reclaim some fragmentation, another round starts only after that fragmentation has
+/// grown by `1 / GROWTH_PART`.
 const RETRY_GROWTH_DIVISOR: u64 = 8;
 
 /// Defragmentation counters since startup.
@@ -39,7 +39,7 @@ pub(super) struct Defragmentation {
     /// Where to resume: database, slot and position in the slot's table.
     position: (usize, usize, u64),
     /// Large collections from the last segment whose blocks still have to be checked. `collection_cursor` is
-    /// the cursor within the last of them.
+    /// the cursor within the last of these collections.
     collections: Vec<Box<[u8]>>,
     collection_cursor: u128,
     /// Unused bytes that the previous round could not reclaim.
@@ -137,8 +137,8 @@ impl Keyspace {
         false
     }
 
-    /// Returns the unused bytes that another round could not reclaim either: all of them if this round moved
-    /// nothing. Bytes that became unused after the round started are excluded.
+    /// Returns the unused bytes that another round could not reclaim either: all unused bytes if this round
+    /// moved nothing. Bytes that became unused after the round started are excluded.
     fn unreclaimed_after_round(&self) -> u64 {
         let Defragmentation { stats, hits_before, unused_before, .. } = self.defragmentation;
         if stats.hits == hits_before {

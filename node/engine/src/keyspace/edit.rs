@@ -26,8 +26,8 @@ pub trait PackedCollection {
     fn to_object(&self, slabs: &mut SlabAllocator, hasher: &KeyHasher) -> Object;
 }
 
-/// An edit in progress. A packed collection is edited in a buffer and written back by [`CollectionEdit::finish`]; an
-/// object is edited in place.
+/// An edit in progress. A packed collection is edited in a buffer and written back by
+/// [`CollectionEdit::finish`]; an object is edited in place.
 ///
 /// Dropping an edit discards the changes to a packed collection. Changes to an object have already been
 /// applied.

@@ -14,7 +14,8 @@ pub enum Effect {
         db: usize,
         key: Box<[u8]>,
     },
-    /// Hash fields expired. If `emptied` is set, they were the last ones and the key was removed too.
+    /// Hash fields expired. If `emptied` is set, they were the hash's last fields and the key was removed
+    /// too.
     FieldsExpired {
         db: usize,
         key: Box<[u8]>,
@@ -46,7 +47,8 @@ pub struct Effects {
     pub track_creations: bool,
     /// Whether TTLs are currently set by a client of this replica, so that no primary will expire those keys.
     pub expiries_are_local: bool,
-    /// Keys that became evictable since a search found none. `None` while they are not tracked.
+    /// Keys that became evictable since a search found no evictable key. `None` while such keys are not
+    /// tracked.
     pub(super) new_candidates: Option<Box<NewCandidates>>,
     /// Log of accesses to sampled keys, if enabled.
     pub access_log: AccessLog,

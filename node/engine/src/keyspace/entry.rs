@@ -172,8 +172,8 @@ impl<'a> EntryRef<'a> {
         self.header().access_bits()
     }
 
-    /// Returns the value of a string. For a packed collection this is its raw bytes, and for an object it is
-    /// empty; use [`Self::collection`] for those.
+    /// Returns the value of a string. For a packed collection the result is the raw bytes, and for an object
+    /// the result is empty; use [`Self::collection`] in both cases.
     #[inline]
     pub fn value(self) -> Value<'a> {
         let header = self.header();

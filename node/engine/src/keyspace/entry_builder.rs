@@ -66,7 +66,7 @@ impl<'a> EntryBuilder<'a> {
     }
 
     /// Prepares a copy of `entry` with the given key and expiry. A large string is shared. An object is not
-    /// copied: the caller passes the one to use as `object`.
+    /// copied: the caller passes the new entry's object as `object`.
     pub fn from_entry(
         entry: EntryRef<'a>,
         object: Option<Box<Object>>,
@@ -177,7 +177,7 @@ impl<'a> EntryBuilder<'a> {
 /// `target` must be valid for writes of `bytes.len()` bytes and must not overlap `bytes`.
 #[inline]
 unsafe fn copy_into(bytes: &[u8], target: NonNull<u8>) {
-    // SAFETY: the source is a valid slice, and the caller guarantees that `target` has space for it and does
-    // not overlap it.
+    // SAFETY: the source is a valid slice, and the caller guarantees that `target` has space for the source
+    // and does not overlap the source.
     unsafe { target.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len()) };
 }

@@ -22,8 +22,8 @@ impl EntryBox {
     #[inline]
     pub fn build(store: &mut Store, builder: EntryBuilder<'_>) -> EntryBox {
         let block = store.slabs.allocate(builder.size());
-        // SAFETY: the block was just allocated with `builder.size()` bytes and is 8-byte aligned. Being new, it
-        // cannot overlap the key or value that `builder` borrows.
+        // SAFETY: the block was just allocated with `builder.size()` bytes and is 8-byte aligned. Being new,
+        // it cannot overlap the key or value that `builder` borrows.
         unsafe { builder.write(block, store.epoch) };
         EntryBox(block)
     }
@@ -51,8 +51,8 @@ impl EntryBox {
         unsafe { EntryRef::from_pointer(self.0) }
     }
 
-    /// Frees the entry and its value, after writing it to the snapshot in progress if necessary. `db` is the
-    /// number of the entry's database in that snapshot.
+    /// Frees the entry and its value, after writing the entry to the snapshot in progress if necessary. `db`
+    /// is the number of the entry's database in that snapshot.
     #[inline]
     pub fn dispose(self, store: &mut Store, db: usize) {
         if store.is_snapshotted(self.get()) {
@@ -94,8 +94,8 @@ impl EntryBox {
         unsafe { store.slabs.free(self.0, size) };
     }
 
-    /// Replaces the entry with `builder` and frees the old value. The block is reused if the size class is the
-    /// same and no snapshot needs the old entry; otherwise the address changes.
+    /// Replaces the entry with `builder` and frees the old value. The block is reused if the size class is
+    /// the same and no snapshot needs the old entry; otherwise the address changes.
     #[inline]
     pub fn overwrite(self, store: &mut Store, db: usize, builder: EntryBuilder<'_>) -> EntryBox {
         if SlabAllocator::usable_bytes(self.get().layout().size())
@@ -327,8 +327,8 @@ impl<'a> EntryMut<'a> {
         }
     }
 
-    /// Replaces an integer in place. Returns false if the value is not an integer, or if the new one needs a
-    /// different encoding.
+    /// Replaces an integer in place. Returns false if the value is not an integer, or if the new integer
+    /// needs a different encoding.
     #[inline]
     pub fn set_int(&mut self, value: i64) -> bool {
         self.clear_cas();

@@ -21,7 +21,7 @@ use crate::collections::Object;
 const PREFETCH_CACHE_LINES: usize = 3;
 
 /// The keys of one slot. The table owns its entries but not their allocator, so every call must pass the same
-/// one. Dropping a non-empty table leaks its entries.
+/// allocator. Dropping a non-empty table leaks its entries.
 pub(super) struct EntryTable(Table);
 
 impl EntryTable {
@@ -264,8 +264,8 @@ impl EntryTable {
         self.pointer(key).and_then(|pointer| unsafe { EntryMut::from_pointer(pointer) }.into_object())
     }
 
-    /// Visits up to `remaining` entries in table order, starting at `rank`, and subtracts the number visited from
-    /// `remaining`. With `volatile_only`, only entries with a TTL are visited.
+    /// Visits up to `remaining` entries in table order, starting at `rank`, and subtracts the number visited
+    /// from `remaining`. With `volatile_only`, only entries with a TTL are visited.
     pub fn walk<'a>(
         &'a self,
         rank: usize,
@@ -296,11 +296,12 @@ impl EntryTable {
     }
 }
 
-/// Returns the entry that `cell` points to. The cell's table must stay borrowed for as long as `cell` is.
+/// Returns the entry that `cell` points to. The cell's table must stay borrowed for as long as `cell` is
+/// borrowed.
 #[inline]
 fn entry_of(cell: &Cell) -> EntryRef<'_> {
     // SAFETY: this private function is called only with cells of an `EntryTable` that is currently borrowed,
-    // and those point to live entries.
+    // and those cells point to live entries.
     unsafe { EntryRef::from_pointer(cell.pointer()) }
 }
 

@@ -15,10 +15,10 @@ impl Keyspace {
         (self.earliest_expiry_ms != NEVER_MS).then_some(self.earliest_expiry_ms)
     }
 
-    /// Removes expired keys until none are left or `should_continue`, which is called after each batch, returns false.
-    /// Returns true if it stopped early.
+    /// Removes expired keys until none are left or `should_continue` returns false. `should_continue` is
+    /// called after each batch. Returns true if it stopped early.
     ///
-    /// Slots are processed round-robin: each step resumes after the slot in which the previous one stopped.
+    /// Slots are processed round-robin: each step resumes after the slot in which the previous step stopped.
     pub fn expire_step(&mut self, now_ms: i64, mut should_continue: impl FnMut() -> bool) -> bool {
         if self.earliest_expiry_ms > now_ms {
             return false;

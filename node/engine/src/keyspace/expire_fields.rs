@@ -21,8 +21,9 @@ pub(super) enum FieldExpiryOutcome {
 }
 
 impl Keyspace {
-    /// Removes expired hash fields, and hashes that become empty, until none are left or `should_continue`, which is
-    /// called after each batch, returns false. Returns true if it stopped early.
+    /// Removes expired hash fields, and hashes that become empty, until no expired fields are left or
+    /// `should_continue` returns false. `should_continue` is called after each batch. Returns true if it
+    /// stopped early.
     pub fn expire_fields_step(&mut self, now_ms: i64, mut should_continue: impl FnMut() -> bool) -> bool {
         if self.earliest_expiry_ms > now_ms {
             return false;

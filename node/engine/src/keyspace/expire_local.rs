@@ -1,5 +1,5 @@
-//! Active expiry on a writable replica. The primary expires replicated keys, so the replica expires only
-//! those whose TTL its own clients have set.
+//! Active expiry on a writable replica. The primary expires replicated keys, so the replica expires only the
+//! keys whose TTL its own clients have set.
 
 use std::ops::Bound;
 
@@ -10,8 +10,8 @@ impl Keyspace {
     /// Continues the scan over keys whose TTL was set by this replica's clients and removes the expired ones,
     /// until the scan ends or `should_continue` returns false. Returns true if it stopped early.
     ///
-    /// As in Redis, these keys are tracked by name. If the primary overwrites one, the new value also expires
-    /// by this node's clock.
+    /// As in Redis, these keys are tracked by name. If the primary overwrites such a key, the new value also
+    /// expires by this node's clock.
     pub fn expire_local_step(&mut self, now_ms: i64, mut should_continue: impl FnMut() -> bool) -> bool {
         loop {
             let (db, last) = &mut self.local_expiry_position;

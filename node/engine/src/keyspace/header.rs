@@ -58,8 +58,8 @@ const VALUE_LENGTH_MASK: u64 = 0xffff << VALUE_LENGTH_SHIFT;
 /// Number of distinct epochs. The epoch counter wraps around.
 pub(super) const EPOCH_COUNT: u64 = 32;
 
-/// A snapshot generation: the last snapshot that an entry was written to or created after. Stored pre-shifted
-/// to its position in the header.
+/// A snapshot generation: the last snapshot that either wrote the entry or started before the entry was
+/// created. Stored pre-shifted to its position in the header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(transparent)]
 pub(super) struct Epoch(u64);

@@ -116,8 +116,8 @@ impl Item {
 /// in the next tick.
 ///
 /// Ticks are seconds, which keeps tokens below 2^53 (narrow). Earlier releases used milliseconds (wide);
-/// their tokens stay valid and cannot collide with narrow ones. Wide tokens are assigned only if all narrow
-/// ones are invalidated or used up.
+/// their tokens stay valid and cannot collide with narrow tokens. Wide tokens are assigned only if all narrow
+/// tokens are invalidated or used up.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CasGenerator {
     /// The highest known token.

@@ -136,8 +136,8 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Whether this node expires keys by its own clock. It does not on a replica or while replaying commands,
-    /// which are applied as they are.
+    /// Whether this node expires keys by its own clock. False on a replica and while commands are replayed.
+    /// Replayed commands are applied as they are.
     #[inline]
     pub fn expires_by_own_clock(&self) -> bool {
         self.keyspace.expiry_mode == ExpiryMode::Remove
@@ -189,8 +189,8 @@ impl<'a> Keys<'a> {
             return None;
         };
         self.keyspace.stats.hits += u64::from(matches!(lookup_kind, LookupKind::Read | LookupKind::Fetch));
-        // SAFETY: the entry was just found, and nothing has been removed or moved since. The result borrows
-        // `self`, and with it the keyspace, mutably, so the access is exclusive.
+        // SAFETY: the entry was just found, and nothing has been removed or moved since. The result mutably
+        // borrows `self`, and therefore the keyspace, so the access is exclusive.
         let mut entry = unsafe { EntryMut::from_pointer(pointer) };
         if lookup_kind != LookupKind::Peek {
             let is_read = matches!(lookup_kind, LookupKind::Read | LookupKind::Fetch);

@@ -48,7 +48,8 @@ impl Keyspace {
         flushes.chain((invalid_up_to > 0).then(|| (INVALID_CAS_FIELD, invalid_up_to.to_string()))).collect()
     }
 
-    /// Applies a field produced by [`Self::memcached_state_fields`]. Returns false if the field is unknown or malformed.
+    /// Applies a field produced by [`Self::memcached_state_fields`]. Returns false if the field is unknown or
+    /// malformed.
     pub fn apply_memcached_state_field(&mut self, name: &[u8], text: &[u8]) -> bool {
         let is_flush = name == FLUSH_FIELD.as_bytes();
         if !is_flush && name != INVALID_CAS_FIELD.as_bytes() {

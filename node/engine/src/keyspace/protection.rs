@@ -1,8 +1,8 @@
 //! Fallback eviction for when nearly all keys are protected by `eviction-protect`.
 //!
 //! Evictors sample keys and give up if all samples are protected. The keyspace is then searched, starting
-//! where the previous search stopped. If that finds nothing, only keys that are created or given a TTL later
-//! can be evictable. Those are recorded as they appear, so a fruitless search is not repeated.
+//! where the previous search stopped. If the search finds nothing, only keys that are created or given a TTL
+//! later can be evictable. Those keys are recorded as they appear, so a fruitless search is not repeated.
 
 use super::effects::Effects;
 use super::entry::EntryRef;
@@ -11,7 +11,7 @@ use crate::evict::ProtectedPatterns;
 
 /// Keys examined per scan step of a search.
 const SEARCH_BATCH_KEYS: usize = 64;
-/// Maximum number of new candidates recorded. Beyond this, random sampling finds them just as well.
+/// Maximum number of new candidates recorded. Beyond this, random sampling finds candidates just as well.
 const NEW_CANDIDATES_MAX: usize = 1_024;
 
 /// The protected patterns, and the progress of the search for unprotected keys.

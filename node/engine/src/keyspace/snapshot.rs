@@ -3,13 +3,13 @@
 //! Every entry's header holds an epoch. Starting a snapshot increments the store's epoch. Entries with any
 //! other epoch still have to be written, while entries stored later get the new epoch and are ignored. A
 //! background scan writes the pending entries table by table. An entry that is about to be modified or
-//! removed is written first ([`Store::copy_on_write`], [`Store::snapshot_and_free`]); if no snapshot is in progress, these
-//! hooks write nothing. Only entries that change need extra memory.
+//! removed is written first ([`Store::copy_on_write`], [`Store::snapshot_and_free`]); if no snapshot is in
+//! progress, these hooks write nothing. Only entries that change need extra memory.
 //!
-//! The scan writes a large value in slices. A command that would modify it blocks until it is fully written;
-//! see [`Keyspace::conflicts_with_snapshot`]. If it is removed, the snapshot takes ownership and frees it after
-//! writing it. Records of other keys that are written in the meantime are buffered until after its last
-//! slice.
+//! The scan writes a large value in slices. A command that would modify such a value blocks until the value
+//! is fully written; see [`Keyspace::conflicts_with_snapshot`]. If the value is removed, the snapshot takes
+//! ownership, writes the value and then frees it. Records of other keys that are written in the meantime are
+//! buffered until after the value's last slice.
 
 use std::collections::VecDeque;
 use std::ptr::NonNull;
@@ -46,8 +46,8 @@ struct Section {
 
 /// A large value that is partially written.
 pub(super) struct PartialValue {
-    /// The entry. Before it is modified, moved or removed, the snapshot must finish writing it or take
-    /// ownership of it.
+    /// The entry. The snapshot must finish writing the entry, or take ownership of it, before the entry is
+    /// modified, moved or removed.
     pub pointer: NonNull<u8>,
     /// True if the key was removed and the snapshot owns the entry.
     pub owned: bool,
@@ -94,8 +94,8 @@ impl Store {
         entry.header().epoch() == self.epoch
     }
 
-    /// Copy-on-write hook: writes an entry that is about to be modified to the snapshot, if there is one, and
-    /// gives it the current epoch.
+    /// Copy-on-write hook: runs before an entry is modified. Writes the entry to the snapshot, if one is in
+    /// progress, and gives the entry the current epoch.
     #[cold]
     #[inline(never)]
     pub fn copy_on_write(&mut self, entry: &mut EntryMut<'_>, db: usize) {

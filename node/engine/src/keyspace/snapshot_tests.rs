@@ -1,5 +1,5 @@
-//! Randomized tests that compare a snapshot with a naive copy. Whatever happens while it is written, a
-//! snapshot must contain the keyspace as of its start.
+//! Randomized tests that compare a snapshot with a naive copy. A snapshot must contain the keyspace as it was
+//! when the snapshot started, whatever happens during the writing.
 
 use std::collections::BTreeMap;
 

@@ -69,8 +69,8 @@ impl Keyspace {
         self.store.snapshot.as_ref().map_or(0, |snapshot| snapshot.pending_bytes())
     }
 
-    /// Estimates the memory held only by the snapshot in progress. No key refers to it, and it is freed as
-    /// the snapshot advances.
+    /// Estimates the memory held only by the snapshot in progress. No key refers to this memory, which is
+    /// freed as the snapshot advances.
     pub fn snapshot_retained_bytes(&self) -> u64 {
         let Some(snapshot) = &self.store.snapshot else { return 0 };
         // The sizes of the flushed keys are unknown, so use the average key size.

@@ -28,7 +28,7 @@ pub struct KeyspaceStats {
     pub misses: u64,
     /// Keys removed because they expired.
     pub expired: u64,
-    /// Delay between the expiry time and the removal of those keys.
+    /// Delay between the expiry time and the removal of expired keys.
     pub expiry_lag: LagHistogram,
     /// Hash fields removed because they expired.
     pub expired_fields: u64,
@@ -292,7 +292,8 @@ impl Keyspace {
         self.effects.access_log.log_flush();
         let db = self.databases[index].snapshot_db;
         let tables = self.databases[index].take_tables().into_iter().filter(|table| table.len() > 0);
-        // A snapshot in progress takes over the tables and frees each entry as it reaches it.
+        // A snapshot in progress takes over the tables and frees each entry when the snapshot reaches that
+        // entry.
         match &mut self.store.snapshot {
             Some(snapshot) => tables.for_each(|table| snapshot.adopt_table(db, table)),
             None => self.lazy_free_tables.extend(tables),

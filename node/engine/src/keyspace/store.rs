@@ -10,8 +10,8 @@ use crate::memory::SlabAllocator;
 /// Collections with at most this many members are freed synchronously.
 const LAZY_FREE_THRESHOLD: usize = 64;
 
-/// The allocator for a keyspace's entries and collections, with a queue of deleted large collections. Those
-/// are freed incrementally, so that deleting ten million members does not stall clients.
+/// The allocator for a keyspace's entries and collections, with a queue of deleted large collections. These
+/// collections are freed incrementally, so that deleting ten million members does not stall clients.
 #[derive(Default)]
 pub(super) struct Store {
     pub slabs: SlabAllocator,

@@ -1,8 +1,8 @@
 //! A hash table of cells that grows without ever moving more than one segment's cells.
 //!
 //! A small table is a single [`Segment`]. A full segment splits into a directory of 16 segments, indexed by
-//! the next four bits from the top of the hash, and each of those can split in turn. No operation therefore
-//! costs more than one on a single segment, and there is no table-wide rehashing.
+//! the next four bits from the top of the hash, and each of those can split in turn. Therefore no operation
+//! costs more than an operation on a single segment, and there is no table-wide rehashing.
 //!
 //! Cells are ordered by hash prefix and then by tag, and a SCAN cursor is a position in that order.
 //! Insertions, removals and splits never make a scan miss a cell. A split can move an already visited cell to
@@ -60,8 +60,8 @@ impl Table {
         segment.position(hash, matches).map(|index| segment.cells()[index])
     }
 
-    /// Returns the scan position of `hash`, whether or not it is in the table. A scan has passed it once its
-    /// cursor is greater.
+    /// Returns the scan position of `hash`, whether or not it is in the table. A scan has passed the hash
+    /// once the scan's cursor is greater than this position.
     pub fn scan_position(&self, hash: u64) -> u64 {
         let (mut node, mut level) = (&self.0, 0);
         while let Some(directory) = node.directory() {
@@ -160,7 +160,8 @@ impl Table {
         found
     }
 
-    /// Visits up to `remaining` cells in order, starting at `rank`, and subtracts the number visited from `remaining`.
+    /// Visits up to `remaining` cells in order, starting at `rank`, and subtracts the number visited from
+    /// `remaining`.
     pub fn walk(&self, rank: usize, remaining: &mut usize, visit: &mut dyn FnMut(Cell)) {
         self.0.walk(&mut { rank }, CellFilter::All, remaining, visit);
     }
@@ -173,14 +174,14 @@ impl Table {
     /// Visits about `budget` cells in order, starting at position `from`, and subtracts the number visited
     /// from `budget`. Cells with the same tag are always visited together.
     ///
-    /// Returns the position to resume from, or `None` at the end. A cell that is in the table from a scan's
-    /// first call (`from` is 0) to its last is visited at least once, regardless of other insertions and
-    /// removals.
+    /// Returns the position to resume from, or `None` at the end. If a cell stays in the table from a scan's
+    /// first call (`from` is 0) to its last call, the cell is visited at least once, regardless of other
+    /// insertions and removals.
     pub fn scan(&self, from: u64, budget: &mut usize, visit: &mut dyn FnMut(Cell)) -> Option<u64> {
         self.0.scan(0, 0, from, CellFilter::All, budget, visit)
     }
 
-    /// Like `scan`, but only for volatile cells. Segments without any do not use up the budget.
+    /// Like `scan`, but only for volatile cells. Segments without volatile cells do not use up the budget.
     pub fn scan_volatile(&self, from: u64, budget: &mut usize, visit: &mut dyn FnMut(Cell)) -> Option<u64> {
         self.0.scan(0, 0, from, CellFilter::Volatile, budget, visit)
     }

@@ -7,12 +7,12 @@ use super::frame::batch_header;
 use crate::clients::SubscriptionKind;
 use crate::resp::{Mark, SendQueue};
 
-/// Default limit of a link's send queue, overridden by `cluster-link-sendbuf-limit`. A link that exceeds it
-/// is dropped along with its queued messages.
+/// Default limit of a link's send queue, overridden by `cluster-link-sendbuf-limit`. A link that exceeds the
+/// limit is dropped along with its queued messages.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
-/// A batch is closed at this size, because a peer that subscribes to any of its messages receives all of
-/// them.
+/// A batch is closed at this size, because a peer that subscribes to any message in the batch receives the
+/// whole batch.
 const BATCH_BYTES_MAX: usize = 32 << 10;
 
 /// The connection state of a link.
@@ -110,7 +110,7 @@ impl Link {
     }
 
     /// Queues a frame: header, channel and message. A large message is shared instead of copied. Returns
-    /// false if it was dropped.
+    /// false if the frame was dropped.
     #[inline]
     pub fn push(
         &mut self,
@@ -135,7 +135,7 @@ impl Link {
     }
 
     /// Inserts the batch header, which lists the recipients, before the pushed messages. Must be called
-    /// before any of them is sent.
+    /// before any of those messages is sent.
     pub fn close_batch(&mut self) {
         let Some(batch) = self.batch.take() else { return };
         let mut node_ids = String::new();

@@ -1,5 +1,5 @@
-//! A hash table of names, split into many small segments so that no step of growing, iterating or dropping it
-//! takes long.
+//! A hash table of names, split into many small segments. As a result, growing, iterating or dropping the
+//! table takes only short steps.
 //!
 //! The tables in `segmented/` serve the same purpose, but their segments hold thousands of entries even when
 //! the table is small. Subscriptions are announced one segment at a time, and a segment must fit in one
@@ -34,7 +34,7 @@ impl<T> Default for NameTable<T> {
 }
 
 fn segment_of(hash: u64) -> usize {
-    // Use the middle bits, because `HashTable` uses the lowest and highest ones.
+    // Use the middle bits, because `HashTable` uses the lowest and highest bits.
     (hash >> 32) as usize % SEGMENT_COUNT
 }
 

@@ -57,7 +57,7 @@ impl PeerSubscriptions {
         }
     }
 
-    /// Starts a full resync. Existing subscriptions stay in effect until it finishes.
+    /// Starts a full resync. Existing subscriptions stay in effect until the resync finishes.
     pub fn begin_resync(&mut self) {
         self.generation += 1;
         self.stale_segment = None;

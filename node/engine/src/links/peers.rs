@@ -257,7 +257,7 @@ mod tests {
         }
         publish(&mut peers, &["both", "none"]);
         assert_eq!(drain_queue(&mut peers, "far"), ["for b c", "both x"]);
-        // Short messages share a batch, and a subscriber to any of them receives all.
+        // Short messages share a batch, and a subscriber to any of them receives the whole batch.
         publish(&mut peers, &["other", "one"]);
         assert_eq!(drain_queue(&mut peers, "far"), ["for a c d", "other x", "one x"]);
         // A long message gets its own batch.

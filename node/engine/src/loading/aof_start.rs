@@ -21,8 +21,8 @@ pub struct AofStartupJob {
 }
 
 impl AofStartupJob {
-    /// Opens the AOF directory. With `resume_replication`, replication resumes from the position at the end of the
-    /// files. If `dump` is given, that RDB file replaces all of them.
+    /// Opens the AOF directory. With `resume_replication`, replication resumes from the position at the end
+    /// of the files. If `dump` is given, that RDB file replaces all of the AOF's files.
     ///
     /// # Errors
     /// Fails if the manifest is corrupt or lists a missing file, or if `dump` cannot be made the base.

@@ -25,7 +25,7 @@ struct CommandRunner {
     reply: Reply,
     transaction: Option<OpenTransaction>,
     commands: u64,
-    /// The command that was rejected, with its file offset or that of its transaction.
+    /// The command that was rejected, with its file offset or its transaction's file offset.
     rejected: Option<(u64, UnappliedCommand)>,
 }
 
@@ -41,8 +41,8 @@ struct OpenTransaction {
 impl Replay {
     /// Creates a replay that starts at file offset `offset`.
     pub fn new(core: &mut Core, offset: u64) -> Self {
-        // Expirations are logged as explicit deletions. Until one is read, the key existed when the command
-        // ran.
+        // Expirations are logged as explicit deletions. If a key's deletion has not been read yet, the key
+        // still existed when the command originally ran.
         core.keyspace.expiry_mode = ExpiryMode::Ignore;
         let key = ClientKey { index: u32::MAX, generation: 0 };
         let session = Session::new(0, key, -1, String::new(), String::new(), core.server.now);
@@ -91,7 +91,7 @@ impl Replay {
         self.runner.session.db
     }
 
-    /// Takes the command that was rejected, if any, with its file offset or that of its transaction.
+    /// Takes the command that was rejected, if any, with its file offset or its transaction's file offset.
     pub fn take_rejected(&mut self) -> Option<(u64, UnappliedCommand)> {
         self.runner.rejected.take()
     }

@@ -61,8 +61,8 @@ impl LongDouble {
         };
         let ((a, exponent), (b, b_exponent)) =
             (large.significand_and_exponent()?, small.significand_and_exponent()?);
-        // Use 63 guard bits below the significands. `sticky` is the sticky bit for anything shifted out beyond
-        // them.
+        // Use 63 guard bits below the significands. `sticky` is the sticky bit for anything shifted out
+        // beyond them.
         let shift = exponent.abs_diff(b_exponent);
         let a = u128::from(a) << 63;
         let b_unshifted = u128::from(b) << 63;
@@ -107,8 +107,8 @@ impl LongDouble {
         }
     }
 
-    /// Rounds `bits * 2^exponent` to 64 bits, half to even. `sticky` is the sticky bit: if it is set, the exact
-    /// value is slightly larger, and `bits` must have at least 66 bits.
+    /// Rounds `bits * 2^exponent` to 64 bits, half to even. `sticky` is the sticky bit: if it is set, the
+    /// exact value is slightly larger, and `bits` must have at least 66 bits.
     fn from_rounded_bits(negative: bool, bits: u128, exponent: i32, sticky: bool) -> Self {
         let length = 128 - bits.leading_zeros() as i32;
         if length == 0 {

@@ -106,8 +106,8 @@ fn parse_decimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> {
 
 /// Returns `digits * 10^exponent`, rounded.
 fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
-    // Fast path for nearly all numbers: up to 19 digits, at most 18 of them after the point, can be divided
-    // in 128 bits.
+    // Fast path for nearly all numbers: the division fits in 128 bits if there are at most 19 digits and at
+    // most 18 of them follow the point.
     if digits.len() <= 19 && (-18..=0).contains(&exponent) {
         let value = digits.iter().fold(0, |value, digit| value * 10 + u64::from(digit - b'0'));
         let shift = 64 + value.leading_zeros();

@@ -90,8 +90,8 @@ impl Context {
         let Some(yielder) = self.yielder.get() else { return false };
         let was_unlimited = self.memory.set_unlimited(true);
         // SAFETY: the coroutine's body stores this pointer and never returns, so the yielder stays valid
-        // until the `Interpreter` is dropped. Scripts only run inside that coroutine, so this call is made on its
-        // stack.
+        // until the `Interpreter` is dropped. Scripts only run inside that coroutine, so this call is made on
+        // its stack.
         unsafe { yielder.as_ref() }.suspend(step);
         self.memory.set_unlimited(was_unlimited);
         true

@@ -83,7 +83,7 @@ pub fn push_error_table(stack: &mut Stack<'_>, text: &str) -> RaisedError {
 /// The Lua error handler: converts the error to a table and adds the source location.
 pub fn error_handler(stack: &mut Stack<'_>) -> NativeResult {
     if let Some(text) = stack.context().abort_error.get() {
-        // The script was killed, so report that error even if the script replaced it.
+        // The script was killed, so report that error even if the script replaced it with another error.
         stack.set_len(0);
         push_error_table(stack, text);
     }

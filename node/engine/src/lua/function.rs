@@ -45,8 +45,8 @@ pub(super) fn push(stack: &mut Stack<'_>, function: NativeFunction) {
 /// point.
 unsafe extern "C-unwind" fn trampoline(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: only `push` creates this closure, so `state` is one of our live states and upvalue 1 is a
-    // `NativeFunction`; scripts cannot change upvalues. `call_native_function` has dropped all Rust values before an error jumps
-    // over this frame.
+    // `NativeFunction`; scripts cannot change upvalues. `call_native_function` has dropped all Rust values
+    // before an error jumps over this frame.
     unsafe {
         match call_native_function(state) {
             Outcome::Results(count) => count,
@@ -65,8 +65,8 @@ enum Outcome {
 }
 
 unsafe fn call_native_function(state: *mut ffi::lua_State) -> Outcome {
-    // SAFETY: `trampoline` passes a live, non-null state of ours. Upvalue 1 is the `NativeFunction` pointer that `push`
-    // stored, so the transmute restores its original type.
+    // SAFETY: `trampoline` passes a live, non-null state of ours. Upvalue 1 is the `NativeFunction` pointer
+    // that `push` stored, so the transmute restores its original type.
     let (mut stack, function) = unsafe {
         let stack = Stack::new(NonNull::new_unchecked(state));
         let function = stack.pointer(ffi::lua_upvalueindex(1));

@@ -114,8 +114,8 @@ impl Interpreter {
         // `drop` frees it, after closing the state.
         let state = unsafe { ffi::lua_newstate(allocate, context.as_ptr().cast()) };
         let state = NonNull::new(state).ok_or(io::ErrorKind::OutOfMemory)?;
-        // SAFETY: the coroutine is only resumed through the `Interpreter`, which keeps the state and the context
-        // alive. `lua_pcall` catches all Lua errors, so none unwinds out of this closure.
+        // SAFETY: the coroutine is only resumed through the `Interpreter`, which keeps the state and the
+        // context alive. `lua_pcall` catches all Lua errors, so no error unwinds out of this closure.
         let run = Coroutine::with_stack(stack, move |yielder, ()| unsafe {
             context.as_ref().yielder.set(Some(NonNull::from(yielder)));
             loop {
@@ -217,7 +217,8 @@ impl Interpreter {
         push_string_array(&mut stack, arguments);
     }
 
-    /// Redirects the global lookups of libraries to `table`, which is `GLOBALS_INDEX` or a registry reference.
+    /// Redirects the global lookups of libraries to `table`, which is `GLOBALS_INDEX` or a registry
+    /// reference.
     fn redirect_globals(&mut self, table: c_int) {
         let Some(LibraryGlobals { proxy_metatable, .. }) = self.libraries else { return };
         let mut stack = self.stack();

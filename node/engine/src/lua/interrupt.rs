@@ -38,8 +38,8 @@ pub fn preemption_point(stack: &mut Stack<'_>) -> Result<(), RaisedError> {
 /// # Safety
 /// `state` must be a live Lua state created by this module.
 pub unsafe extern "C-unwind" fn count_hook(state: *mut ffi::lua_State, _event: *mut ffi::lua_Debug) {
-    // SAFETY: the caller guarantees that `state` is one of our live states. `should_abort` has pushed the error
-    // value, and the frame that `lua_error` jumps over holds nothing to drop.
+    // SAFETY: the caller guarantees that `state` is one of our live states. `should_abort` has pushed the
+    // error value, and the frame that `lua_error` jumps over holds nothing to drop.
     unsafe {
         if should_abort(state) {
             ffi::lua_error(state);
@@ -49,8 +49,8 @@ pub unsafe extern "C-unwind" fn count_hook(state: *mut ffi::lua_State, _event: *
 
 /// Runs a preemption point. Returns true if the script must abort, with the error on top of the stack.
 unsafe fn should_abort(state: *mut ffi::lua_State) -> bool {
-    // SAFETY: the only caller, `count_hook`, passes a live, non-null state of ours, whose context outlives this
-    // call.
+    // SAFETY: the only caller, `count_hook`, passes a live, non-null state of ours, whose context outlives
+    // this call.
     let mut stack = unsafe { Stack::new(NonNull::new_unchecked(state)) };
     let memory = &stack.context().memory;
     let was_unlimited = memory.set_unlimited(true);

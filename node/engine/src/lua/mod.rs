@@ -1,7 +1,7 @@
 //! Scripting: the Lua 5.1 interpreter and the API available to scripts.
 //!
-//! The Lua source comes from the `lua-src` crate and is patched by `build/edits.rs`. A [`Interpreter`] runs one
-//! script at a time in a coroutine with its own stack, and has no access to keys or clients.
+//! The Lua source comes from the `lua-src` crate and is patched by `build/edits.rs`. A [`Interpreter`] runs
+//! one script at a time in a coroutine with its own stack, and has no access to keys or clients.
 
 mod context;
 mod error;

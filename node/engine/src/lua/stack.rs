@@ -393,7 +393,7 @@ impl<'c> Stack<'c> {
         unsafe { lua_isreadonly(self.state(), table) != 0 }
     }
 
-    /// Sets whether the script is being aborted. While it is, the script cannot catch errors.
+    /// Sets whether the script is being aborted. During the abort, the script cannot catch errors.
     pub fn set_aborting(&mut self, aborting: bool) {
         // SAFETY: the state is live, and `lua_setended` only sets a flag in it.
         unsafe { lua_setended(self.state(), c_int::from(aborting)) }
@@ -408,8 +408,8 @@ impl<'c> Stack<'c> {
 
     /// Releases a reference returned by [`Stack::create_ref`].
     pub fn release_ref(&mut self, reference: c_int) {
-        // SAFETY: callers pass a reference from `create_ref` and release it only once. The registry is writable, so
-        // no error is raised.
+        // SAFETY: callers pass a reference from `create_ref` and release it only once. The registry is
+        // writable, so no error is raised.
         unsafe { ffi::luaL_unref(self.state(), REGISTRY_INDEX, reference) }
     }
 

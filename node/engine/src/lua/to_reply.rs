@@ -7,8 +7,8 @@ use crate::resp::{Protocol, Reply};
 /// Maximum table nesting, which also stops the recursion for a table that contains itself.
 const DEPTH_MAX: u32 = 1_000;
 
-/// Pops the top value and writes it as a reply. `protocol` is the one that the script selected, and `depth`
-/// is the current table nesting level.
+/// Pops the top value and writes it as a reply. `protocol` is the protocol that the script selected, and
+/// `depth` is the current table nesting level.
 pub fn write_value(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) {
     if depth > DEPTH_MAX || !stack.reserve(6) {
         reply.error("ERR reached lua stack limit");

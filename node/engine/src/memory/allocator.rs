@@ -14,10 +14,10 @@ const BLOCK_ALIGN_BYTES: usize = 8;
 /// allocator.
 ///
 /// Freed memory is returned to the OS one slab at a time, as soon as a slab is empty. The system allocator
-/// would retain it for as long as anything at a higher address is in use.
+/// would retain freed memory for as long as anything at a higher address is in use.
 ///
 /// Blocks have no header, so the caller passes the size to `free`. An allocator belongs to one engine and
-/// thread. Dropping it frees all slab blocks, but not the larger ones.
+/// thread. Dropping it frees all slab blocks, but not the larger blocks.
 pub struct SlabAllocator {
     small: Slabs<SmallSlabs>,
     medium: Slabs<MediumSlabs>,
@@ -27,7 +27,8 @@ pub struct SlabAllocator {
 /// The budget and counters for moving blocks out of draining slabs.
 #[derive(Default)]
 struct Relocation {
-    /// Remaining budget in bytes. `budget_exhausted` is set when a move is skipped because the budget is exhausted.
+    /// Remaining budget in bytes. `budget_exhausted` is set when a move is skipped because the budget is
+    /// exhausted.
     budget_bytes: usize,
     budget_exhausted: bool,
     /// Total number of blocks moved.
@@ -95,7 +96,7 @@ impl SlabAllocator {
         self.small.drain_selection_step() && self.medium.drain_selection_step()
     }
 
-    /// Continues returning slabs that were not emptied to normal use. Returns true when done.
+    /// Continues to restore normal use of the slabs that were not emptied. Returns true when done.
     pub fn end_drain_step(&mut self) -> bool {
         self.small.end_drain_step() && self.medium.end_drain_step()
     }
@@ -126,11 +127,12 @@ impl SlabAllocator {
         self.relocation.count
     }
 
-    /// Moves a block if it is in a draining slab. `update_pointers` is called with the new address while the old block
-    /// is still valid. Returns false if the block was not moved.
+    /// Moves a block if it is in a draining slab. `update_pointers` is called with the new address while the
+    /// old block is still valid. Returns false if the block was not moved.
     ///
     /// # Safety
-    /// `block` must be a live block from this allocator, and `update_pointers` must update every pointer to it.
+    /// `block` must be a live block from this allocator, and `update_pointers` must update every pointer to
+    /// it.
     #[inline]
     pub unsafe fn relocate(&mut self, block: NonNull<u8>, update_pointers: impl FnOnce(NonNull<u8>)) -> bool {
         let is_small = self.small.is_in_draining_slab(block);
@@ -141,8 +143,8 @@ impl SlabAllocator {
             self.relocation.budget_exhausted = true;
             return false;
         }
-        // SAFETY: the caller guarantees that `block` is live and that `update_pointers` updates every pointer to it.
-        // The checks above show that it is in one of the slabs on which `relocate` is called.
+        // SAFETY: the caller guarantees that `block` is live and that `update_pointers` updates every pointer
+        // to it. The checks above show that `block` is in one of the slabs on which `relocate` is called.
         let bytes = unsafe {
             if is_small {
                 self.small.relocate(block, update_pointers)
@@ -194,7 +196,7 @@ impl SlabAllocator {
     #[inline(never)]
     unsafe fn free_medium_or_large(&mut self, block: NonNull<u8>, size: usize) {
         // SAFETY: `block` is live and was allocated here with the same usable size, so this branch matches
-        // the one that `allocate_medium_or_large` took for it.
+        // the branch that `allocate_medium_or_large` took for this block.
         unsafe {
             if size <= MEDIUM_BYTES_MAX {
                 self.medium.free(block, size);

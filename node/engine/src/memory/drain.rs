@@ -1,9 +1,9 @@
 //! Drains sparsely used slabs so that their memory can be returned to the OS.
 //!
-//! A round counts slabs by occupancy and selects the emptiest, as many as the remaining slabs can absorb. No
-//! new blocks are allocated in the selected slabs. The owners of their blocks relocate them, and each slab is
-//! released as usual once it is empty. Slabs that still hold blocks at the end of the round return to normal
-//! use.
+//! A round counts slabs by occupancy and selects the emptiest slabs, as many as the remaining slabs can
+//! absorb. No new blocks are allocated in the selected slabs. Each block in those slabs is relocated by its
+//! owner, and each slab is released as usual once it is empty. Slabs that still hold blocks at the end of the
+//! round return to normal use.
 
 use std::ptr::{self, NonNull};
 
@@ -144,7 +144,8 @@ impl<S: SlabKind> Slabs<S> {
         }
     }
 
-    /// Continues returning slabs that were not emptied to normal use. Returns true when the round is over.
+    /// Continues to restore normal use of the slabs that were not emptied. Returns true when the round is
+    /// over.
     pub fn end_drain_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Idle => return true,
@@ -169,19 +170,20 @@ impl<S: SlabKind> Slabs<S> {
         self.drain.set.contains::<S>(block.as_ptr() as usize)
     }
 
-    /// Copies a block to another slab, calls `update_pointers` with the new address, and frees the old block. Returns
-    /// the block size.
+    /// Copies a block to another slab, calls `update_pointers` with the new address, and frees the old block.
+    /// Returns the block size.
     ///
     /// # Safety
-    /// The requirements of [`Slabs::free`] apply, and `update_pointers` must update every pointer to the block.
+    /// The requirements of [`Slabs::free`] apply, and `update_pointers` must update every pointer to the
+    /// block.
     pub unsafe fn relocate(
         &mut self,
         block: NonNull<u8>,
         update_pointers: impl FnOnce(NonNull<u8>),
     ) -> usize {
         // SAFETY: `block` is a live block of these slabs, so its descriptor is valid and gives its size.
-        // `new` is a distinct block of the same class. `update_pointers` redirects all pointers before the old block is
-        // freed.
+        // `new` is a distinct block of the same class. `update_pointers` redirects all pointers before the
+        // old block is freed.
         unsafe {
             let class = usize::from(slab_of(block, S::SLAB_BYTES).as_ref().class);
             let size = usize::from(S::class(class).block_bytes);

@@ -3,8 +3,7 @@
 //!
 //! The kernel frees a killed process's memory before it closes its file descriptors. That keeps sockets open
 //! for about 100 ms per GB with normal pages, or 10 ms with huge pages, which delays failure detection.
-//! Memory that is shared with a second process is instead freed when that process exits, which the holder
-//! does right afterwards.
+//! Memory that is shared with the holder is instead freed when the holder exits, right after the node.
 
 use std::ffi::{c_int, c_long, c_uint, c_void};
 use std::mem::MaybeUninit;
@@ -18,7 +17,8 @@ use rustix::process::{PidfdFlags, getpid, pidfd_open};
 /// Stack size of the holder. It needs only a few hundred bytes, and untouched pages use no memory.
 const STACK_BYTES: usize = 64 << 10;
 
-/// Starts the memory holder and returns its pid. It becomes a child of this process's parent, which reaps it.
+/// Starts the memory holder and returns its pid. The holder becomes a child of this process's parent, which
+/// reaps the holder.
 ///
 /// # Errors
 /// If the kernel is older than Linux 5.9, denies a system call or cannot create another process. Nothing is
@@ -35,10 +35,10 @@ pub fn start_memory_holder() -> io::Result<i32> {
     // Signal handlers must not run in the holder, because it shares this process's memory. Start it with all
     // signals blocked.
     let mut old_mask = MaybeUninit::<libc::sigset_t>::uninit();
-    // SAFETY: both signal sets are locals that are initialised before they are read. `holder_main` is safe to run
-    // under `CLONE_VM`, because it only makes system calls and never allocates, locks or panics. Its stack is
-    // a dedicated, page-aligned mapping that grows down from the end and is never unmapped once the holder
-    // runs. The pidfd is passed by value, so the holder borrows nothing from this frame.
+    // SAFETY: both signal sets are locals that are initialised before they are read. `holder_main` is safe to
+    // run under `CLONE_VM`, because it only makes system calls and never allocates, locks or panics. Its
+    // stack is a dedicated, page-aligned mapping that grows down from the end and is never unmapped once the
+    // holder runs. The pidfd is passed by value, so the holder borrows nothing from this frame.
     let pid = unsafe {
         let mut all_signals = MaybeUninit::<libc::sigset_t>::uninit();
         libc::sigfillset(all_signals.as_mut_ptr());

@@ -18,8 +18,8 @@ pub const NO_BLOCK: u16 = u16::MAX;
 /// The `huge-pages` setting. It is process-wide because some slabs are shared by the whole process.
 static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
 
-/// Sets whether regions mapped from now on may use huge pages. They make key access faster, but the first
-/// command to touch one waits until the kernel has provided the whole page.
+/// Sets whether regions mapped from now on may use huge pages. Huge pages make key access faster, but the
+/// first command to touch a huge page waits until the kernel has provided the whole page.
 pub fn use_huge_pages(enabled: bool) {
     HUGE_PAGES.store(enabled, Ordering::Relaxed);
 }
@@ -53,9 +53,9 @@ impl Region {
     /// Maps a new region, or returns `None` if the address space is exhausted.
     ///
     /// Every region except an allocator's first uses huge pages, if they are available and
-    /// [enabled](use_huge_pages). The kernel frees them about eight times faster, so a killed node's next
-    /// incarnation soon has memory for the same data. The first region is exempt because huge pages would
-    /// only inflate a node with little data.
+    /// [enabled](use_huge_pages). The kernel frees huge pages about eight times faster, so a killed node's
+    /// next incarnation soon has memory for the same data. The first region is exempt because huge pages
+    /// would only inflate a node with little data.
     pub fn map(is_first: bool) -> Option<Region> {
         let mapping_bytes = REGION_BYTES * 2;
         let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;

@@ -83,7 +83,7 @@ impl<S: SlabKind> Slabs<S> {
         let SizeClass { block_bytes, blocks } = S::class(class);
         self.allocated_bytes += u64::from(block_bytes);
         // SAFETY: a slab in a `partial` list is mapped, has an initialised descriptor, and has a free block,
-        // so `offset` is inside the slab. A block on the free list starts with the link that `free_head` wrote.
+        // so `offset` is inside the slab. A block on the free list starts with the link that `free` wrote.
         // `&mut self` makes the access to the descriptor exclusive.
         unsafe {
             let slab = &mut *slab;
@@ -189,8 +189,8 @@ impl<S: SlabKind> Slabs<S> {
             self.warm = slab;
             self.warm_count += 1;
         } else {
-            // SAFETY: `retire_empty_slab` is called only for a slab without live blocks, and all slabs here are
-            // `S::SLAB_BYTES` long.
+            // SAFETY: `retire_empty_slab` is called only for a slab without live blocks, and all slabs here
+            // are `S::SLAB_BYTES` long.
             unsafe { release_memory(slab, S::SLAB_BYTES) };
             slab.next = self.cold;
             self.cold = slab;

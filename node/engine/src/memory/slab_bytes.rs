@@ -64,8 +64,8 @@ impl Deref for SlabBytes {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: `from_slice` initialised `len` bytes at `start`. The slice borrows `self`, so the block is not
-        // moved or freed while it is in use.
+        // SAFETY: `from_slice` initialised `len` bytes at `start`. The slice borrows `self`, so the block is
+        // not moved or freed while it is in use.
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.len) }
     }
 }
@@ -88,8 +88,8 @@ impl Drop for SlabBytes {
     fn drop(&mut self) {
         let mut slabs = shared_slabs();
         let before = slabs.allocated_bytes();
-        // SAFETY: `from_slice` allocated the block from the shared allocator with this size, and it is not used
-        // after the drop.
+        // SAFETY: `from_slice` allocated the block from the shared allocator with this size, and it is not
+        // used after the drop.
         unsafe { slabs.free(self.start, self.len.max(1)) };
         record_slab_bytes_change(before, slabs.allocated_bytes());
     }

@@ -75,8 +75,9 @@ impl HeartbeatPage {
     }
 
     fn heartbeat(&self) -> &Heartbeat {
-        // SAFETY: `heartbeat` points to a mapping or leaked box that lives as long as `self`, and is large enough
-        // and suitably aligned. Every bit pattern is valid for atomics, and the file is never truncated.
+        // SAFETY: `heartbeat` points to a mapping or leaked box that lives as long as `self`, and is large
+        // enough and suitably aligned. Every bit pattern is valid for atomics, and the file is never
+        // truncated.
         unsafe { self.heartbeat.as_ref() }
     }
 
@@ -108,8 +109,8 @@ impl HeartbeatPage {
 impl Drop for HeartbeatPage {
     fn drop(&mut self) {
         let heartbeat = self.heartbeat.as_ptr();
-        // SAFETY: `heartbeat` came from `mmap` with this size if there is a file, and from `Box::leak` otherwise.
-        // No references to it outlive `self`.
+        // SAFETY: `heartbeat` came from `mmap` with this size if there is a file, and from `Box::leak`
+        // otherwise. No references to it outlive `self`.
         unsafe {
             if self.file.is_some() {
                 let _ = munmap(heartbeat.cast(), HEARTBEAT_BYTES);

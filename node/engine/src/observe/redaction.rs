@@ -40,7 +40,7 @@ pub fn redacted_args<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<It
     })
 }
 
-/// Returns whether `arg` is valid at `index` of HELLO or MIGRATE, given the argument `previous` it.
+/// Returns whether `arg` is valid at `index` of HELLO or MIGRATE, given the preceding argument, `previous`.
 fn is_valid_arg_at(name: &str, index: usize, arg: &[u8], previous: &[u8]) -> bool {
     let is_among =
         |options: &[&str]| options.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()));

@@ -61,7 +61,7 @@ pub struct MemcachedStats {
     pub cas: HitCounts,
     /// CAS requests that failed because the token did not match.
     pub cas_mismatches: u64,
-    /// Requests that store no client value, but are counted as SET because they may be replicated as one.
+    /// Requests that store no client value, but are counted as SET because they may be replicated as SET.
     pub sets_without_value: u64,
     /// Meta debug (`me`) requests.
     pub meta_debugs: u64,
@@ -179,7 +179,7 @@ impl EvictionStats {
 /// Minimum interval between two rate samples.
 const RATE_SAMPLE_US: u64 = 100_000;
 
-/// Once the error table has this many rows, only [`SERVER_ERROR_CODES`] get a new one.
+/// Once the error table has this many rows, only [`SERVER_ERROR_CODES`] get a new row.
 const ERROR_CODES_MAX: usize = 128;
 /// The codes of the server's own errors, which are always counted separately.
 const SERVER_ERROR_CODES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLIENT_ERROR CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT \

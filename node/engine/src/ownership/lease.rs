@@ -80,8 +80,8 @@ impl Lease {
         }
     }
 
-    /// Returns whether the lease had expired at the last [`Lease::refresh`]. If so, this host's primaries must
-    /// reject writes.
+    /// Returns whether the lease had expired at the last [`Lease::refresh`]. If so, this host's primaries
+    /// must reject writes.
     #[inline]
     pub fn is_expired(&self) -> bool {
         self.is_expired

@@ -29,8 +29,8 @@ pub enum Redirect {
 }
 
 impl Redirect {
-    /// Replaces an empty host by `local_host`, the address that the client connected to. Such an endpoint
-    /// listens on all addresses of the same machine.
+    /// Replaces an empty host by `local_host`, the address that the client connected to. An endpoint with an
+    /// empty host listens on all addresses of the same machine.
     pub fn with_local_host(self, local_host: &str) -> Self {
         match self {
             Self::Moved { slot, host: Some(host), port } if host.is_empty() => {

@@ -5,8 +5,8 @@ use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
 /// The owner value of an unassigned slot.
 const OWNER_UNASSIGNED: u16 = u16::MAX;
-/// The owner value of an open slot, whose real owner is in its [`OpenSlot`]. This keeps the check for a
-/// stable slot to one comparison.
+/// The placeholder owner of an open slot. The real owner is in the slot's [`OpenSlot`]. This keeps the check
+/// for a stable slot to one comparison.
 const OWNER_OPEN_SLOT: u16 = OWNER_UNASSIGNED - 1;
 
 /// A slot whose keys are being migrated one by one, to or from this node's shard.
@@ -185,7 +185,7 @@ impl Topology {
     }
 
     /// Returns whether a client blocked on a key in `slot` may stay blocked here. An open slot can still
-    /// receive the data that it waits for.
+    /// receive the data that the client waits for.
     pub fn allows_blocking(&self, slot: SlotIndex) -> bool {
         let is_open = self.open_slot(slot).is_some() && !self.is_replica && self.down_reason.is_none();
         is_open || self.serves(slot, false)

@@ -290,7 +290,7 @@ mod tests {
         acknowledge_all(&mut host);
         assert_eq!(count(host.run(&mut other, "SUBSCRIBE a")), 1);
         assert_eq!(host.run(&mut one, "PING\nSUBSCRIBE b c\nPSUBSCRIBE p*\nPING").matches("pong").count(), 1);
-        // A second subscriber to the channel also waits for the first one's announcement.
+        // A second subscriber to the channel also waits for the announcement of the first subscription.
         assert_eq!(host.run(&mut other, "SUBSCRIBE b"), "");
         let number = host.core.server.pubsub.announcements.take_batch().unwrap().number;
         assert_eq!(host.run(&mut other, "SSUBSCRIBE s"), "");

@@ -203,7 +203,8 @@ impl PubSub {
         }
     }
 
-    /// Queues a message for a client that is out of the client table because its command is running.
+    /// Queues a message for a client whose command is running. Such a client is temporarily absent from the
+    /// client table.
     pub fn send_later(&mut self, key: ClientKey, push: &Push) {
         self.pending.push((key, push.clone()));
     }

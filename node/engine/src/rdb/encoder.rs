@@ -1,8 +1,8 @@
 //! The RDB encoder. It only collects output, so that the data thread does no more work than copying.
 //!
 //! The output is a list of [`Piece`]s. A chunk of bytes records the positions of its compressible strings,
-//! and long strings are shared instead of copied. A [`OutputFinisher`](super::Finisher) on another thread turns the
-//! pieces into the final bytes.
+//! and long strings are shared instead of copied. A [`OutputFinisher`](super::OutputFinisher) on another
+//! thread turns the pieces into the final bytes.
 
 use std::sync::Arc;
 
@@ -69,8 +69,8 @@ pub struct Chunk {
     pub strings: Vec<StringSpan>,
 }
 
-/// The position of a string in its chunk. `start` is the offset of the length prefix, which the string's
-/// bytes follow.
+/// The position of a string in its chunk. `start` is the offset of the length prefix. The string's bytes
+/// follow the prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StringSpan {
     pub start: u32,
@@ -242,8 +242,8 @@ impl Encoder {
         if self.chunk.bytes.is_empty() {
             return;
         }
-        // The next chunk is likely to be as large. Leave space for the string that overflows it, to avoid a
-        // reallocation that doubles the capacity.
+        // The next chunk is likely to be as large. Leave space for the string that overflows the chunk, to
+        // avoid a reallocation that doubles the capacity.
         let Chunk { bytes, strings } = &self.chunk;
         let capacity = if bytes.len() < CHUNK_BYTES { bytes.len() } else { CHUNK_BYTES + COPIED_BYTES_MAX };
         let next = Chunk { bytes: Vec::with_capacity(capacity), strings: Vec::with_capacity(strings.len()) };

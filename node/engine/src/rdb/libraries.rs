@@ -12,8 +12,8 @@ pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>, compress: bool)
     finish_payload(encoder, Format::Redis10, compress)
 }
 
-/// Returns the source code of the libraries in a payload. With `allow_newer_versions`, unknown newer RDB versions
-/// are accepted.
+/// Returns the source code of the libraries in a payload. With `allow_newer_versions`, unknown newer RDB
+/// versions are accepted.
 ///
 /// # Errors
 /// See [`PayloadError`].

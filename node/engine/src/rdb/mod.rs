@@ -1,8 +1,8 @@
 //! RDB, the serialization format of Redis's dump files and `DUMP` payloads.
 //!
-//! Writing has two stages: an [`Encoder`] collects pieces on the data thread, and a [`OutputFinisher`] compresses
-//! and checksums them on another thread. [`write`] serializes values and the file's other records. [`read`]
-//! parses them.
+//! Writing has two stages: an [`Encoder`] collects pieces on the data thread, and a [`OutputFinisher`]
+//! compresses and checksums them on another thread. [`write`] serializes values and the file's other records.
+//! [`read`] parses them.
 
 pub mod crc64;
 mod encoder;

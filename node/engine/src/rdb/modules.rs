@@ -1,4 +1,4 @@
-//! Descriptions of module data in RDB files, which only the module that wrote it can load.
+//! Descriptions of module data in RDB files. Such data can be loaded only by the module that wrote it.
 
 use std::collections::BTreeSet;
 
@@ -49,8 +49,8 @@ impl SkippedModuleData {
     }
 }
 
-/// Returns true if values of RDB type `type_code` belong to a module. Such a value begins with its module type
-/// ID.
+/// Returns true if values of RDB type `type_code` belong to a module. Such a value begins with its module
+/// type ID.
 pub fn is_module_value(type_code: u8) -> bool {
     matches!(type_code, opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE)
 }

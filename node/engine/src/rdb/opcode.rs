@@ -9,8 +9,8 @@ pub const MAGIC: &[u8; 5] = b"REDIS";
 pub const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 /// The magic string of a file that is compressed in its entirety.
 pub const COMPRESSED_MAGIC: &[u8; 3] = b"VCS";
-/// The bytes after [`COMPRESSED_MAGIC`]: the format version, the codec (LZ4 frame), zero, and the content type
-/// (RDB).
+/// The bytes after [`COMPRESSED_MAGIC`]: the format version, the codec (LZ4 frame), zero, and the content
+/// type (RDB).
 pub const LZ4_ENVELOPE_HEADER: &[u8; 4] = &[1, 1, 0, 1];
 /// The combined length of the magic string and the version.
 pub const HEADER_BYTES: usize = 9;
@@ -70,8 +70,8 @@ pub const TYPE_SET_LISTPACK: u8 = 20;
 /// A stream with consumer active times. Since version 11.
 pub const TYPE_STREAM_3: u8 = 21;
 
-/// Valkey only: a hash with field expiry. Its size, then each field with its value and an 8-byte expiry,
-/// which is a Unix time in milliseconds or [`NO_EXPIRY`].
+/// Valkey only: a hash with field expiry. Stored as the hash's size, then each field with its value and an
+/// 8-byte expiry. The expiry is a Unix time in milliseconds or [`NO_EXPIRY`].
 pub const TYPE_HASH_FIELD_EXPIRY: u8 = 22;
 
 /// Redis only: a hash with field expiry, in the format of the Redis 7.4 prereleases.
@@ -79,8 +79,8 @@ pub const TYPE_REDIS_HASH_FIELD_EXPIRY_PRERELEASE: u8 = 22;
 /// Redis only: a listpack hash with field expiry, in the format of the Redis 7.4 prereleases.
 pub const TYPE_REDIS_HASH_LISTPACK_EXPIRY_PRERELEASE: u8 = 23;
 /// Redis only: a hash with field expiry. The earliest expiry (8 bytes) and the size, then each field's
-/// expiry, name and value. The expiry is encoded as a length: 0 for none, otherwise its offset from the
-/// earliest expiry plus one.
+/// expiry, name and value. The expiry is encoded as a length: 0 for none, otherwise one more than its offset
+/// from the earliest expiry.
 pub const TYPE_REDIS_HASH_FIELD_EXPIRY: u8 = 24;
 /// Redis only: a listpack hash with field expiry. The earliest expiry (8 bytes), then a listpack of name,
 /// value and expiry triples, where 0 means no expiry.
@@ -90,8 +90,9 @@ pub const TYPE_REDIS_HASH_LISTPACK_EXPIRY: u8 = 25;
 pub const TYPE_REDIS_STREAM_4: u8 = 26;
 /// Redis only: a stream whose groups can have pending entries without a consumer. Since version 14.
 pub const TYPE_REDIS_STREAM_5: u8 = 27;
-/// A hash with an inline template: the field names ([`TEMPLATE_FIELDS_PACKED`] or [`TEMPLATE_FIELDS_PLAIN`]), then a listpack
-/// of a number and the values. Used in `DUMP` payloads. This type and the next three exist since version 15.
+/// A hash with an inline template: the field names ([`TEMPLATE_FIELDS_PACKED`] or [`TEMPLATE_FIELDS_PLAIN`]),
+/// then a listpack of a number and the values. Used in `DUMP` payloads. This type and the next three exist
+/// since version 15.
 pub const TYPE_REDIS_HASH_TEMPLATE_LISTPACK: u8 = 29;
 /// A hash that references a template of the file: a listpack of the template ID and the values. In files
 /// only.

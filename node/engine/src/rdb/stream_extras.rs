@@ -1,8 +1,8 @@
 //! Stream state that the portable RDB format cannot hold: pending entries released with `XNACK`, and
 //! idempotent-producer state.
 //!
-//! It is stored in auxiliary fields after the value, which other servers ignore. They see a released entry as
-//! pending for a consumer with an empty name.
+//! This state is stored in auxiliary fields after the value. Other servers ignore those fields and see a
+//! released entry as pending for a consumer with an empty name.
 //!
 //! ```text
 //! r, group, whether it has a consumer with an empty name, released IDs

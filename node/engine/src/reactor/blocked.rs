@@ -122,7 +122,8 @@ fn retry_command(core: &mut Core, key: ClientKey) {
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
         if !core.server.defers_read_replies() {
-            // Changes are not tracked by slot, but a woken read still waits for the durability of the write that woke it.
+            // Changes are not tracked by slot, but a woken read still waits for the durability of the write
+            // that woke it.
             client.session.revealed_offset = core.server.stream.log.end();
         }
         let outcome = dispatch::run(core, &mut client.session, &mut client.reply, args, &prepared);

@@ -5,11 +5,12 @@ use super::{Reactor, is_drained};
 use crate::clients::{Client, ClientKey, Interest, SessionFlags, WaitReason};
 use crate::server::Core;
 
-/// Stop reading from a client once this much input is buffered, if its wait will end without action by any
-/// client.
+/// Stop reading from a client once this much input is buffered, provided that its wait will end without any
+/// client having to act.
 const BUFFERED_INPUT_BYTES_MAX: usize = 64 << 10;
-/// The budget for closing clients before others are served again, in subscriptions and watched keys removed.
-/// Closing ten thousand clients is slow, and so is closing one with a million subscriptions.
+/// The budget for closing clients before other clients are served again. It is measured in removed
+/// subscriptions and watched keys. Closing ten thousand clients is slow, and so is closing a single client
+/// with a million subscriptions.
 const CLOSE_BUDGET: usize = 512;
 /// The base cost of closing a client, in the same units.
 const CLIENT_CLOSE_COST: usize = 16;

@@ -85,7 +85,7 @@ impl Reactor {
         result
     }
 
-    /// Serves the clients that have decrypted input which did not fit into the last read.
+    /// Serves the clients whose decrypted input did not fit into the last read.
     #[inline]
     pub(super) fn serve_buffered_tls_input(&mut self, core: &mut Core) {
         if !self.unread.is_empty() {

@@ -21,8 +21,8 @@ use crate::tls::{PlaintextPolicy, Transport};
 
 /// Maximum number of connections accepted before other clients are served again.
 const ACCEPTS_PER_EVENT_MAX: usize = 128;
-/// The size to which a TCP send buffer grows automatically; a Unix socket's does not grow. A replica still
-/// receives the data in this buffer if this process is killed.
+/// The size to which a TCP send buffer grows automatically. A Unix socket's send buffer does not grow. A
+/// replica still receives the data in this buffer if this process is killed.
 const UNIX_SEND_BUFFER_BYTES: usize = 4 << 20;
 
 const MAX_CLIENTS_ERROR: &str = "ERR max number of clients reached";
@@ -141,8 +141,8 @@ impl Reactor {
                         }
                     }
                 }
-                // Out of file descriptors. Use the reserved one to accept and reject the connection, or epoll
-                // would keep reporting it.
+                // Out of file descriptors. Use the reserved descriptor to accept and reject the connection,
+                // or epoll would keep reporting the connection.
                 Err(Errno::MFILE | Errno::NFILE) if self.reserve.release() => {
                     if let Ok(socket) = net::accept_with(listener, flags) {
                         reject_connection(core, &socket, MAX_CLIENTS_ERROR, Some(protocol));

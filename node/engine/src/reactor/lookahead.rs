@@ -67,7 +67,8 @@ fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
     };
     let flags = entry.spec.flags;
     let is_writing_script = flags.contains(Flags::NO_MANDATORY_KEYS) && !flags.contains(Flags::READONLY);
-    // The payload of RESTORE is decoded and then freed. Charging it as well would halve the largest value that can be restored.
+    // The payload of RESTORE is decoded and then freed. Charging the payload as well would halve the largest
+    // value that can be restored.
     (flags.contains(Flags::DENYOOM) && entry.spec.name != "restore") || is_writing_script
 }
 

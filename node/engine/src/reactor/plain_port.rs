@@ -45,8 +45,9 @@ impl PlainPort {
 }
 
 impl Reactor {
-    /// Adds a socket that is already listening. No connection is accepted until [`Reactor::set_plain_accepting`] is
-    /// called. If `memcached` is set, its clients use the memcached protocol with that database.
+    /// Adds a socket that is already listening. No connection is accepted until
+    /// [`Reactor::set_plain_accepting`] is called. If `memcached` is set, the socket's clients use the
+    /// memcached protocol with that database.
     pub fn add_plain_socket(&mut self, socket: OwnedFd, memcached: Option<usize>) {
         self.plain_port.sockets.push(PlainSocket { socket, memcached_db: memcached });
     }
@@ -97,8 +98,8 @@ impl Reactor {
         self.run_post_batch(core)
     }
 
-    /// Closes the remaining, idle plain-port clients, each after the input it has sent so far is executed and
-    /// answered.
+    /// Closes the remaining, idle plain-port clients. The input that each client has sent so far is executed
+    /// and answered first.
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.

@@ -28,8 +28,8 @@ pub enum Source {
     Deadline,
     /// A descriptor that Python is waiting on.
     Python,
-    /// The waker. The disk thread uses it to report progress, and the reactor to continue pending work such
-    /// as a snapshot.
+    /// The waker. The disk thread uses it to report progress, and the reactor uses it to continue pending
+    /// work such as a snapshot.
     Waker,
     /// The AOF writer thread has something to report.
     Aof,
@@ -146,7 +146,7 @@ impl Poll {
     }
 
     /// Deregisters a descriptor that is about to be closed, ignoring errors. Closing is not enough, because
-    /// Python may hold a duplicate that keeps it registered.
+    /// Python may hold a duplicate that keeps the descriptor registered.
     pub fn remove_before_close(&self, fd: &impl AsFd) {
         // An error means that the descriptor was not registered.
         let _ = self.remove(fd);

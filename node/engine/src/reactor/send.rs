@@ -23,7 +23,7 @@ const BYTES_PER_FLUSH_MAX: usize = 256 << 10;
 const PUSH_BYTES_PER_FLUSH_MAX: usize = 4 << 20;
 
 impl Reactor {
-    /// Flushes the client's replies, and closes the connection if they were its last.
+    /// Flushes the client's replies, and closes the connection if those were the client's final replies.
     #[inline]
     pub(super) fn flush_and_finish(
         &mut self,
@@ -83,8 +83,8 @@ impl Reactor {
         let mut sent = 0u64;
         let sendable = client.sendable_bytes();
         let mut remaining = sendable.min(bytes_max);
-        // Check deferred replies too: the next batch could not detect that they were produced without a
-        // lease.
+        // Check deferred replies too: the next batch could not detect that those replies were produced
+        // without a lease.
         if !client.reply.queue.is_empty()
             && core.server.lease.expired_since_refresh()
             && Self::needs_lease(client)
@@ -162,7 +162,7 @@ impl Reactor {
     }
 
     /// Returns whether the client's replies may acknowledge writes that arrived after the host's lease
-    /// expired and therefore do not count.
+    /// expired. Such writes do not count.
     #[cold]
     fn needs_lease(client: &Client) -> bool {
         !client.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY)

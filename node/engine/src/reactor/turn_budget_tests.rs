@@ -1,4 +1,4 @@
-//! Tests that an event-loop iteration that waits for more traffic ends on time, although its poll has no
+//! Tests that an event-loop iteration ends on time while waiting for more traffic, although its poll has no
 //! timeout.
 
 use std::path::Path;
@@ -43,7 +43,7 @@ fn aof_is_written_before_the_event_loop_budget_is_spent() {
     let (waker, folder) = (host.waker(), scratch.path().join(&host.core.server.config.aof.dir_name));
     for count in 1..=5 {
         // If the write reaches the AOF writer in the first batch, the iteration correctly waits for its
-        // entire budget. Another thread therefore ends it, but only once the write is in the file.
+        // entire budget. Another thread therefore ends the iteration, but only once the write is in the file.
         let (start, is_over) = (Instant::now(), AtomicBool::new(false));
         std::thread::scope(|scope| {
             scope.spawn(|| {

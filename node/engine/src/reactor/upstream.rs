@@ -177,8 +177,8 @@ impl Reactor {
                                 .add(position..position + consumed as u64);
                         }
                         let prepared = dispatch::prepare(core, &client.session, args);
-                        // Keys expire only when the primary deletes them, so its commands must still see
-                        // expired keys.
+                        // Keys expire only when the primary deletes them, so the primary's commands must
+                        // still see expired keys.
                         core.keyspace.expiry_mode = ExpiryMode::Ignore;
                         dispatch::run(core, &mut client.session, &mut client.reply, args, &prepared);
                         core.keyspace.expiry_mode = ExpiryMode::Hide;

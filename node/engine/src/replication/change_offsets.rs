@@ -39,8 +39,8 @@ impl ChangeOffsets {
         self.unkeyed
     }
 
-    /// Records a change to `slot`, or to any key if `slot` is `None`. [`Self::assign_pending_offsets`] supplies its
-    /// offset later.
+    /// Records a change to `slot`, or to any key if `slot` is `None`. [`Self::assign_pending_offsets`]
+    /// supplies its offset later.
     pub fn record(&mut self, slot: Option<SlotIndex>) {
         self.latest = UNASSIGNED_OFFSET;
         let Some(slot) = slot else {

@@ -4,8 +4,8 @@
 /// The newest version of the shard's entry in which this data was the primary's. 0 if unknown or on a
 /// standalone node.
 ///
-/// After a partial resync with a new primary, a replica has that primary's version only once it reaches the
-/// offset at which the primary took over. Until then, other replicas may have more data of the previous
+/// After a partial resync with a new primary, a replica gets that primary's version only on reaching the
+/// offset at which that primary took over. Until then, other replicas may have more data of the previous
 /// version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataVersion {

@@ -7,7 +7,7 @@ pub type ReplicationId = String;
 
 /// The current and previous replication id of this node's data (Redis's `replid` and `replid2`).
 ///
-/// A promoted replica starts a new history. Its data up to that point belongs to the old one, so other
+/// A promoted replica starts a new history. Its data up to that point belongs to the old history, so other
 /// replicas of the same primary can continue with a partial resync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {

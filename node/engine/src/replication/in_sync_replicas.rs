@@ -1,5 +1,5 @@
 //! Decides which replicas' acknowledgements confirm writes. In a cluster, only the in-sync set of the cluster
-//! map does.
+//! map confirms writes.
 //!
 //! Other followers (an import, a foreign server, a replica with incomplete data) are not considered in a
 //! failover, so a write that only they have could be lost.

@@ -8,8 +8,8 @@ use super::extended_commands::ExtendedCommands;
 const BLOCK_BYTES: usize = 64 << 10;
 /// Buffers of at least this size are moved into the log instead of being copied.
 pub const ZERO_COPY_BYTES_MIN: usize = 1 << 20;
-/// If the needed tail of a block is this many times shorter than the rest, the tail is copied and the block
-/// is freed.
+/// If the needed tail of a block is this many times shorter than the rest of the block, the tail is copied
+/// and the block is freed.
 const TAIL_COPY_RATIO: u64 = 16;
 
 /// The tail of an unbounded byte stream, addressed by offset from the start of the stream.
@@ -82,8 +82,8 @@ impl Log {
         self.min_resume_offset = self.min_resume_offset.max(offset + 1);
     }
 
-    /// Returns the number of bytes from `offset` to the end, excluding the largest oversized command, which
-    /// has to be buffered in full. Commands that fit in a block are not excluded.
+    /// Returns the number of bytes from `offset` to the end, excluding the largest oversized command. That
+    /// command has to be buffered in full. Commands that fit in a block are not excluded.
     pub fn bytes_excluding_largest(&self, offset: u64) -> u64 {
         let bytes = self.end.saturating_sub(offset);
         if bytes <= BLOCK_BYTES as u64 {
@@ -156,7 +156,7 @@ impl Log {
     }
 
     /// Drops the blocks that end at or before `offset`, and trims an oversized block that ends shortly after
-    /// it.
+    /// `offset`.
     pub fn trim_before(&mut self, offset: u64) {
         self.extended_commands.trim_before(offset);
         while let Some(block) = self.blocks.front()

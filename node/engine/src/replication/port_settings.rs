@@ -1,9 +1,9 @@
-//! Settings that clients have changed through a plain port, which the primary replicates.
+//! Settings that clients have changed through a plain port. The primary replicates these settings.
 //!
 //! The primary sends the complete set after each change and whenever a replica connects, so a replica that
 //! was disconnected or restarted catches up. The set is sent as the argument of a `PING`, which every other
-//! reader of the stream and of the AOF ignores. It consists of `pycluster-settings`, the shard ID, and the
-//! names and values, separated by NUL bytes.
+//! reader of the stream and of the AOF ignores. The argument consists of `pycluster-settings`, the shard ID,
+//! and the names and values, separated by NUL bytes.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ struct Override {
 /// This node's copy of a plain port's setting overrides.
 #[derive(Debug, Default)]
 pub struct PortSettings {
-    /// This node's shard; empty on a standalone node. During an import the stream contains another shard's messages.
+    /// This node's shard; empty on a standalone node. During an import the stream contains another shard's
+    /// messages.
     pub shard: String,
     overrides: BTreeMap<&'static str, Override>,
     /// Whether there has ever been an override. Until then nothing is sent.

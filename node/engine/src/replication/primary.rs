@@ -12,7 +12,7 @@ pub fn update_unsent_bytes(link: &mut ReplicaLink, log: &Log) {
 }
 
 impl Replication {
-    /// Iterates over the replicas and their links, except one whose command is currently running.
+    /// Iterates over the replicas and their links, except a replica whose command is currently running.
     pub fn replicas<'c>(&self, clients: &'c Clients) -> impl Iterator<Item = (&'c Client, &'c ReplicaLink)> {
         let found = self.replicas.iter().filter_map(|key| clients.get(*key));
         found.filter_map(|client| Some((client, client.session.replica.as_deref()?)))
@@ -70,7 +70,8 @@ impl Replication {
     /// Disconnects all replicas, which then reconnect and request a partial resync.
     pub fn close_replicas(&self, clients: &mut Clients) {
         for key in &self.replicas {
-            // Until the connection is closed, its offsets must not confirm writes of the next history.
+            // Until the connection is closed, the replica's offsets must not confirm writes of the next
+            // history.
             if let Some(link) = clients.get_mut(*key).and_then(|client| client.session.replica.as_mut()) {
                 (link.acknowledged, link.fsynced) = (0, 0);
             }

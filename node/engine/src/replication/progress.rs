@@ -15,8 +15,8 @@ use crate::clients::{Clients, ReplicaLink, ReplicaState, Session};
 /// A replica is up to date while it has at least what its primary had this long ago. Must match
 /// `pycluster.cluster.copies`.
 pub const IN_SYNC_LAG_MAX_MS: u64 = 1_000;
-/// Replicas acknowledge every second. One that is silent for longer than this may be dead, even if its link
-/// is open.
+/// Replicas acknowledge every second. A replica that is silent for longer than this may be dead, even if its
+/// link is open.
 const ACK_TIMEOUT_US: u64 = 3_000_000;
 /// Minimum interval between samples of this node's offset.
 const SAMPLE_INTERVAL_US: u64 = 90_000;

@@ -18,15 +18,17 @@ pub struct Replication {
     pub version: DataVersion,
     /// The shard that `version` refers to. Empty if unknown or on a standalone node.
     pub data_shard: String,
-    /// On a primary that keeps no stream: the value of the change counter when it stopped keeping one.
+    /// On a primary that keeps no stream: the value of the change counter when the primary stopped keeping
+    /// the stream.
     pub streamless_since_changes: Option<u64>,
-    /// The data was loaded from files, and no primary has accepted it as a prefix of its history since.
+    /// The data was loaded from files, and no primary has since accepted the data as a prefix of that
+    /// primary's history.
     pub is_from_files: bool,
     /// This node's primary, or `None` if this node is a primary itself.
     pub upstream: Option<Upstream>,
     /// The reason why replication from the primary keeps failing.
     pub link_error: Option<LinkError>,
-    /// The replicated command that has just failed, for the code that reads the primary's stream to pick up.
+    /// The replicated command that has just failed. The code that reads the primary's stream picks it up.
     pub unapplied_command: Option<UnappliedCommand>,
     /// The database selected in the primary's stream.
     pub upstream_db: usize,

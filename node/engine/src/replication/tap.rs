@@ -1,4 +1,4 @@
-//! A tap on the replication stream that copies changes to migrating slots for the target node.
+//! A tap on the replication stream. It copies the changes made in migrating slots, for the target node.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl AsRef<[u8]> for Chunk {
 /// Captures the commands that change keys in `slots`.
 ///
 /// The export writes its own commands to the same buffer, so the commands that create a key precede the first
-/// change to it.
+/// change to that key.
 #[derive(Debug)]
 pub struct Tap {
     commands: &'static Registry,

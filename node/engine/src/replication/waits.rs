@@ -62,7 +62,7 @@ impl ReplicaWaits {
 }
 
 /// The progress of a wait: whether the local AOF is durable up to its offset, and how many replicas have
-/// reached it.
+/// reached that offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitProgress {
     pub is_local_durable: bool,

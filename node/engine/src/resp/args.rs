@@ -49,7 +49,7 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// Returns the allocation of argument `index`, if it has its own.
+    /// Returns the allocation of argument `index`, if the argument has its own allocation.
     #[inline]
     pub fn large_arg(&self, index: usize) -> Option<&'a Arc<Vec<u8>>> {
         self.args.get(index)?.owned.as_ref()

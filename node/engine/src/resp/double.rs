@@ -29,8 +29,8 @@ pub fn parse_score(text: &[u8]) -> Option<f64> {
     (!is_out_of_range).then_some(value)
 }
 
-/// Converts a double to an integer if it is integral and its magnitude is at most `INTEGER_MAX`. Negative zero
-/// becomes 0.
+/// Converts a double to an integer if it is integral and its magnitude is at most `INTEGER_MAX`. Negative
+/// zero becomes 0.
 #[inline]
 pub fn as_integer(value: f64) -> Option<i64> {
     (value.abs() <= INTEGER_MAX && value as i64 as f64 == value).then_some(value as i64)
@@ -157,8 +157,8 @@ impl Decimal {
         let (fraction, biased) = (bits & (HIDDEN_BIT - 1), (bits >> 52) as i32);
         let (significand, exponent) =
             if biased == 0 { (fraction, -1074) } else { (fraction | HIDDEN_BIT, biased - 1075) };
-        // The boundaries are halfway to the adjacent doubles. The lower one is closer if the exponent changes
-        // there.
+        // The boundaries are halfway to the adjacent doubles. The lower boundary is closer if the exponent
+        // changes there.
         let upper = ExtendedFloat { significand: 2 * significand + 1, exponent: exponent - 1 }.normalized();
         let below = if significand == HIDDEN_BIT { 2 } else { 1 };
         let lower = ExtendedFloat { significand: (significand << below) - 1, exponent: exponent - below };

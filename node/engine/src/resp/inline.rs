@@ -19,7 +19,7 @@ pub fn split_args(line: &[u8]) -> Option<Vec<Vec<u8>>> {
 fn next_arg(text: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut arg = Vec::new();
     let mut at = 0;
-    // Vertical tab and form feed are skipped between arguments but do not end one.
+    // Vertical tab and form feed are skipped between arguments but do not end an argument.
     while at < text.len() && !matches!(text[at], b' ' | b'\t' | b'\n' | b'\r') {
         match text[at] {
             quote @ (b'"' | b'\'') => at += 1 + unquote(&text[at + 1..], quote, &mut arg)?,

@@ -335,14 +335,14 @@ impl Parser {
         if large.len() < length {
             return false;
         }
-        // Skip only the bytes taken from the buffer. Those received directly into the allocation were never
-        // in it.
+        // Skip only the bytes taken from the buffer. Bytes received directly into the allocation were never
+        // in the buffer.
         self.cursor += taken;
         true
     }
 
     fn parse_inline(&mut self, bytes: &[u8]) -> Result<Progress, ProtocolError> {
-        // As in Redis, the search stops at a NUL, so a line that contains one is never complete.
+        // As in Redis, the search stops at a NUL, so a line that contains a NUL is never complete.
         let Some(end) = memchr::memchr2(b'\n', 0, bytes).filter(|end| bytes[*end] == b'\n') else {
             if bytes.len() > LINE_BYTES_MAX {
                 return Err(INLINE_TOO_LONG_ERROR);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::number::push_i64;
 use super::reply::{Protocol, Reply};
 
-/// An encoded push message without its type byte, which is the only part that depends on the protocol
+/// An encoded push message without its type byte. That byte is the only part that depends on the protocol
 /// version.
 #[derive(Clone, Debug)]
 pub struct Push(Arc<Vec<u8>>);
@@ -49,7 +49,7 @@ impl Push {
             reply.push(2);
             reply.bulk(b"invalidate");
         } else {
-            // RESP2 clients can receive it only as a pub/sub message.
+            // RESP2 clients can receive an invalidation only as a pub/sub message.
             reply.push(3);
             reply.bulk(b"message");
             reply.bulk(b"__redis__:invalidate");

@@ -93,7 +93,7 @@ impl Functions {
         }
     }
 
-    /// Unloads the libraries that are not in `all` or are replaced by one in `new`.
+    /// Unloads the libraries that are not in `all` or are replaced by a library in `new`.
     pub fn unload_replaced(&mut self, all: &Libraries, new: &[Library]) {
         let is_obsolete =
             |name: &Vec<u8>| !all.contains(name) || new.iter().any(|library| library.name == *name);

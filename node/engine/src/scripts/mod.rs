@@ -17,8 +17,8 @@ use crate::command_table::{CommandError, CommandSpec, Flags};
 use crate::lua::{CompiledRef, Interpreter, sha1_hex};
 use crate::resp::Args;
 
-/// Maximum number of cached EVAL scripts, because a client may send a new one with every call. Scripts from
-/// SCRIPT LOAD are never evicted.
+/// Maximum number of cached EVAL scripts, because a client may send a new script with every call. Scripts
+/// from SCRIPT LOAD are never evicted.
 const EVAL_SCRIPTS_MAX: usize = 500;
 
 /// The id of a script: its SHA-1 in lower-case hexadecimal.

@@ -36,7 +36,7 @@ pub enum ControlRequestState {
 #[derive(Debug)]
 pub struct RunningScript {
     pub machine: Box<Interpreter>,
-    /// The session of the script's commands: a copy of the client's, with its own selected database.
+    /// The session of the script's commands: a copy of the client's session, with its own selected database.
     pub session: Box<Session>,
     pub rules: ScriptRules,
     /// The client that is waiting for the script's reply.
@@ -92,7 +92,7 @@ impl Scripts {
         self.running.as_ref().is_some_and(|running| running.control_request != ControlRequestState::None)
     }
 
-    /// Passes the reply to its control request to the script.
+    /// Gives the script the reply to its control request.
     pub fn deliver_control_reply(&mut self, value: &ReplyValue) {
         if let Some(running) = &mut self.running
             && let ControlRequestState::Pending(_) = running.control_request

@@ -81,8 +81,8 @@ impl<T: Hashed> SegmentedTable<T> {
         self.segments.get_mut(index)?.find_mut(hash, matches)
     }
 
-    /// Returns the entry that has this hash and satisfies `matches`, inserting the result of `make` if there is
-    /// none. The flag is true if it was inserted.
+    /// Returns the entry that has this hash and satisfies `matches`, inserting the result of `make` if there
+    /// is none. The flag is true if it was inserted.
     pub fn find_or_insert(
         &mut self,
         hash: u64,
@@ -118,7 +118,7 @@ impl<T: Hashed> SegmentedTable<T> {
         let from = random as usize % count.max(1);
         let segment = (from..count).chain(0..from).find(|index| !self.segments[*index].is_empty())?;
         // Pick a random index. Always taking the first entry would repeatedly remove the newest one, since
-        // the survivors accumulate after it.
+        // the survivors accumulate after the first entry.
         let mut to_skip = (random >> 32) as usize % self.segments[segment].len();
         let matches = |_: &mut T| {
             let found = to_skip == 0;
@@ -144,7 +144,8 @@ impl<T: Hashed> SegmentedTable<T> {
         let count = self.segments.len();
         let mut segment = HashTable::new();
         if count > 0 {
-            // The new segment splits off from the segment that has the same index without its highest bit.
+            // The new segment splits off from the segment whose index is the new index with its highest bit
+            // cleared.
             let source = &mut self.segments[count - (1 << count.ilog2())];
             segment.reserve(source.len() / 2, T::hash);
             for entry in source.extract_if(|entry| segment_index(entry.hash(), count + 1) == count) {

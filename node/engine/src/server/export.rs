@@ -45,7 +45,7 @@ impl Server {
         let mut tap = Tap::new(self.commands);
         tap.write(&[b"CLUSTER", b"IMPORTLINK", b"SLOTS", &export.slots().to_bitmap()]);
         for library in self.libraries.iter() {
-            // If the target already has a library of this name, it keeps its own.
+            // If the target already has a library of this name, it keeps its own library.
             tap.write(&[b"FUNCTION", b"LOAD", &library.code]);
         }
         self.stream.open_tap(tap);

@@ -132,9 +132,9 @@ impl Core {
         unfinished
     }
 
-    /// Returns when [`run_expire_slice`](Self::expire_slice) must run next, in microseconds on the monotonic
-    /// clock. Regular ticks are too far apart for timely expiry. While expiry is behind, busy ticks drive it,
-    /// and no extra timer is needed.
+    /// Returns when [`run_expire_slice`](Self::run_expire_slice) must run next, in microseconds on the
+    /// monotonic clock. Regular ticks are too far apart for timely expiry. While expiry is behind, busy ticks
+    /// drive it, and no extra timer is needed.
     #[inline]
     pub(crate) fn next_expiry_us(&self) -> Option<u64> {
         let expiry_ms = self.keyspace.earliest_expiry_ms()?;
@@ -262,7 +262,8 @@ mod tests {
         tick_until_idle(&mut node);
         assert_eq!(node.core.keyspace.total_len(), 3);
         node.advance_ms(10);
-        // A scan that ran out of time resumes at its cursor, and only the next one starts from the beginning.
+        // A scan that ran out of time resumes at its cursor, and only the next scan starts from the
+        // beginning.
         for _ in 0..2 {
             tick_until_idle(&mut node);
         }

@@ -1,7 +1,7 @@
 //! The node: [`Server`] holds all state except the keyspace, and [`Core`] holds both.
 //!
-//! Each subsystem has its own module, which does not depend on this one. This module contains the logic that
-//! spans several subsystems.
+//! Each subsystem has its own module, which does not depend on this module. This module contains the logic
+//! that spans several subsystems.
 
 pub mod aof;
 mod changed_keys;
@@ -147,7 +147,7 @@ pub struct Server {
     pub monitors: Vec<ClientKey>,
     /// The active client and write pauses.
     pub pauses: Pauses,
-    /// The deadline until which a node that is shutting down waits for its replicas, on the monotonic clock.
+    /// During shutdown, the node waits for its replicas until this deadline, on the monotonic clock.
     pub shutdown_deadline_us: Option<u64>,
     /// The client that has requested an AOF reload, which the reactor performs.
     pub aof_reload: Option<ClientKey>,
@@ -243,7 +243,8 @@ impl Server {
     /// It is 0 for a standalone node, and derived from the port for cluster members, whose ports are
     /// consecutive.
     pub fn stagger_phase(&self) -> f64 {
-        /// The fractional parts of consecutive multiples of this are evenly spread, however many there are.
+        /// The fractional parts of consecutive multiples of this constant are evenly spread, however many
+        /// there are.
         const GOLDEN_RATIO: f64 = 0.618_033_988_749_895;
         let port = self.ports.first().filter(|_| self.is_member);
         port.map_or(0.0, |port| (f64::from(*port) * GOLDEN_RATIO).fract())

@@ -92,7 +92,8 @@ pub fn remove_stale_files(directory: &Path) -> io::Result<()> {
         let name = entry?.file_name();
         let pid = name.to_str().and_then(|name| name.strip_prefix("temp-")?.strip_suffix(".rdb"));
         let Some(pid) = pid.and_then(|pid| pid.parse::<u32>().ok()) else { continue };
-        // A file with our own PID belongs to an earlier process, because this one has not written any yet.
+        // A file with our own PID belongs to an earlier process, because this process has not written a
+        // temporary file yet.
         if pid == std::process::id() || !Path::new("/proc").join(pid.to_string()).exists() {
             std::fs::remove_file(directory.join(&name))?;
         }

@@ -1,7 +1,8 @@
 //! Delivers snapshots of the keyspace to a file or to replicas.
 //!
-//! The keyspace serializes the snapshot (`keyspace/snapshot.rs`). `server/snapshots/` runs that work in time slices
-//! granted by a [`Pacer`] and passes the output to a [`Sink`]. At most one snapshot is in progress at a time.
+//! The keyspace serializes the snapshot (`keyspace/snapshot.rs`). `server/snapshots/` runs that work in time
+//! slices granted by a [`Pacer`] and passes the output to a [`Sink`]. At most one snapshot is in progress at
+//! a time.
 
 mod file;
 mod pacer;

@@ -2,7 +2,8 @@
 
 /// The longest slice while the node is idle. A request that arrives during a slice waits for it to end.
 const IDLE_SLICE_US: u64 = 400;
-/// The shorter slice that applies within `RECENT_TRAFFIC_WINDOW_US` of the last request, when more requests are likely.
+/// The shorter slice that applies within `RECENT_TRAFFIC_WINDOW_US` of the last request, when more requests
+/// are likely.
 const RECENT_TRAFFIC_SLICE_US: u64 = 200;
 const RECENT_TRAFFIC_WINDOW_US: u64 = 1_000;
 /// The longest slice under client traffic, and the shortest slice that is worth running.
@@ -31,7 +32,7 @@ impl Pacer {
     }
 
     /// Returns how many microseconds the snapshot may run now. If `traffic` is true, clients were just served
-    /// and the snapshot is limited to `share` percent of the time. Otherwise it needs no credit.
+    /// and the snapshot is limited to `share` percent of the time. Otherwise the snapshot needs no credit.
     pub fn slice_us(&mut self, now_us: u64, share: i64, traffic: bool) -> u64 {
         let elapsed_us = now_us.saturating_sub(self.updated_us);
         self.updated_us = now_us;

@@ -112,7 +112,7 @@ impl ReplicaSink {
         }
     }
 
-    /// Queues the end of the snapshot. The replication stream follows once a replica has loaded it.
+    /// Queues the end of the snapshot. The replication stream follows once a replica has loaded the snapshot.
     ///
     /// # Errors
     /// Fails if all replicas have disconnected or the snapshot is too large to buffer.

@@ -189,7 +189,8 @@ fn pkcs12_derive(pass: &[u8], salt: &[u8], rounds: u32, purpose: u8, length: usi
         let first = Sha1::new().chain_update([purpose; BLOCK_BYTES]).chain_update(&input).finalize();
         let hash = (1..rounds).fold(first, |hash, _| Sha1::digest(hash));
         derived.extend_from_slice(&hash);
-        // Treat each block as a big-endian integer, and add one plus the hash repeated to the block's length.
+        // Treat each block as a big-endian integer, and add two values: one, and the hash repeated to fill
+        // the block's length.
         for block in input.chunks_exact_mut(BLOCK_BYTES) {
             let mut carry = 1;
             for (index, byte) in block.iter_mut().enumerate().rev() {

@@ -145,8 +145,8 @@ impl TlsSettings {
         self.port != 0 || (self.is_member && !self.cert_file.is_empty())
     }
 
-    /// Returns whether links to other hosts use TLS. By default they do in a cluster that has a certificate
-    /// and a CA.
+    /// Returns whether links to other hosts use TLS. By default, they use TLS in a cluster that has a
+    /// certificate and a CA.
     pub fn links_use_tls(&self) -> bool {
         self.cluster.unwrap_or(self.is_member && !self.cert_file.is_empty() && self.has_ca())
     }
@@ -156,8 +156,8 @@ impl TlsSettings {
         !self.ca_cert_file.is_empty() || !self.ca_cert_dir.is_empty()
     }
 
-    /// Returns whether plaintext from other machines is rejected. By default it is in a cluster that has a
-    /// certificate.
+    /// Returns whether plaintext from other machines is rejected. By default, it is rejected in a cluster
+    /// that has a certificate.
     pub fn requires_tls(&self) -> bool {
         self.accepts_tls() && self.required.unwrap_or(self.is_member)
     }

@@ -40,7 +40,8 @@ impl TlsSetup {
     /// Loads the configured files, if TLS is enabled.
     ///
     /// # Errors
-    /// Returns a message for an invalid setting or file, using Redis's wording where it has one.
+    /// Returns a message for an invalid setting or file, using Redis's wording where Redis has an equivalent
+    /// message.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
         let (accepts, connects) = (settings.accepts_tls(), settings.links_use_tls() || settings.replication);
         let mut warnings = Vec::new();
@@ -175,7 +176,8 @@ fn build_server_config(
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.ignore_client_order = settings.prefer_server_ciphers;
-    // Resume sessions only through tickets, which the client stores, so that they cost this node no memory.
+    // Resume sessions only through tickets, which the client stores, so that sessions cost this node no
+    // memory.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     if settings.session_caching {
         config.ticketer = ring::Ticketer::new()?;

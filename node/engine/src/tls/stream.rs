@@ -24,7 +24,7 @@ const IDLE_MEMORY_BYTES: usize = 8 << 10;
 pub struct TlsStream {
     connection: Connection,
     /// Decrypted data that did not fit into the caller's buffer, starting at `unread_from`. Records are
-    /// decrypted completely, and rustls buffers only one.
+    /// decrypted completely, and rustls buffers only one record.
     unread: Vec<u8>,
     unread_from: usize,
     /// No more input will arrive, but earlier data may still be unread.
@@ -106,8 +106,8 @@ impl TlsStream {
         size_of::<Self>() + IDLE_MEMORY_BYTES + self.unread.capacity()
     }
 
-    /// Reads from the socket once and passes up to `bytes_max` decrypted bytes to `sink`. Returns their number, or
-    /// 0 at EOF.
+    /// Reads from the socket once and passes up to `bytes_max` decrypted bytes to `sink`. Returns their
+    /// number, or 0 at EOF.
     ///
     /// # Errors
     /// The errors of `recv`, including [`Errno::AGAIN`] if no decrypted data is available.
@@ -126,7 +126,7 @@ impl TlsStream {
             return self.eof_result();
         }
         let mut ciphertext = [const { MaybeUninit::uninit() }; READ_BYTES_MAX];
-        // Read no more than fits, so that only a previously started record can leave excess data.
+        // Read only as much as fits, so that only a previously started record can leave excess data.
         let wanted = bytes_max.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
         let ((received, _), _) = net::recv(socket, &mut ciphertext[..wanted], RecvFlags::DONTWAIT)?;
         if received.is_empty() {

@@ -2,7 +2,8 @@
 //!
 //! rustls verifies standard WebPKI chains. Redis users often have simpler certificates that OpenSSL accepts
 //! but rustls rejects: X.509 v1 certificates as created by `openssl x509 -req`, or one self-signed
-//! certificate shared by all hosts. Such a certificate must be one of the CAs, or be signed directly by one.
+//! certificate shared by all hosts. Such a certificate must be one of the CAs, or be signed directly by one
+//! of the CAs.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ type Writer = Option<TrackingId>;
 #[derive(Debug, Default)]
 pub struct PrefixState {
     pub clients: BTreeSet<TrackingId>,
-    /// The changed keys and their writers. The writer is also `None` if there were several.
+    /// The changed keys and their writers. The writer is also `None` if a key had several writers.
     pub changed: BTreeMap<Box<[u8]>, Writer>,
 }
 

@@ -57,8 +57,8 @@ impl Hashed for TrackedKey {
     }
 }
 
-/// The running client, if it uses tracking or is a redirect target. It is needed because that client is out
-/// of the client table.
+/// The running client, if it uses tracking or is a redirect target. This field is needed because the running
+/// client is temporarily absent from the client table.
 #[derive(Clone, Copy, Debug)]
 pub struct RunningClient {
     client: ClientKey,

@@ -1,4 +1,4 @@
-//! The set of clients that have read a key, efficient for both a few and thousands of them.
+//! The set of clients that have read a key. It is efficient both for a few clients and for thousands.
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;

@@ -32,8 +32,8 @@ impl CachingClient {
     }
 
     /// Applies the invalidations in `received` and caches the reply as the value of the key `read`.
-    /// Invalidations can precede or follow the reply, and a following one may be for that same key. Returns
-    /// the output that is not an invalidation.
+    /// Invalidations can precede or follow the reply, and an invalidation after the reply may be for that
+    /// same key. Returns the output that is not an invalidation.
     fn apply(&mut self, received: &str, read: Option<&str>) -> String {
         let mut lines = received.split_terminator("\r\n");
         let mut others = String::new();
@@ -82,7 +82,8 @@ fn cache_is_never_stale_after_processing_invalidations() {
             24..=28 => {
                 host.run(&mut writer, &format!("SET {key} {step}"));
             }
-            // Only clients without NOLOOP write here: the others would not be notified of their own writes.
+            // Only clients without NOLOOP write here: clients with NOLOOP would not be notified of their own
+            // writes.
             29 if index < 3 => {
                 clients[index].process_invalidations();
                 let received = host.run(&mut clients[index].wire, &format!("SET {key} {step}"));

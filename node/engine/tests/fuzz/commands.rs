@@ -223,7 +223,7 @@ fn split_alternatives(usage: &str) -> Vec<&str> {
         .collect()
 }
 
-/// Returns the index of the bracket that closes the one at the start of `text`.
+/// Returns the index of the bracket that closes the opening bracket at the start of `text`.
 fn find_closing_bracket(text: &str) -> Option<usize> {
     let mut depth = 0;
     text.find(|letter: char| {

@@ -35,7 +35,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("ack-timeout", "10"),
 ];
 
-/// Commands that prevent counting replies, because they can produce several or none.
+/// Commands that can produce several replies or no reply, so replies cannot be counted.
 const IRREGULAR_REPLY_COMMANDS: &[&str] = &[
     "client",
     "monitor",
@@ -199,8 +199,8 @@ impl Node {
         let commands: Vec<Vec<u8>> = commands.collect();
         let received = self.exchange(&commands.concat());
         if !received.saw_sentinel {
-            // The client was blocked or closed, so use a new one. Its pending commands may still run, so wait
-            // for them first.
+            // The client was blocked or closed, so use a new client. The old client's pending commands may
+            // still run, so wait for them first.
             self.disconnect();
             assert!(self.exchange(&commands.concat()).saw_sentinel, "a new client is not served");
         }
@@ -211,7 +211,7 @@ impl Node {
     }
 
     /// Runs one event-loop iteration and answers control requests with an error. Returns true if there were
-    /// any.
+    /// control requests.
     fn turn(&mut self) -> bool {
         let requests = self.engine.turn(TURN_BUDGET_US).expect("the event loop should not fail");
         for request in &requests {
@@ -317,7 +317,7 @@ fn encode(command: &Command) -> Vec<u8> {
     bytes
 }
 
-/// Counts the replies, excluding push messages. The last one may be truncated if the connection was closed.
+/// Counts the replies, excluding push messages. The last reply may be truncated if the connection was closed.
 fn count_replies(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     let mut count = 0;

@@ -219,8 +219,8 @@ impl HashObject {
         self.scan_earliest_ms = self.scan_earliest_ms.min(expiry_ms);
     }
 
-    /// Examines about `budget` fields with an expiry, resuming from the previous step, and removes the
-    /// expired ones. Does nothing if no field can have expired yet.
+    /// Examines about `budget` fields that have an expiry, resuming from the previous step. Removes the
+    /// fields that have expired. Does nothing if no field can have expired yet.
     pub fn expire_step(&mut self, slabs: &mut SlabAllocator, now_ms: i64, budget: usize) -> FieldExpiryStep {
         let mut step = FieldExpiryStep::default();
         if !self.may_have_expired_fields(now_ms) {

@@ -14,8 +14,8 @@ pub struct Iter<'a> {
     nodes: Option<(&'a NodeDirectory, Position)>,
 }
 
-/// Iterates over an encoded sequence from byte offset `offset`. Towards the right it starts with the element
-/// that begins at `offset`, towards the left with the element that ends there.
+/// Iterates over an encoded sequence from byte offset `offset`. Iteration to the right starts with the
+/// element that begins at `offset`. Iteration to the left starts with the element that ends there.
 pub fn iter_encoded(bytes: &[u8], offset: usize, towards: End) -> Iter<'_> {
     let rest = if towards == End::Right { &bytes[offset..] } else { &bytes[..offset] };
     Iter { rest, towards, nodes: None }

@@ -78,8 +78,8 @@ impl List {
         Self { nodes: NodeDirectory::default(), fill, quicklist: true }
     }
 
-    /// Appends a node of `count` encoded elements to a quicklist. For a plain node, `plain_length` is the length of
-    /// its only element.
+    /// Appends a node of `count` encoded elements to a quicklist. For a plain node, `plain_length` is the
+    /// length of its only element.
     pub fn append_node(
         &mut self,
         slabs: &mut SlabAllocator,

@@ -20,8 +20,8 @@ pub struct Node {
     start: u32,
     end: u32,
     count: u32,
-    /// The size that the elements would have in a Redis listpack. If `PLAIN_FLAG` is set, the length of the only
-    /// element instead.
+    /// The size that the elements would have in a Redis listpack. If `PLAIN_FLAG` is set, this field holds
+    /// the length of the only element instead.
     listpack: u32,
 }
 

@@ -78,7 +78,7 @@ impl<'a> PackedList<'a> {
     }
 
     /// Returns the encoded elements without the `limit` matches of `value` that are nearest to the end
-    /// `from`, and the number of matches removed.
+    /// `from`. Also returns the number of matches removed.
     pub fn without_matches(self, value: &EncodedElement<'_>, from: End, limit: usize) -> (Vec<u8>, usize) {
         let equal = self.raw_elements().filter(|raw| value.matches(raw)).count();
         let to_remove = equal.min(limit);

@@ -50,8 +50,8 @@ impl SetEncoding {
         }
     }
 
-    /// Returns the encoding after adding `member` to a set of `count` members. `max_digits` returns the decimal
-    /// length of the longest integer in the set.
+    /// Returns the encoding after adding `member` to a set of `count` members. `max_digits` returns the
+    /// decimal length of the longest integer in the set.
     pub fn after_adding(
         self,
         member: &[u8],

@@ -1,4 +1,4 @@
-//! Intsets: sorted arrays of integers, all stored at the width of the widest one.
+//! Intsets: sorted arrays of integers, all stored at the width of the widest integer.
 //!
 //! The first byte is the width in bytes (2, 4 or 8). The little-endian integers follow.
 

@@ -26,7 +26,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns the member as an integer, if it is a canonical one.
+    /// Returns the member as an integer, if it is a canonical integer.
     pub fn as_integer(self) -> Option<i64> {
         match self {
             Self::Text(text) => parse_i64(text),
@@ -83,7 +83,7 @@ impl<'a> SetView<'a> {
         }
     }
 
-    /// Like `contains`, for a member taken from another set. Avoids formatting when both are intsets.
+    /// Like `contains`, for a member taken from another set. Avoids formatting when both sets are intsets.
     #[inline]
     pub fn contains_member(&self, member: Member<'_>) -> bool {
         match (self, member) {
@@ -92,8 +92,8 @@ impl<'a> SetView<'a> {
         }
     }
 
-    /// Iterates over all members. An intset yields them in ascending order, any other packed set in insertion
-    /// order.
+    /// Iterates over all members. An intset yields them in ascending order. Any other packed set yields them
+    /// in insertion order.
     #[inline]
     pub fn members(&self) -> Members<'a> {
         match *self {

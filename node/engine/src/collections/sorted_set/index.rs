@@ -9,9 +9,9 @@ use super::leaf::{Entry, LEAF_ENTRIES_MAX, Leaf};
 use super::record::{ScoredMember, read_at, write_score};
 use crate::memory::SlabAllocator;
 
-/// Records ordered by score, then by member. The index does not own them: the owner must keep them alive, and
-/// remove them from the index before freeing or modifying them. Dropping the index before
-/// [`Index::free_step`] has emptied it leaks its nodes.
+/// Records ordered by score, then by member. The index does not own the records: their owner must keep them
+/// alive, and remove them from the index before freeing or modifying them. Dropping the index leaks its nodes
+/// unless [`Index::free_step`] has emptied the index first.
 pub struct Index {
     pub(super) root: Option<NodePointer>,
     /// Height of the root. A leaf has height 0.
@@ -71,7 +71,7 @@ impl Index {
         self.locate(boundary).map_or(0, |location| location.rank)
     }
 
-    /// Locates `boundary` in the last leaf that starts before it, or in the first leaf.
+    /// Locates `boundary` in the last leaf that starts before `boundary`, or else in the first leaf.
     fn locate(&self, boundary: &Boundary<'_>) -> Option<Location> {
         let mut node = self.root?;
         let mut rank = 0;
@@ -87,8 +87,8 @@ impl Index {
         Some(Location { leaf: node, index, rank: rank + index })
     }
 
-    /// Returns the entries of the leaf that holds the record at `rank`, and that record's index among them.
-    /// Returns `None` if `rank` is out of range.
+    /// Returns the entries of the leaf that holds the record at `rank`, and that record's index among those
+    /// entries. Returns `None` if `rank` is out of range.
     pub fn leaf_at(&self, mut rank: usize) -> Option<(&[Entry], usize)> {
         let mut node = self.root.filter(|_| rank < self.len())?;
         for _ in 0..self.height {
@@ -287,8 +287,8 @@ unsafe fn insert_child(
         right.insert(index - at, child);
     }
     let right = NodePointer::new_inner(slabs, right);
-    // SAFETY: `right` is a newly allocated inner node with at least one child. `summarize` treats all non-zero
-    // heights alike.
+    // SAFETY: `right` is a newly allocated inner node with at least one child. `summarize` treats all
+    // non-zero heights alike.
     Some(unsafe { right.summarize(1) })
 }
 
@@ -298,8 +298,8 @@ fn insert_into_leaf(
     new: &PendingInsert<'_>,
     edge: EdgePosition,
 ) -> Option<Child> {
-    // SAFETY: `insert_into_subtree` only calls this at height 0, so `node` is a live leaf. The index is borrowed
-    // mutably, so no other reference exists.
+    // SAFETY: `insert_into_subtree` only calls this at height 0, so `node` is a live leaf. The index is
+    // borrowed mutably, so no other reference exists.
     let leaf = unsafe { node.leaf_mut() };
     let index = leaf.count_before(&new.boundary);
     if leaf.len() < LEAF_ENTRIES_MAX {

@@ -215,8 +215,8 @@ impl Inner {
         }
     }
 
-    /// Returns the index of the child that contains `boundary`: the last child that starts before it, or else
-    /// the first child.
+    /// Returns the index of the child that contains `boundary`: the last child that starts before `boundary`,
+    /// or else the first child.
     #[inline]
     pub fn find(&self, boundary: &Boundary<'_>) -> usize {
         let order = boundary.score_key();

@@ -2,8 +2,8 @@
 //!
 //! A tag is the score's sort key, scaled to 16 bits over a per-leaf range. Scores outside the range saturate
 //! to the lowest or highest tag. Tags are therefore monotonic, and a search only reads the records whose tag
-//! equals the target's. Each record read costs a cache miss, and a binary search without tags would take six
-//! per leaf.
+//! equals the target's tag. Reading a record costs a cache miss, and a binary search without tags would take
+//! six misses per leaf.
 
 use std::ptr::NonNull;
 
@@ -167,8 +167,8 @@ impl Leaf {
         ScoreKey::from_score(unsafe { self.entries()[index].read() }.score)
     }
 
-    /// Recomputes the tag scale so that the current scores take about its middle half, leaving space for
-    /// lower and higher scores.
+    /// Recomputes the tag scale so that the current scores occupy about the middle half of the tag range,
+    /// leaving space for lower and higher scores.
     #[cold]
     fn rescale(&mut self) {
         let len = self.len();

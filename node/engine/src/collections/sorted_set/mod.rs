@@ -59,8 +59,8 @@ impl SortedSet {
         self.table.find(member).map(|record| record.score)
     }
 
-    /// Calls `decide` with the member's current score, if any, and stores the score that it returns. If it
-    /// returns `None`, nothing changes.
+    /// Calls `decide` with the member's current score, if any, and stores the score that `decide` returns. If
+    /// `decide` returns `None`, nothing changes.
     #[inline]
     pub fn update(
         &mut self,
@@ -89,8 +89,8 @@ impl SortedSet {
     /// Inserts a member, which must not be present yet.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, new: ScoredMember<'_>) {
         let cell = self.table.insert(slabs, new);
-        // SAFETY: the record was just allocated, so it is live and not indexed yet. It is only modified
-        // through the index, and the index never reads it after it is freed.
+        // SAFETY: the record was just allocated, so it is live and not indexed yet. The record is only
+        // modified through the index, and the index never reads a freed record.
         unsafe { self.index.insert(slabs, cell.pointer()) };
     }
 
@@ -118,7 +118,7 @@ impl SortedSet {
             let next = if direction == Direction::Ascending { rank } else { rank + count - 1 - step };
             let Some(record) = self.index.nth(next) else { return };
             visit(record);
-            // Copy the member, because `table.remove` frees the record that it points into.
+            // Copy the member, because `table.remove` frees the record that holds the member.
             member.clear();
             member.extend_from_slice(record.member);
             self.index.remove(slabs, next);

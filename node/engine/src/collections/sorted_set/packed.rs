@@ -138,7 +138,7 @@ pub fn count(bytes: &[u8]) -> usize {
     members(bytes).count()
 }
 
-/// Returns the number of members before `boundary`, and its byte offset in `bytes`.
+/// Returns the number of members before `boundary`, and the boundary's byte offset in `bytes`.
 pub fn locate(bytes: &[u8], boundary: &Boundary<'_>) -> (usize, usize) {
     let mut rank = 0;
     let mut at = 0;

@@ -4,9 +4,9 @@
 //! field names of the block's first entry: their count, the names, and a terminating 0.
 //!
 //! Each entry holds its flags, its ID as two deltas from the block's master ID, and its fields. If the field
-//! names match the header, only the values are stored; otherwise the number of pairs and the pairs are. The
-//! entry ends with its element count, which allows backward traversal. A deleted entry stays in the block as
-//! a tombstone.
+//! names match the header, only the values are stored; otherwise the number of pairs and the pairs are
+//! stored. The entry ends with its element count, which allows backward traversal. A deleted entry stays in
+//! the block as a tombstone.
 
 use super::StreamId;
 use super::fields::{Elements, Fields};
@@ -81,7 +81,8 @@ impl Block {
         self.pack.seal();
     }
 
-    /// Appends an entry. `fields` alternates field names and values, and `master_id` is the block's master ID.
+    /// Appends an entry. `fields` alternates field names and values, and `master_id` is the block's master
+    /// ID.
     pub fn append<'w>(
         &mut self,
         master_id: StreamId,

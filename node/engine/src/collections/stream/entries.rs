@@ -46,7 +46,7 @@ impl<'a> Entries<'a> {
     fn new(log: &'a Log, start: StreamId, end: StreamId, backward: bool) -> Self {
         // `BTreeMap::range` panics if the start is greater than the end, so substitute a valid range.
         let (from, to) = if start <= end { (start, end) } else { (StreamId::MAX, StreamId::MAX) };
-        // `start` can only be in the last block whose master ID is not greater than it.
+        // `start` can only be in the last block whose master ID is not greater than `start`.
         let from = log.blocks.range(..=from).next_back().map_or(from, |(master_id, _)| *master_id);
         let blocks = log.blocks.range(from..=to);
         Self { blocks, start, end, backward, block: None, at: 0, first: 0 }

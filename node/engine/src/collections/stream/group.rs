@@ -284,8 +284,8 @@ impl Group {
         self.put_pending(id, PendingEntry { holder, deliveries: deliveries.unwrap_or(counted) });
     }
 
-    /// Releases an entry from its owner. It stays pending, and is claimed before any entry that has an owner.
-    /// An entry that is not pending is added to the PEL.
+    /// Releases an entry from its owner. The entry stays pending, and is claimed before any entry that has an
+    /// owner. An entry that is not pending is added to the PEL.
     pub fn release(&mut self, id: StreamId, deliveries: u64) {
         let release_seq = self.next_release_seq;
         self.next_release_seq += 1;
@@ -331,8 +331,8 @@ impl Group {
         }
     }
 
-    /// Removes an entry from its previous owner's PEL, or from the count of released entries. `old_owner` is `None`
-    /// if the entry was not pending.
+    /// Removes an entry from its previous owner's PEL, or from the count of released entries. `old_owner` is
+    /// `None` if the entry was not pending.
     fn detach_owner(&mut self, id: StreamId, old_owner: Option<Option<ConsumerKey>>) {
         match old_owner {
             Some(Some(consumer)) => {

@@ -98,8 +98,8 @@ impl ParsedId {
         }
     }
 
-    /// Returns the ID, using `default_seq` as the sequence number if the client omitted it. Returns `None` for
-    /// `ms-*`.
+    /// Returns the ID, using `default_seq` as the sequence number if the client omitted it. Returns `None`
+    /// for `ms-*`.
     pub fn with_seq(self, default_seq: u64) -> Option<StreamId> {
         match self {
             Self::Full(id) => Some(id),

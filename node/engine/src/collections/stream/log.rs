@@ -144,10 +144,10 @@ impl Log {
         Ok(())
     }
 
-    /// Appends an already encoded block with the master ID `master_id`, `live` live entries and `deleted_count`
-    /// tombstones. The caller must set `last_id`, `max_deleted_id` and `entries_added`.
+    /// Appends an already encoded block with the master ID `master_id`, `live` live entries and
+    /// `deleted_count` tombstones. The caller must set `last_id`, `max_deleted_id` and `entries_added`.
     ///
-    /// The caller must have validated the listpack. A corrupt one makes later commands panic.
+    /// The caller must have validated the listpack. A corrupt listpack makes later commands panic.
     pub fn append_block(&mut self, master_id: StreamId, listpack: &[u8], live: u64, deleted_count: u64) {
         let block = Block::from_listpack(listpack, live, deleted_count);
         self.block_bytes += block.allocated_bytes();

@@ -1,5 +1,5 @@
 //! Deduplication for idempotent producers. If a producer resends an entry because it never received the
-//! reply, it gets the ID of the existing entry.
+//! reply, the producer gets the ID of the existing entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -65,7 +65,8 @@ impl Producers {
         (entries, producers.len())
     }
 
-    /// Returns the stream ID that `producer` added with the idempotent ID `idempotent_id`, unless it has expired.
+    /// Returns the stream ID that `producer` added with the idempotent ID `idempotent_id`, unless it has
+    /// expired.
     pub fn find(&self, producer: &[u8], idempotent_id: &[u8], now_ms: u64) -> Option<StreamId> {
         let id = self.by_name.get(producer)?.entries.get(idempotent_id)?;
         (id.ms.saturating_add(self.duration_ms()) >= now_ms).then_some(*id)

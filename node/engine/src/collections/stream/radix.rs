@@ -14,8 +14,8 @@ pub(super) fn node_count(mut keys: impl Iterator<Item = [u8; KEY_BYTES]>) -> usi
     let mut nodes = 0;
     // Depths of the branch nodes on the path to the previous key, starting at the root.
     let mut branch_depths: Vec<usize> = Vec::new();
-    // Count a node, and the compressed node between it and the branch above it (or the root), if there is
-    // one.
+    // Count a node. Also count the compressed node, if any, between that node and the branch above it (or the
+    // root).
     let mut add = |depth: usize, parent_depth: Option<usize>| {
         let common = parent_depth.map_or(depth, |parent_depth| depth - parent_depth - 1);
         nodes += 1 + usize::from(common > 0);

@@ -31,7 +31,8 @@ impl Stream {
         self.groups.iter().any(|(_, group)| group.needs_entry(id))
     }
 
-    /// Removes the entry from all PELs. Calls `on_removed` with the name of each group in which it was pending.
+    /// Removes the entry from all PELs. Calls `on_removed` with the name of each group in which it was
+    /// pending.
     pub fn remove_references(&mut self, id: StreamId, mut on_removed: impl FnMut(&[u8])) {
         for (name, group) in self.groups.iter_mut() {
             if group.acknowledge(id) {
@@ -69,7 +70,8 @@ impl Stream {
         result
     }
 
-    /// Removes the live entries before `first_retained` from all PELs, or all live entries if `first_retained` is `None`.
+    /// Removes the live entries before `first_retained` from all PELs. If `first_retained` is `None`, removes
+    /// all live entries from the PELs.
     fn remove_references_before(&mut self, first_retained: Option<StreamId>) -> Vec<(Vec<u8>, StreamId)> {
         let log = &self.log;
         let mut removed_references = Vec::new();

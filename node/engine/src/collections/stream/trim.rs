@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::StreamId;
 use super::log::Log;
 
-/// Up to this many trimmed blocks are freed immediately. More are detached and freed incrementally.
+/// Up to this many trimmed blocks are freed immediately. If there are more, the blocks are detached and freed
+/// incrementally.
 const INLINE_FREE_BLOCKS_MAX: usize = 32;
 
 /// The trim threshold.
@@ -51,7 +52,7 @@ impl Log {
     /// Trims the oldest entries.
     ///
     /// Visits the index entry of each removed block, and scans the entries of one block. If `MAXLEN` without
-    /// a limit keeps less than half of the log, it visits the remaining blocks instead.
+    /// a limit keeps less than half of the log, the trim visits the remaining blocks instead.
     pub fn trim(&mut self, trim: &TrimRequest) -> TrimResult {
         let cut = match *trim {
             TrimRequest { bound: TrimThreshold::MaxLen(length), limit: None, .. }

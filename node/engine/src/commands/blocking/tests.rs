@@ -259,7 +259,8 @@ fn mass_client_kill_closes_connections_in_batches() {
     let killed = run(&mut host, "CLIENT KILL TYPE normal SKIPME yes");
     assert_eq!(killed, format!(":{BLOCKED_CLIENT_COUNT}\r\n"));
     assert_eq!(run(&mut host, "SET k v"), "+OK\r\n");
-    // Killed clients consume no keys, have no further commands executed and do not delay other clients.
+    // Killed clients consume no keys and do not delay other clients. Their remaining commands are not
+    // executed.
     let mut remaining = host.core.server.clients.len();
     assert!(remaining > BLOCKED_CLIENT_COUNT / 2, "only {remaining} clients are still open");
     assert_eq!(host.core.server.blocking.clients_len(), 0);

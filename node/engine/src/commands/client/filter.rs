@@ -32,7 +32,7 @@ enum Condition<'a> {
     Idle(u64),
 }
 
-/// A set of conditions that a client must all meet.
+/// A set of conditions. A client matches only if it meets all of them.
 #[derive(Debug)]
 pub(super) struct ClientFilter<'a> {
     /// Each condition with its expected result, which is false for a `NOT-` filter. If a filter is repeated,
@@ -191,7 +191,8 @@ fn parse_condition<'a>(
     })
 }
 
-/// Checks that `value` contains only the given `letters`. `kind` and `filter_name` are used in the error message.
+/// Checks that `value` contains only the given `letters`. `kind` and `filter_name` are used in the error
+/// message.
 fn check_letters<'a>(
     value: &'a [u8],
     letters: &[u8],

@@ -10,7 +10,7 @@ use crate::slot::SlotIndex;
 
 const FLAGS: Flags = Flags::WRITE.union(Flags::ADMIN).union(Flags::NO_ASYNC_LOADING);
 
-/// Maximum number of keys in each DEL that is replicated in place of this command.
+/// Maximum number of keys in each replicated DEL. CLUSTER FLUSHSLOT is replicated as DEL commands.
 const BATCH_KEYS: usize = 1_000;
 
 /// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]. Both modes behave the same, because freeing a value never blocks

@@ -1,5 +1,5 @@
-//! Cluster commands. The engine handles those about slots and keys, and forwards the rest to Python, which
-//! tracks membership.
+//! Cluster commands. The engine handles the commands about slots and keys, and forwards the rest to Python,
+//! which tracks membership.
 
 mod flush_slot;
 mod import;

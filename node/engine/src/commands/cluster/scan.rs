@@ -106,7 +106,8 @@ fn last_contiguous_slot(call: &Call<'_>, first: SlotIndex) -> SlotIndex {
     slots.take_while(|slot| call.server.topology.is_owned_by_shard(*slot)).last().unwrap_or(first)
 }
 
-/// Returns the cursor as the routing key. The initial cursor has none, so any node accepts it.
+/// Returns the cursor as the routing key. The initial cursor has no routing key, so any node accepts that
+/// cursor.
 fn routing_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeysError> {
     let is_routed = args.len() > 1 && args.get(1) != ZERO_CURSOR;
     Ok(if is_routed { vec![(1, KeyFlags::NOT_KEY)] } else { Vec::new() })

@@ -80,8 +80,8 @@ impl<'a> Options<'a> {
     }
 }
 
-/// MIGRATE host port <key | ""> destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password]
-/// [KEYS key [key ...]]
+/// MIGRATE host port <key | ""> destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username
+/// password] [KEYS key [key ...]]
 fn migrate(call: &mut Call<'_>) -> CommandResult {
     if let Some([id]) = call.saved_blocking_state() {
         let id = *id;

@@ -7,7 +7,7 @@ use crate::commands::help;
 use crate::evict::AccessMetric;
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// Replies with the property that `extract` extracts from the key's entry, or with null if the key is missing.
+/// Replies with the property that `extract` reads from the key's entry, or with null if the key is missing.
 /// Does not count as an access.
 fn reply_with_property(call: &mut Call<'_>, extract: impl FnOnce(EntryRef<'_>) -> Property) -> CommandResult {
     let key = call.key(2);

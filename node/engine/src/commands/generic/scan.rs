@@ -8,7 +8,8 @@ use crate::glob;
 use crate::keyspace::EntryRef;
 use crate::slot::{SlotIndex, pattern_slot};
 
-/// Maximum number of table scan steps that one SCAN call takes while it has visited fewer than COUNT keys.
+/// Maximum number of table scan steps in one SCAN call. The limit applies while the call has visited fewer
+/// than COUNT keys.
 const SCAN_STEPS_MAX: usize = 16;
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
@@ -21,8 +22,8 @@ fn scan(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Scans from `cursor`, then writes the next cursor (formatted by `format_cursor`) and the matching keys. Covers only
-/// `slot` if it is given, otherwise all slots up to `last`.
+/// Scans from `cursor`, then writes the next cursor (formatted by `format_cursor`) and the matching keys.
+/// Covers only `slot` if it is given, otherwise all slots up to `last`.
 pub fn reply_scan_batch(
     call: &mut Call<'_>,
     options: &ScanOptions<'_>,
@@ -72,7 +73,7 @@ fn matches_filters(entry: EntryRef<'_>, options: &ScanOptions<'_>) -> bool {
         && options.matches(entry.key())
 }
 
-/// In cluster mode, returns the slot that must contain every key matching `pattern`, if there is such a slot.
+/// In cluster mode, if all keys that match `pattern` must be in one slot, returns that slot.
 fn single_slot_for_pattern(call: &Call<'_>, pattern: &[u8]) -> Option<SlotIndex> {
     if !call.server.identity.cluster {
         return None;

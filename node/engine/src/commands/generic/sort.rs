@@ -16,7 +16,8 @@ use crate::resp::{parse_score, truncate_at_nul};
 const INVALID_SCORE_ERROR: CommandError =
     CommandError::from_static("ERR One or more scores can't be converted into double");
 
-/// SORT key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]
+/// SORT key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE
+/// destination]
 fn sort(call: &mut Call<'_>) -> CommandResult {
     let options = SortOptions::parse(call, true)?;
     run_sort(call, options)

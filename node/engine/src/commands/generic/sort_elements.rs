@@ -33,8 +33,8 @@ impl Elements {
     }
 }
 
-/// Copies the key's elements into `elements` and returns the range of them that LIMIT selects. If no sorting
-/// is needed, a list or sorted set is copied only within that range.
+/// Copies the key's elements into `elements` and returns the range that LIMIT selects. If no sorting is
+/// needed, a list or sorted set is copied only within that range.
 pub(super) fn read_elements(
     call: &mut Call<'_>,
     options: &mut SortOptions<'_>,

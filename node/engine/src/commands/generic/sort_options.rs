@@ -103,9 +103,9 @@ impl<'a> SortOptions<'a> {
         Ok(())
     }
 
-    /// Returns whether a replica with the same data could produce a different result. Elements with equal
-    /// string sort keys keep the set's iteration order, and hash fields may have expired on one node but not
-    /// on the other.
+    /// Returns whether a replica with the same data could produce a different result. Elements whose string
+    /// sort keys are equal keep the set's iteration order, and hash fields may have expired on one node but
+    /// not on the other.
     pub fn is_nondeterministic(&self) -> bool {
         let by_field = |pattern: &Pattern<'_>| matches!(pattern, Pattern::Key { field: Some(_), .. });
         let by_string_keys = self.alpha && matches!(self.by, Some(Pattern::Key { .. }));

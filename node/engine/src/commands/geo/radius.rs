@@ -12,18 +12,19 @@ use crate::commands::sorted_set::store::store;
 use crate::commands::sorted_set::value::ZsetRef;
 use crate::resp::Args;
 
-/// Index of the first option when the centre is given as coordinates, and when it is given as a member.
+/// The index of the first option in each form of the command: with coordinates as the centre, and with a
+/// member as the centre.
 const POINT_OPTIONS_INDEX: usize = 6;
 const MEMBER_OPTIONS_INDEX: usize = 5;
 
-/// GEORADIUS key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
-/// [ASC | DESC] [STORE key | STOREDIST key]
+/// GEORADIUS key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count
+/// [ANY]] [ASC | DESC] [STORE key | STOREDIST key]
 fn georadius(call: &mut Call<'_>) -> CommandResult {
     search(call, POINT_OPTIONS_INDEX, true)
 }
 
-/// GEORADIUS_RO key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
-/// [ASC | DESC]
+/// GEORADIUS_RO key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count
+/// [ANY]] [ASC | DESC]
 fn georadius_ro(call: &mut Call<'_>) -> CommandResult {
     search(call, POINT_OPTIONS_INDEX, false)
 }
@@ -34,8 +35,8 @@ fn georadiusbymember(call: &mut Call<'_>) -> CommandResult {
     search(call, MEMBER_OPTIONS_INDEX, true)
 }
 
-/// GEORADIUSBYMEMBER_RO key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
-/// [ASC | DESC]
+/// GEORADIUSBYMEMBER_RO key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count
+/// [ANY]] [ASC | DESC]
 fn georadiusbymember_ro(call: &mut Call<'_>) -> CommandResult {
     search(call, MEMBER_OPTIONS_INDEX, false)
 }

@@ -258,7 +258,8 @@ pub(super) struct GeoMatch<'s> {
 }
 
 /// GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude
-/// BYRADIUS radius unit | BYBOX width height unit | BYPOLYGON count longitude latitude ... [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
+/// BYRADIUS radius unit | BYBOX width height unit | BYPOLYGON count longitude latitude ... [ASC | DESC]
+/// [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
 fn geosearch(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     // Look up the key first, so that WRONGTYPE precedes option errors. The second lookup is a shared borrow,
@@ -276,7 +277,8 @@ fn geosearch(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// GEOSEARCHSTORE destination source FROMMEMBER member | FROMLONLAT longitude latitude
-/// BYRADIUS radius unit | BYBOX width height unit | BYPOLYGON count longitude latitude ... [ASC | DESC] [COUNT count [ANY]] [STOREDIST]
+/// BYRADIUS radius unit | BYBOX width height unit | BYPOLYGON count longitude latitude ... [ASC | DESC]
+/// [COUNT count [ANY]] [STOREDIST]
 fn geosearchstore(call: &mut Call<'_>) -> CommandResult {
     let source = call.key(2);
     let exists = ZsetRef::read(&mut call.keys, &source)?.is_some();

@@ -21,7 +21,7 @@ pub(super) fn read_hash<'k>(
 }
 
 /// Write access to the hash at a key. A missing key acts as an empty hash. Call [`HashEdit::finish`], then
-/// [`finish_edit`](crate::commands::edited::end_edit).
+/// [`finish_edit`](crate::commands::edited::finish_edit).
 pub(super) struct HashEdit<'k, 'a> {
     edit: CollectionEdit<'k, 'a, PackedHash>,
     limits: HashLimits,

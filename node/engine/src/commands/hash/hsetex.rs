@@ -122,8 +122,8 @@ fn hsetex(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Replicates the fields from argument `first` on as an HSETEX without conditions, since those were checked
-/// here. `keyword` is the keyword that precedes the deadline.
+/// Replicates the fields from argument `first` on as an HSETEX without conditions, since this node has
+/// already checked the conditions. `keyword` is the keyword that precedes the deadline.
 fn replicate_set(call: &mut Call<'_>, expiry: NewExpiry, keyword: &[u8], first: usize) {
     if !call.is_replicated {
         return;

@@ -145,15 +145,15 @@ fn reply_field(reply: &mut Reply, field: Field<'_>, with_value: bool) {
 
 /// The fields to sample from, indexed by rank.
 enum FieldSampler<'h, 'a> {
-    /// A large hash without expired fields, whose lookup by rank is fast enough to use directly.
+    /// A large hash without expired fields. Its lookup by rank is fast enough to use directly.
     Large(&'h HashView<'a>),
     Collected(Vec<Field<'a>>),
 }
 
 impl<'h, 'a> FieldSampler<'h, 'a> {
     fn new(hash: &'h HashView<'a>) -> Self {
-        // Ranks include expired fields. Collecting the live fields excludes them; that is slower but rarely
-        // needed.
+        // Ranks include expired fields. Collecting the live fields avoids the expired fields. Collecting is
+        // slower but rarely needed.
         if hash.is_large() && !hash.may_have_expired_fields() {
             Self::Large(hash)
         } else {

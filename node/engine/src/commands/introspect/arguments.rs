@@ -6,8 +6,8 @@ use super::usage::{Argument, Kind, parse};
 use crate::command_table::CommandSpec;
 use crate::resp::Reply;
 
-/// Argument names of type integer. [`FLOAT_ARG_NAMES`], [`KEY_ARG_NAMES`], [`PATTERN_ARG_NAMES`] and `unix-time-*` have their own types,
-/// and every other argument is a string.
+/// Argument names of type integer. [`FLOAT_ARG_NAMES`], [`KEY_ARG_NAMES`], [`PATTERN_ARG_NAMES`] and
+/// `unix-time-*` have their own types, and every other argument is a string.
 const INTEGER_ARG_NAMES: &[&str] = &[
     "bit",
     "bits",

@@ -128,7 +128,7 @@ fn element_count(argument: &Argument) -> usize {
     1 + usize::from(is_token_separate && argument.token.is_some())
 }
 
-/// Attaches each keyword that precedes a required value to that value.
+/// If a keyword precedes a required value, attaches the keyword to the value.
 fn attach_tokens(sequence: Vec<Argument>) -> Vec<Argument> {
     let takes_token = |argument: &Argument| {
         !argument.optional && argument.token.is_none() && !matches!(argument.kind, Kind::Token)

@@ -9,8 +9,8 @@ use crate::config::Config;
 use crate::keyspace::{HashedKey, Keys, NewExpiry, NewValue, Splice, ValueType};
 use crate::memory::SlabAllocator;
 
-/// A list object smaller than this is packed again. It is half the packed limit, so that a list near the
-/// limit does not convert back and forth.
+/// A list object smaller than this is packed again. The threshold is half the packed limit, so that a list
+/// near the limit does not convert back and forth.
 const REPACK_BYTES_MAX: usize = PACKED_BYTES_MAX / 2;
 
 /// The current representation of a list.
@@ -90,7 +90,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// Pushes onto a packed list, creating it if needed. Returns false, with no change, if the result would
     /// be too large to stay packed.
     fn push_packed(&mut self, end: End, values: &[&[u8]], bytes: usize) -> bool {
-        // Encoding barely shortens values, so skip it for values that cannot fit anyway.
+        // Encoding barely shortens values, so skip the encoding for values that cannot fit anyway.
         if bytes > PACKED_BYTES_MAX * 3 || !self.stays_packed(bytes, values.len()) {
             return false;
         }
@@ -186,8 +186,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         }
     }
 
-    /// Inserts an element on the given `side` of the element at `index`. Call [`prepare_insert`](Self::make_room)
-    /// first.
+    /// Inserts an element on the given `side` of the element at `index`. Call
+    /// [`prepare_insert`](Self::prepare_insert) first.
     pub fn insert(&mut self, index: usize, side: End, value: &[u8]) {
         let encoded = EncodedElement::new(value);
         if self.can_splice(encoded.size()) {
@@ -203,8 +203,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         self.len += 1;
     }
 
-    /// Replaces the element at `index`, which must be less than `len()`. Call [`prepare_insert`](Self::make_room)
-    /// first.
+    /// Replaces the element at `index`, which must be less than `len()`. Call
+    /// [`prepare_insert`](Self::prepare_insert) first.
     pub fn replace(&mut self, index: usize, value: &[u8]) {
         let encoded = EncodedElement::new(value);
         if self.can_splice(encoded.size()) {
@@ -249,7 +249,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Removes `count` elements starting at `start`; the range must be in bounds. The elements are not
     /// visited, so the cost does not depend on `count`. Removing the last element deletes the key. Call
-    /// [`repack_if_small`](Self::settle) afterwards.
+    /// [`repack_if_small`](Self::repack_if_small) afterwards.
     pub fn remove_range(&mut self, start: usize, count: usize) {
         self.remove_range_with(start, count, |_| ());
     }
@@ -297,7 +297,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     }
 
     /// Removes up to `limit` elements equal to `value`, starting at the end `from`, and returns how many were
-    /// removed. Removing the last element deletes the key. Call [`repack_if_small`](Self::settle) afterwards.
+    /// removed. Removing the last element deletes the key. Call [`repack_if_small`](Self::repack_if_small)
+    /// afterwards.
     pub fn remove_equal(&mut self, value: &[u8], from: End, limit: usize) -> usize {
         self.may_have_shrunk = true;
         let removed = if self.form == ListRepresentation::Object {

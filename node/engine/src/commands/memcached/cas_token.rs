@@ -1,8 +1,8 @@
 //! CAS tokens, and the replication of memcached item metadata.
 //!
-//! A value is assigned a token when a client first requests one, and loses it when the value changes. Redis
-//! has no command for this metadata, so it is replicated as the argument of an ECHO, which other servers
-//! treat as a no-op.
+//! A value is assigned a token when a client first requests one, and loses the token when the value changes.
+//! Redis has no command for this metadata, so it is replicated as the argument of an ECHO, which other
+//! servers treat as a no-op.
 
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
@@ -43,7 +43,7 @@ pub(super) fn set_cas_token(call: &mut Call<'_>, key: &HashedKey<'_>, cas: u64) 
     }
 }
 
-/// Returns a key's item metadata without any invalidated CAS token, or `None` if the key does not exist.
+/// Returns a key's item metadata, or `None` if the key does not exist. An invalidated CAS token is omitted.
 pub(super) fn item_metadata(call: &Call<'_>, key: &HashedKey<'_>) -> Option<Item> {
     call.keys.find_unexpired(key).map(|entry| call.keys.keyspace.memcached_item(&entry))
 }

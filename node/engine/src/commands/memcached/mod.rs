@@ -1,8 +1,8 @@
 //! The commands of the memcached protocol, with one handler per command name.
 //!
-//! Each command has an equivalent Redis command (`equivalent`) with the same effect on the data. It passes that
-//! command's checks, is counted and logged as that command, and needs the same ACL permission. Both protocols
-//! therefore share keys, expiry times and keyspace events.
+//! Each command has an equivalent Redis command (`equivalent`) with the same effect on the data. The
+//! memcached command goes through the Redis command's checks, is counted and logged as the Redis command, and
+//! needs the same ACL permission. Both protocols therefore share keys, expiry times and keyspace events.
 
 mod admin;
 mod arithmetic;
@@ -40,15 +40,15 @@ pub struct Verb {
     equivalent: Entry,
     /// Overrides `equivalent` if a meta flag starts with one of these letters.
     equivalent_by_flag: &'static [(&'static [u8], &'static str)],
-    /// Additional commands that the user needs permission for if a meta flag starts with one of these
-    /// letters.
+    /// If a meta flag starts with one of these letters, the user also needs permission for these commands.
     extra_permissions_by_flag: &'static [(&'static [u8], &'static str)],
     /// The number of leading arguments that belong to the equivalent Redis command.
     pub args_len: usize,
     /// The minimum and maximum number of arguments, including the data block.
     args_min: usize,
     args_max: usize,
-    /// The lowest index at which a final `noreply` is an option; `UNLIMITED_ARGS` if the command has no such option.
+    /// The lowest index at which a final `noreply` is an option; `UNLIMITED_ARGS` if the command has no such
+    /// option.
     pub noreply_from: usize,
     pub flags: Flags,
     pub kind: Kind,
@@ -151,8 +151,8 @@ impl Verb {
         }
     }
 
-    /// Returns the commands that a meta request needs permission for in addition to [`Self::equivalent_command`]. `extra_args`
-    /// starts with the key.
+    /// Returns the additional commands, besides [`Self::equivalent_command`], for which a meta request needs
+    /// permission. `extra_args` starts with the key.
     pub fn extra_permissions(&self, extra_args: Args<'_>) -> impl Iterator<Item = Entry> {
         let needed = self
             .extra_permissions_by_flag

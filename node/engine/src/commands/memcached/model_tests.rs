@@ -36,8 +36,8 @@ struct IssuedToken {
     location: (u64, &'static str),
     cas: u64,
     version: u64,
-    /// The value of `Simulation::losses` at that time: the number of events that invalidated all tokens or may
-    /// have lost some.
+    /// The value of `Simulation::losses` at that time: the number of events that invalidated all tokens or
+    /// may have lost some tokens.
     losses: u64,
 }
 

@@ -55,8 +55,8 @@ pub(super) fn flush_all(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandRes
 pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
     call.server.stats.memcached.flushes += 1;
     if let NewExpiry::At(end_ms) = exptime_to_expiry(call, delay) {
-        // memcached's clock counts seconds, and it flushes items stored before the last second of the delay.
-        // A delay of one second therefore flushes immediately.
+        // memcached's clock counts seconds, and memcached flushes the items stored before the last second of
+        // the delay. A delay of one second therefore flushes immediately.
         let at_ms = end_ms - 1_000;
         if at_ms > call.now.unix_ms() {
             schedule_flush(call, Some(at_ms));

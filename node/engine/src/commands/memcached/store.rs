@@ -14,7 +14,7 @@ use crate::resp::{self, Args, parse_i64, parse_u64};
 
 pub(super) const VALUE_TOO_LARGE_ERROR: CommandError = CommandError::from_static(resp::TOO_LARGE_ERROR);
 
-/// The condition under which a value is stored, and how.
+/// How a value is stored, and under which condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Set,
@@ -211,7 +211,7 @@ fn put(
     replicate_item(call, key, item);
 }
 
-/// Replaces a value with one derived from it, keeping its expiry and flags.
+/// Replaces a value with a value derived from the old one. The expiry and flags are kept.
 pub(super) fn replace_value(call: &mut Call<'_>, key: &HashedKey<'_>, value: &[u8], flags: u32) {
     let item = Item::with_flags(flags);
     call.keys.set_with_item(key, NewValue::Bytes(value), NewExpiry::Keep, item);

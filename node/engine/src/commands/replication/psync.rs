@@ -40,7 +40,7 @@ pub(super) fn sync(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     check_can_sync(call)?;
-    // SYNC predates PSYNC: such a replica neither reports its offset nor uses replication ids.
+    // SYNC predates PSYNC: a replica that sends SYNC neither reports its offset nor uses replication ids.
     let link = call.session.replica.get_or_insert_default();
     link.uses_psync = false;
     begin_full_resync(call);

@@ -47,7 +47,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             }
             b"rdb-filter-only" => {
                 // The value lists what the snapshot should include and may be empty. There is no filter name
-                // for keys, so they are always omitted.
+                // for keys, so keys are always omitted.
                 let filters = || value.split(|byte| *byte == b' ').filter(|filter| !filter.is_empty());
                 if let Some(filter) = filters().find(|filter| !filter.eq_ignore_ascii_case(b"functions")) {
                     return Err(CommandError::with_quoted_input(
@@ -129,8 +129,8 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Handles REPLCONF GETACK from the primary. The ACK is sent after the commands received with it have been
-/// executed.
+/// Handles REPLCONF GETACK from the primary. The ACK is sent after this node has executed the commands that
+/// arrived with the GETACK.
 fn handle_getack(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.contains(SessionFlags::PRIMARY)
         && let Some(upstream) = &mut call.server.replication.upstream

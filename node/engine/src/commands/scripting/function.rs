@@ -70,8 +70,8 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Loads a client's new libraries, so that any errors are reported to it. `all` is the resulting set of
-/// libraries.
+/// Loads a client's new libraries, so that any errors are reported to that client. `all` is the resulting set
+/// of libraries.
 fn validate_libraries(call: &mut Call<'_>, new: &[Library], all: &Libraries) -> CommandResult {
     // Libraries from the replication stream or a file were already validated at their source.
     if !call.keys.expires_by_own_clock() {

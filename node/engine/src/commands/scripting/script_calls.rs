@@ -55,8 +55,8 @@ pub fn run_called_command(call: &mut Call<'_>, nested: &mut NestedExecutor, runn
     }
 }
 
-/// Before a script's write, writes any large values that it may change to the snapshot in progress, and sends
-/// its keys to the target of a slot migration.
+/// Prepares for a script's write command. Any large values that the command may change are written to the
+/// snapshot in progress. The command's keys are sent to the target of a slot migration.
 #[cold]
 fn flush_keys_before_write(call: &mut Call<'_>, db: usize, entry: Entry, args: Args<'_>) {
     let (keyspace, server) = (&mut *call.keys.keyspace, &mut *call.server);
@@ -155,7 +155,7 @@ fn check_allowed(
         && call.server.pauses.are_slots_paused()
         && call.server.is_paused_for(flags, slot)
     {
-        // The script did not declare this slot, so it was not paused before it started.
+        // The script did not declare this slot, so the script was not paused before it started.
         return Err(CommandError::from_static(
             "TRYAGAIN A key used by the script is being migrated to another node",
         ));

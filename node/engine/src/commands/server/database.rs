@@ -80,8 +80,8 @@ fn schedule_save_after_flush(keyspace: &mut Keyspace, server: &mut Server) -> bo
         return false;
     }
     server.saves.scheduled = true;
-    // No need to wait on a replica, whose primary has already replied, or with an AOF, which records the
-    // command itself.
+    // A replica need not wait, because its primary has already replied. Nor need a node with an AOF, because
+    // the AOF records the command itself.
     !server.replication.is_replica() && !server.aof.is_loadable() && server.saves.backoff_elapsed(server.now)
 }
 

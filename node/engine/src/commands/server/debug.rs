@@ -114,7 +114,7 @@ fn reload(call: &mut Call<'_>) -> CommandResult {
         match option.to_ascii_lowercase().as_slice() {
             b"nosave" => save = false,
             b"noflush" => flush = false,
-            // MERGE is ignored: with NOFLUSH, a key in the file that already exists still aborts the load.
+            // MERGE is ignored: with NOFLUSH, the load still aborts if a key in the file already exists.
             b"merge" => {}
             _ => {
                 return Err(CommandError::from_static(

@@ -20,7 +20,8 @@ const INVALID_SAMPLE_ERROR: CommandError = CommandError::from_static("ERR SAMPLE
 const INVALID_SLOTS_COUNT_ERROR: CommandError =
     CommandError::from_static("ERR SLOTS count must be between 1 and 16384");
 
-/// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]
+/// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot
+/// [slot ...]]
 fn start(call: &mut Call<'_>) -> CommandResult {
     if call.server.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
         return Err(ALREADY_ACTIVE_ERROR);
@@ -74,7 +75,7 @@ fn parse_in_range(call: &Call<'_>, index: usize, range: std::ops::RangeInclusive
 }
 
 /// Parses the metrics, which start at argument 4. Unknown metrics are ignored for forward compatibility,
-/// provided that one is known.
+/// provided that at least one metric is known.
 fn parse_metrics(call: &Call<'_>, count: usize) -> Result<Metrics, CommandError> {
     let mut metrics = Metrics::default();
     for index in (4..call.args.len()).take(count) {

@@ -1,4 +1,5 @@
-//! Replication of CONFIG SET at a plain port: recording changes on the primary, and applying them on replicas.
+//! Replication of CONFIG SET at a plain port: recording changes on the primary, and applying them on
+//! replicas.
 //!
 //! [`PortSettings`](crate::replication::PortSettings) describes the protocol.
 
@@ -51,7 +52,8 @@ pub(in crate::commands) fn apply(call: &mut Call<'_>) {
         }
     }
     let previous: Vec<_> = pending.iter().map(|(row, _)| row.get(&call.server.config)).collect();
-    // Settings may be valid only in combination. If the combination fails, one bad value must not block the remaining ones.
+    // Settings may be valid only in combination. If the combination fails, one bad value must not block the
+    // remaining ones.
     if apply_settings(call, to_name_value_pairs(&pending)).is_err() {
         for single in pending.chunks(1) {
             if let Err(error) = apply_settings(call, to_name_value_pairs(single)) {

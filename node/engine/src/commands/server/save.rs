@@ -18,7 +18,7 @@ fn save(call: &mut Call<'_>) -> CommandResult {
     match begin_save(call.keys.keyspace, call.server) {
         Ok(()) => {}
         Err(SaveError::Busy(Purpose::Save)) => return Err(CommandError::from_static(SAVE_IN_PROGRESS_ERROR)),
-        // Another snapshot is in progress. The save starts when that one has finished.
+        // Another snapshot is in progress. The save starts when that snapshot has finished.
         Err(SaveError::Busy(_)) => call.server.saves.scheduled = true,
         Err(SaveError::Io(_)) => return Err(CommandError::from_static("ERR")),
     }

@@ -74,9 +74,9 @@ pub(super) fn union<'h>(
 /// Returns the members of the first source that are in no other source, or `None` if the result is trivially
 /// empty.
 ///
-/// Either looks up each member of the first set in the others, or removes the others' members from a copy of
-/// it, whichever is estimated to be cheaper. The choice matches Valkey's, because it affects the encoding of
-/// the result.
+/// Either looks up each member of the first set in the other sets, or removes the other sets' members from a
+/// copy of the first set, whichever is estimated to be cheaper. The choice matches Valkey's, because it
+/// affects the encoding of the result.
 pub(super) fn difference<'h>(
     database: &Database,
     lookup_sources: &[Source<'_>],

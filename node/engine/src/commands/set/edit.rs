@@ -28,7 +28,7 @@ pub(super) fn limits(config: &Config) -> SetLimits {
 }
 
 /// Write access to the set at a key. A missing key acts as an empty set. Call [`SetEdit::finish`], then
-/// [`finish_edit`](crate::commands::edited::end_edit).
+/// [`finish_edit`](crate::commands::edited::finish_edit).
 pub(super) struct SetEdit<'k, 'a> {
     edit: CollectionEdit<'k, 'a, PackedSet>,
     limits: SetLimits,
@@ -45,8 +45,8 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         Ok(Self { edit, limits: limits(config) })
     }
 
-    /// Chooses the encoding for `count` incoming members, of which `first` is one. Members that already exist
-    /// count too.
+    /// Chooses the encoding for `count` incoming members, including `first`. Members that already exist count
+    /// too.
     pub fn prepare_for_members(&mut self, first: &[u8], count: usize) {
         match self.edit.representation() {
             Representation::Packed(set) if set.view().is_empty() => {

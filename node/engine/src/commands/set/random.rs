@@ -13,8 +13,8 @@ use crate::config::EventClass;
 use crate::keyspace::{HashedKey, NewExpiry, Representation};
 use crate::resp::{Reply, parse_i64};
 
-/// If SPOP removes at least this many times as many members as it leaves, the set is rebuilt from the
-/// remaining members, as in Valkey. That can change its encoding.
+/// If the ratio of members that SPOP removes to members that remain is at least this value, the set is
+/// rebuilt from the remaining members, as in Valkey. That can change its encoding.
 const SPOP_REBUILD_RATIO: usize = 5;
 /// Maximum number of members per replicated SREM.
 const MEMBERS_PER_COMMAND_MAX: usize = 1_024;
@@ -108,8 +108,8 @@ fn spop(call: &mut Call<'_>) -> CommandResult {
     if count == 0 {
         return Ok(());
     }
-    // Replicas would pick different members, so replicate the result. If a count empties the set, deleting
-    // the key is enough.
+    // Replicas would pick different members, so replicate the result. If SPOP with a count empties the set,
+    // deleting the key is enough.
     let deletes_key = count == length && requested.is_some();
     let mut popped =
         PoppedMembers { is_replicated: call.is_replicated && !deletes_key, ..PoppedMembers::default() };

@@ -53,12 +53,14 @@ fn replicate_stored(call: &mut Call<'_>, result: &[(Vec<u8>, f64)]) {
     }
 }
 
-/// ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
+/// ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
+/// [WITHSCORES]
 fn zunion(call: &mut Call<'_>) -> CommandResult {
     reply_result(call, Operation::Union)
 }
 
-/// ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
+/// ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
+/// [WITHSCORES]
 fn zinter(call: &mut Call<'_>) -> CommandResult {
     reply_result(call, Operation::Intersection)
 }
@@ -68,12 +70,14 @@ fn zdiff(call: &mut Call<'_>) -> CommandResult {
     reply_result(call, Operation::Difference)
 }
 
-/// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
+/// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX |
+/// COUNT]
 fn zunionstore(call: &mut Call<'_>) -> CommandResult {
     store_result(call, Operation::Union, "zunionstore")
 }
 
-/// ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
+/// ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX |
+/// COUNT]
 fn zinterstore(call: &mut Call<'_>) -> CommandResult {
     store_result(call, Operation::Intersection, "zinterstore")
 }

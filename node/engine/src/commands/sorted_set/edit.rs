@@ -77,8 +77,8 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         self.keys.object_mut(&self.key)?.into_sorted_set()
     }
 
-    /// Chooses the encoding for `count` incoming members, one of which is `value_bytes` long. If they exceed
-    /// the listpack limits, the set switches to `skiplist` even if it already contains them.
+    /// Chooses the encoding for `count` incoming members, one of which is `value_bytes` long. If the members
+    /// exceed the listpack limits, the set switches to `skiplist`, even if it already contains those members.
     pub fn prepare_for_members(&mut self, count: usize, value_bytes: usize) {
         let exceeds = count > self.limits.entries
             || (self.form == ZsetRepresentation::Missing && value_bytes > self.limits.value_bytes);
@@ -193,7 +193,8 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         self.form = ZsetRepresentation::Object;
     }
 
-    /// Removes a member. Returns false if it is not present. Call [`delete_if_empty`](Self::close) afterwards.
+    /// Removes a member. Returns false if it is not present. Call [`delete_if_empty`](Self::delete_if_empty)
+    /// afterwards.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         if self.form == ZsetRepresentation::Object {
             return self.object_mut().is_some_and(|(set, slabs)| set.remove(slabs, member).is_some());
@@ -209,7 +210,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     /// Removes `count` members starting at `rank`; the range must be in bounds. Each member is first passed
-    /// to `visit`, in `direction` order. Call [`delete_if_empty`](Self::close) afterwards.
+    /// to `visit`, in `direction` order. Call [`delete_if_empty`](Self::delete_if_empty) afterwards.
     pub fn remove_range(
         &mut self,
         rank: usize,

@@ -87,8 +87,8 @@ fn pop(call: &mut Call<'_>, from: Direction) -> CommandResult {
     Ok(())
 }
 
-/// Pops `count` members from a set of `length` members, lowest scores first for `Direction::Ascending` and highest
-/// first for `Direction::Descending`.
+/// Pops `count` members from a set of `length` members, lowest scores first for `Direction::Ascending` and
+/// highest first for `Direction::Descending`.
 pub(super) fn pop_members(
     set: &mut ZsetEdit<'_, '_>,
     length: usize,

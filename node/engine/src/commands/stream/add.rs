@@ -40,8 +40,8 @@ struct XaddArgs<'a> {
     first_field: usize,
 }
 
-/// XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO pid | IDMP pid iid] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]]
-/// <* | id> field value [field value ...]
+/// XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO pid | IDMP pid iid] [<MAXLEN | MINID> [= | ~]
+/// threshold [LIMIT count]] <* | id> field value [field value ...]
 fn xadd(call: &mut Call<'_>) -> CommandResult {
     let parsed = parse_xadd_args(call)?;
     let field_count = call.args.len() - parsed.first_field;
@@ -69,8 +69,8 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     if idempotent_id.is_some() && parsed.id.is_none() && call.keys.is_replaying() {
-        // Redis replicates an added entry with its explicit ID and a duplicate verbatim. A replayed `*` is
-        // therefore a duplicate.
+        // Redis replicates an added entry with its explicit ID, but replicates a duplicate verbatim. A
+        // replayed `*` is therefore a duplicate.
         call.reply.null();
         return Ok(());
     }

@@ -132,7 +132,7 @@ fn xidmprecord(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::from_static("ERR idempotent ID must be non-empty"));
     }
     let stream = lookup_stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
-    // When replayed from the AOF or another node, the entry may have been deleted since.
+    // If the command is replayed from the AOF or another node, the entry may already have been deleted.
     if !stream.log.contains(id) && !is_replay {
         return Err(CommandError::from_static("ERR No such message in stream"));
     }

@@ -9,7 +9,8 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Handler, help};
 use crate::resp::Reply;
 
-/// The default number of entries, and of items in each pending entries list, that FULL returns.
+/// The default limit for FULL. It applies to the stream's entries and to the items in each pending entries
+/// list.
 const FULL_COUNT_DEFAULT: usize = 10;
 
 /// XINFO STREAM key [FULL [COUNT count]]

@@ -14,8 +14,8 @@ use crate::config::EventClass;
 use crate::keyspace::{HashedKey, ValueType};
 use crate::resp::{DeferredLength, Protocol, Reply};
 
-/// Minimum interval at which a client blocked with CLAIM checks for idle entries while the group has none
-/// pending.
+/// Minimum interval between checks for idle entries by a client blocked with CLAIM. It applies while the
+/// group has no pending entries.
 const IDLE_POLL_INTERVAL_MS: i64 = 100;
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]
@@ -24,8 +24,8 @@ fn xread(call: &mut Call<'_>) -> CommandResult {
     read(call, &request)
 }
 
-/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...]
-/// id [id ...]
+/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS
+/// key [key ...] id [id ...]
 fn xreadgroup(call: &mut Call<'_>) -> CommandResult {
     let request = ReadRequest::parse(call, true)?;
     read(call, &request)

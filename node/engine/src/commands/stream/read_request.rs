@@ -177,7 +177,8 @@ fn id_before_last_entry(log: &Log) -> StreamId {
     last.and_then(|entry| entry.id.previous()).unwrap_or(log.last_id)
 }
 
-/// Encodes the resolved start IDs for the retry of a blocked command, when `$` would resolve to a later ID.
+/// Encodes the resolved start IDs for the retry of a blocked command. By then, `$` would resolve to a later
+/// ID.
 pub(super) fn encode_starts(starts: &[ReadStart]) -> Vec<u64> {
     let numbers = |start: &ReadStart| match start {
         ReadStart::After(id) => [id.ms, id.seq],

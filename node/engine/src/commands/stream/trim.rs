@@ -183,7 +183,7 @@ impl TrimResult {
             return;
         }
         replicate_ids(call, &[b"XDEL", key], &self.deleted);
-        // XDEL advances the max deleted ID, but trimming must not, so restore it.
+        // XDEL advances the max deleted ID, but trimming must not advance it, so restore that ID.
         let [last_id, max_deleted_id] = [self.last_id, self.max_deleted_id].map(|id| id.to_string());
         let added = self.entries_added.to_string();
         let counters = [b"ENTRIESADDED", added.as_bytes(), b"MAXDELETEDID", max_deleted_id.as_bytes()];

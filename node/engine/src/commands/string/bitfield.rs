@@ -157,8 +157,8 @@ fn parse_field_offset(call: &Call<'_>, index: usize, field: FieldType) -> Result
     }
 }
 
-/// BITFIELD key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment>
-/// ...]
+/// BITFIELD key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY
+/// encoding offset increment> ...]
 fn bitfield(call: &mut Call<'_>) -> CommandResult {
     let operations = parse(call)?;
     let writes = |operation: &&Operation| !matches!(operation.action, Action::Get);

@@ -61,8 +61,8 @@ fn would_run_immediately(call: &Call<'_>, set: Entry) -> bool {
         || server.defers_write_replies(call.session))
 }
 
-/// Not allowed in scripts or transactions. They are checked up front by their commands' flags, so a read-only
-/// one must never write.
+/// Not allowed in scripts or transactions. Both are checked up front by their commands' flags, so a read-only
+/// script or transaction must never write.
 const NO_SCRIPT_OR_MULTI_FLAGS: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
 
 pub(super) const TABLE: &[Command] = &[Command::new("getorlock", 4, Group::String, getorlock)

@@ -198,8 +198,8 @@ impl Number for LongDouble {
     }
 }
 
-/// INCREX key [NX | XX] [BYINT increment | BYFLOAT increment] [LBOUND lowerbound] [UBOUND upperbound] [SATURATE]
-/// [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST] [ENX]
+/// INCREX key [NX | XX] [BYINT increment | BYFLOAT increment] [LBOUND lowerbound] [UBOUND upperbound]
+/// [SATURATE] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST] [ENX]
 fn increx(call: &mut Call<'_>) -> CommandResult {
     let options = Options::parse(call.args)?;
     match options.by_float {

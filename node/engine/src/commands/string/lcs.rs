@@ -126,8 +126,8 @@ impl Table {
         if keep_backtrack {
             table.up = vec![0; (a.len() * columns).div_ceil(64)];
         }
-        // Holds the lengths of the current row up to the current column, and those of the previous row after
-        // it.
+        // Up to the current column, holds the lengths of the current row. After that column, holds the
+        // lengths of the previous row.
         let mut above = vec![0u32; columns + 1];
         for (row, byte) in a.iter().enumerate() {
             // The lengths in the upper-left and left cells.

@@ -134,8 +134,8 @@ fn end_transaction(call: &mut Call<'_>, transaction: Box<Transaction>) {
     call.server.spare_transaction.put(transaction);
 }
 
-/// Holds back the reply from the first gap onwards until Python has filled all gaps. Each gap is a control
-/// request id and its offset in the reply.
+/// Until Python has filled all gaps, holds back the part of the reply that starts at the first gap. Each gap
+/// is a control request id and its offset in the reply.
 #[cold]
 fn defer_partial_reply(call: &mut Call<'_>, first_gap: Mark, gaps: &[(u64, usize)]) {
     let end = call.reply.queue.len();

@@ -63,7 +63,7 @@ pub struct Setting {
     pub immutable: bool,
     /// Immutable here although Valkey can change it at run time. CONFIG SET accepts only the current value.
     pub accepts_current_value: bool,
-    /// CONFIG GET returns it only for its exact name, not for a pattern.
+    /// CONFIG GET returns the setting only for its exact name, not for a pattern.
     pub hidden: bool,
     /// Accepted only at startup, and unknown to CONFIG.
     pub unlisted: bool,
@@ -109,7 +109,8 @@ impl Setting {
         self.kind.get(self.name, config)
     }
 
-    /// Returns whether the setting accepts its current value (see `accepts_current_value`) and `value` is equivalent to it.
+    /// Returns whether the setting accepts its current value (see `accepts_current_value`) and `value` is
+    /// equivalent to the current value.
     pub fn is_noop_change(&self, config: &Config, value: &[u8]) -> bool {
         let mut changed = config.clone();
         self.accepts_current_value

@@ -8,7 +8,7 @@ use crate::slot::SlotIndex;
 /// TTL statistics from a sample of a database's volatile keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TtlSample {
-    /// Number of keys sampled. `expired` is the number of those that have expired.
+    /// Number of keys sampled. `expired` is the number of sampled keys that have expired.
     pub keys: u64,
     pub expired: u64,
     /// Mean TTL of the sampled keys that have not expired.

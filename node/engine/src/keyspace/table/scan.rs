@@ -5,8 +5,8 @@ use crate::keyspace::cell::{Cell, ORDER_BITS};
 use crate::keyspace::segment::Segment;
 
 impl Node {
-    /// Skips `rank` cells and visits up to `remaining`. Both are decremented by the number of cells skipped and
-    /// visited.
+    /// Skips `rank` cells and visits up to `remaining`. Both are decremented by the number of cells skipped
+    /// and visited.
     pub(super) fn walk(
         &self,
         rank: &mut usize,
@@ -81,8 +81,8 @@ fn scan_segment(
     budget: &mut usize,
     visit: &mut dyn FnMut(Cell),
 ) -> Option<u64> {
-    // Use only the tag. The higher bits may hold the prefix of child segments that do not exist, or no longer
-    // do.
+    // Use only the tag. The higher bits may hold the prefix of child segments that never existed or no longer
+    // exist.
     let first = segment.lower_bound(from as u16);
     let mut last_tag = None;
     for &cell in &segment.cells()[first..] {

@@ -110,8 +110,8 @@ fn update_integer(
     Ok(())
 }
 
-/// Returns the index of the argument in `choices`, or `None` if the argument is nil. A boolean selects index 0
-/// or 1.
+/// Returns the index of the argument in `choices`, or `None` if the argument is nil. A boolean selects index
+/// 0 or 1.
 fn enum_argument(stack: &Stack<'_>, index: i32, choices: &[&str]) -> Result<Option<usize>, RaisedError> {
     match stack.type_of(index) {
         LuaType::Nil => Ok(None),

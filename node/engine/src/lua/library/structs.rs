@@ -25,8 +25,8 @@ enum Item {
     Double,
     /// `x`: a padding byte.
     Padding,
-    /// `cN`: a fixed-length string. With `c0`, the entire string is packed, and the length for unpacking is
-    /// the previously unpacked number.
+    /// `cN`: a fixed-length string. With `c0`, packing writes the entire string, and unpacking uses the
+    /// previously unpacked number as the length.
     Bytes,
     /// `s`: a NUL-terminated string.
     CString,

@@ -14,8 +14,8 @@ impl DuplicateDetector {
         self.0.clear();
     }
 
-    /// Records the element `element` at position `position`. Returns false if it is a duplicate. `element_at` returns
-    /// the element at a position.
+    /// Records the element `element` at position `position`. Returns false if it is a duplicate. `element_at`
+    /// returns the element at a position.
     #[inline]
     pub fn add<'w>(
         &mut self,

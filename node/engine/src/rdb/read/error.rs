@@ -28,7 +28,7 @@ pub enum RdbErrorKind {
     Type(u8),
     /// A value or record that only a module or a later version supports, with its description.
     Unsupported(&'static str),
-    /// A key whose value has an unsupported type; the description names both.
+    /// A key whose value has an unsupported type; the description names the key and the type.
     UnsupportedKey(Box<str>),
     /// The database index is out of range.
     Database { index: u64, count: usize },

@@ -1,8 +1,8 @@
 //! A validating parser for untrusted listpacks.
 //!
 //! Layout: the total size (4 bytes, little-endian), the element count (2 bytes, `0xffff` if unknown), the
-//! elements, and `0xff`. An element consists of its encoding, its data, and a back-length: the size of those
-//! two in one to five 7-bit groups, most significant first.
+//! elements, and `0xff`. An element consists of its encoding, its data, and a back-length: the size of the
+//! encoding and data, in one to five 7-bit groups, most significant first.
 
 use super::error::RdbErrorKind;
 use super::string::RdbString;

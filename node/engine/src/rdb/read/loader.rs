@@ -38,11 +38,11 @@ enum State {
     Value(u8),
     /// Optional auxiliary fields with extra state for the stream that was just read.
     StreamExtras(u8),
-    /// The remaining `remaining` field names of a hash template.
+    /// The field names of a hash template. `remaining` of them are left to read.
     TemplateNames {
         remaining: u64,
     },
-    /// The remaining `remaining` module metadata entries of the next key.
+    /// The module metadata entries of the next key. `remaining` of them are left to read.
     KeyMetadata {
         remaining: u64,
     },
@@ -136,7 +136,8 @@ impl Loader {
             }
             self.retry_pending(target)?;
         }
-        // Checksum long runs at once, which is much faster than updating it after each step.
+        // Compute the checksum over long runs of bytes, which is much faster than updating it after each
+        // step.
         let mut hashed = at;
         while !matches!(self.state, State::Done | State::Compressed) {
             let is_hashed = self.state != State::Checksum;
@@ -530,7 +531,8 @@ impl std::fmt::Debug for Loader {
     }
 }
 
-/// Returns true if this RDB version can be loaded. With `allow_newer`, unknown newer versions are accepted too.
+/// Returns true if this RDB version can be loaded. With `allow_newer`, unknown newer versions are accepted
+/// too.
 pub fn supports_version(version: u32, valkey: bool, allow_newer: bool) -> bool {
     versions::is_known(version, valkey) || allow_newer && versions::is_newer_than_known(version, valkey)
 }

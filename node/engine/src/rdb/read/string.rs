@@ -33,8 +33,8 @@ impl StringBuffer {
 }
 
 impl<'a> RdbString<'a> {
-    /// Decodes a string of `length` bytes after a header of `header_bytes` in `body`. Returns it with the total
-    /// size.
+    /// Decodes a string of `length` bytes after a header of `header_bytes` in `body`. Returns it with the
+    /// total size.
     #[inline]
     pub(super) fn decode_string(body: &'a [u8], header_bytes: usize, length: usize) -> Option<(Self, usize)> {
         let end = header_bytes.checked_add(length)?;

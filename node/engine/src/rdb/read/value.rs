@@ -48,8 +48,8 @@ enum Layout {
     HashListpack,
     /// Valkey's format: an expiry follows each value.
     HashWithExpiries,
-    /// Redis's format: an expiry precedes each name. With `has_min_expiry`, it is relative to the minimum expiry
-    /// in the header.
+    /// Redis's format: an expiry precedes each name. With `has_min_expiry`, the expiry is relative to the
+    /// minimum expiry in the header.
     HashWithRelativeExpiries {
         has_min_expiry: bool,
     },
@@ -57,8 +57,8 @@ enum Layout {
     HashListpackWithExpiries {
         has_min_expiry: bool,
     },
-    /// Redis's format: only the values, with the field names in a template. The template is inline (`inline`) or
-    /// defined earlier in the file. The values are separate strings, or a listpack that starts with the
+    /// Redis's format: only the values, with the field names in a template. The template is inline (`inline`)
+    /// or defined earlier in the file. The values are separate strings, or a listpack that starts with the
     /// template ID (`packed`).
     TemplateHash {
         packed: bool,
@@ -394,7 +394,7 @@ impl ValueReader {
     }
 }
 
-/// Converts a string to a value, which is an integer if the string is one in canonical form.
+/// Converts a string to a value. A string that is an integer in canonical form becomes an integer value.
 #[inline]
 pub fn string_value<'t>(text: RdbString<'t>) -> NewValue<'t> {
     match (text.integer(), text) {

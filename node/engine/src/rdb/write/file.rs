@@ -159,7 +159,8 @@ pub fn write_memcached_metadata(item: Item, out: &mut Encoder) {
     }
 }
 
-/// Writes the EOF opcode. [`OutputFinisher::checksum_bytes`](crate::rdb::Finisher::checksum_bytes) must follow it.
+/// Writes the EOF opcode. [`OutputFinisher::checksum_bytes`](crate::rdb::OutputFinisher::checksum_bytes) must
+/// follow it.
 pub fn write_eof(out: &mut Encoder) {
     out.write_byte(op::OP_EOF);
 }

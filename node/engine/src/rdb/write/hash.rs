@@ -66,7 +66,7 @@ impl HashWriter {
 
     /// Writes until `out` holds `until` bytes. Returns true when the hash is complete.
     pub fn step(&mut self, hash: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
-        // With the time set to `write_i64::MIN`, no field counts as expired.
+        // With the time set to `i64::MIN`, no field counts as expired.
         let view = HashView::new(hash, i64::MIN);
         let Self::Fields { walk, expiries } = self else {
             out.write_listpack(|pack| {

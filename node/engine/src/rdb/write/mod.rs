@@ -27,8 +27,8 @@ use crate::collections::Object;
 use crate::keyspace::{Collection, EntryRef, Value, ValueType};
 
 /// An object that `OBJECT ENCODING` reports as a listpack or intset is written in that encoding if it uses at
-/// most this much memory. Unusual settings allow larger ones, which are written member by member so that the
-/// work can be split into steps. A reader with the same settings loads both forms identically.
+/// most this much memory. Unusual settings allow larger objects, which are written member by member so that
+/// the work can be split into steps. A reader with the same settings loads both forms identically.
 const PACKED_MEMORY_BYTES_MAX: usize = 256 << 10;
 
 /// A borrowed value, whether or not it is still stored in an entry.
@@ -109,7 +109,7 @@ impl ValueWriter {
     }
 
     /// Writes roughly `budget_bytes` more of the value, which must be unchanged since the previous step.
-    /// Returns true when it is complete.
+    /// Returns true when the value is complete.
     pub fn step(&mut self, content: Content<'_>, out: &mut Encoder, budget_bytes: usize) -> bool {
         let until = out.bytes_pending().saturating_add(budget_bytes.max(1));
         let finished = match (&mut self.type_writer, content) {

@@ -80,7 +80,7 @@ fn write_intset(set: SetView<'_>, out: &mut Encoder) {
         integers.iter().all(|value| value << unused_bits >> unused_bits == *value)
     };
     let width = match set {
-        // Keep the stored width, which is that of the widest member that the set has ever had.
+        // Keep the stored width, which is the width of the widest member that the set has ever had.
         SetView::Ints(bytes) => usize::from(bytes[0]),
         _ => INTSET_WIDTHS.into_iter().find(|width| fits(*width)).unwrap_or(8),
     };

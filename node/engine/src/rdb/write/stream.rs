@@ -206,7 +206,7 @@ fn range_after(after: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
     (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
 }
 
-/// Writes the nodes after `after`. Returns the last ID written if it stopped at the byte limit.
+/// Writes the nodes after `after`. Returns the last ID written if writing stopped at the byte limit.
 fn write_blocks(log: &Log, after: Option<StreamId>, out: &mut Encoder, until: usize) -> Option<StreamId> {
     if after.is_none() {
         out.write_length(log.block_count() as u64);
@@ -234,7 +234,7 @@ fn write_id(id: StreamId, out: &mut Encoder) {
     out.write_length(id.seq);
 }
 
-/// Writes a group's pending entries after `after`. Returns the last ID written if it stopped at the byte
+/// Writes a group's pending entries after `after`. Returns the last ID written if writing stopped at the byte
 /// limit.
 fn write_pending_entries(
     group: &Group,
@@ -253,7 +253,7 @@ fn write_pending_entries(
     None
 }
 
-/// Writes raw IDs. Returns the last ID written if it stopped at the byte limit.
+/// Writes raw IDs. Returns the last ID written if writing stopped at the byte limit.
 fn write_ids(ids: impl Iterator<Item = StreamId>, out: &mut Encoder, until: usize) -> Option<StreamId> {
     for id in ids {
         out.write_raw(&id.to_bytes());

@@ -33,7 +33,7 @@ impl TableWalk {
             let next = batch(cursor, out);
             self.next = (next != 0).then_some(next);
             // Check the limit only after a batch, so that every step makes progress even if the header alone
-            // reached it.
+            // reached the limit.
             if self.next.is_some() && out.bytes_pending() >= until {
                 return false;
             }

@@ -24,7 +24,7 @@ use crate::server::Core;
 pub(super) struct Links {
     outgoing: HashMap<u32, OutgoingLink>,
     incoming: HashMap<u32, IncomingLink>,
-    /// Incoming links that have received messages which are not delivered yet.
+    /// Incoming links with received but undelivered messages.
     unread: Vec<u32>,
     last_id: u32,
 }

@@ -3,7 +3,7 @@
 use super::{HEADER_BYTES, REQUEST_MAGIC, RequestId};
 use crate::resp::memcached::KEY_BYTES_MAX;
 
-/// The operation of an opcode; the quiet and the normal variant share one.
+/// The operation of an opcode; the quiet and the normal variant share the same operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Get,

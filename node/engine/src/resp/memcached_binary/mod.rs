@@ -16,8 +16,8 @@ pub const HEADER_BYTES: usize = 24;
 /// Continues parsing the request that starts at `bytes[0]`.
 ///
 /// A request has three arguments: the header with the extras, the key, and the value. If the header is
-/// malformed or exceeds the limit for unauthenticated clients, it is the only argument. The remaining input
-/// is then discarded, and the dispatcher closes the connection.
+/// malformed or exceeds the limit for unauthenticated clients, the header is the only argument. The remaining
+/// input is then discarded, and the dispatcher closes the connection.
 #[inline]
 pub fn advance_parser(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Progress {
     if !parser.is_in_block() {

@@ -3,8 +3,8 @@
 use super::{Arg, Discarder, LARGE_BULK_BYTES, Parser, Progress, RequestLimits};
 
 impl Parser {
-    /// Returns the request's command line, or `None` if it is incomplete. Call this only before the data
-    /// block is being read.
+    /// Returns the request's command line, or `None` if it is incomplete. Call this only before reading of
+    /// the data block starts.
     #[inline]
     pub(in crate::resp) fn take_line<'b>(&mut self, bytes: &'b [u8]) -> Option<&'b [u8]> {
         let Some(length) = memchr::memchr(b'\n', &bytes[self.cursor..]) else {
@@ -56,7 +56,8 @@ impl Parser {
     }
 
     /// Continues reading the data block, which becomes the third argument (or the last, if there are fewer).
-    /// If no CRLF follows it, the arguments are replaced by the error `terminator_error` and the line's last token.
+    /// If no CRLF follows the block, the arguments are replaced by the error `terminator_error` and the
+    /// line's last token.
     pub(in crate::resp) fn advance_block(&mut self, bytes: &[u8], terminator_error: &[u8]) -> Progress {
         let length = self.bulk_bytes.unwrap_or_default();
         let block = if let Some(surplus) = &mut self.discarder {

@@ -36,8 +36,8 @@ impl Server {
     }
 
     fn enable_aof(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
-        // Abort any rewrite that started while the AOF was off, because its base would miss the changes
-        // since.
+        // Abort any rewrite that started while the AOF was off, because its base would miss the changes made
+        // since the rewrite started.
         abort_rewrite(keyspace, self);
         let directory = Directory::open_unchecked(aof_paths(&self.config));
         self.skip_unreplicated_changes(keyspace);
@@ -86,7 +86,7 @@ impl Server {
         }
     }
 
-    /// Stops the AOF before a full sync replaces the keyspace, which makes its contents obsolete.
+    /// Stops the AOF before a full sync replaces the keyspace and makes the AOF's contents obsolete.
     pub fn pause_aof(&mut self, keyspace: &mut Keyspace) {
         if self.aof.is_enabled() {
             abort_rewrite(keyspace, self);

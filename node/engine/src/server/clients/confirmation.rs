@@ -1,8 +1,9 @@
 //! The rule of acknowledged mode: no reply may reveal an unconfirmed change.
 //!
-//! While a request runs, [`Session::revealed_offset`] collects the highest stream offset that its reply depends on: the request's own
-//! writes, and the latest changes to the data that it has read. [`Server::defer_reply`] then holds the reply back until that
-//! offset is confirmed. Offsets belong to one replication history, so everything that refers to one ends with that history.
+//! While a request runs, [`Session::revealed_offset`] collects the highest stream offset that its reply
+//! depends on: the request's own writes, and the latest changes to the data that it has read.
+//! [`Server::defer_reply`] then holds the reply back until that offset is confirmed. Offsets belong to one
+//! replication history, so all state that refers to an offset ends with that history.
 
 #[cfg(test)]
 mod tests;
@@ -30,8 +31,8 @@ pub struct ExecutedCommand<'a> {
 }
 
 impl Server {
-    /// Defers a reply until every change that it reveals is confirmed. `reply` is its range in the client's
-    /// unsent output, and is empty if the absence of a reply is the answer.
+    /// Defers a reply until every change that it reveals is confirmed. `reply` is the reply's range in the
+    /// client's unsent output. The range is empty if the absence of a reply is the answer.
     #[inline]
     pub fn defer_reply(
         &mut self,
@@ -79,7 +80,7 @@ impl Server {
         self.replication.acknowledgement_wanted |= durability.replicas > 0;
     }
 
-    /// Keeps the dependencies of a request that has to wait, for the reply that it gets later.
+    /// Keeps the dependencies of a request that has to wait, so that they apply to its later reply.
     #[cold]
     pub fn retain_reply_dependencies(&self, session: &mut Session) {
         if self.stream.is_between_commands() {
@@ -118,7 +119,7 @@ impl Server {
             });
             let has_keys = has_keys && found.is_ok();
             if spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
-                // A script's commands record their own keys. The function that it calls may be unconfirmed itself.
+                // A script's commands record their own keys. The called function may itself be unconfirmed.
                 session.revealed_offset = session.revealed_offset.max(offsets.latest_unkeyed());
             } else if !has_keys || spec.key_specs.iter().any(|keys| keys.begin == BeginSearch::Unknown) {
                 session.revealed_offset = session.revealed_offset.max(offsets.latest(None));

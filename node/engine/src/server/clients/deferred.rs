@@ -16,8 +16,8 @@ use crate::pubsub::Announcements;
 use crate::resp::Reply;
 use crate::server::Server;
 
-/// How long a subscription's confirmation waits for other nodes to receive it. The limit keeps a hung node
-/// from blocking subscribers.
+/// How long a subscription's confirmation waits for other nodes to receive the subscription. The limit keeps
+/// a hung node from blocking subscribers.
 const SUBSCRIPTION_TIMEOUT_US: u64 = 1_000_000;
 
 /// How long FLUSHALL waits for a dump without the flushed keys. A hung disk or another running snapshot can
@@ -40,8 +40,9 @@ pub struct DeferredClients {
     confirmed_subscriptions: u64,
     /// The number of finished saves at the last check.
     finished_saves: u64,
-    /// The highest offset of this history that has reached the configured durability, and that durability. A confirmed change
-    /// stays confirmed when its replicas disconnect: failover never promotes a node that lacks it.
+    /// The highest offset of this history that has reached the configured durability, paired with that
+    /// durability level. A confirmed change stays confirmed when its replicas disconnect: failover never
+    /// promotes a node that lacks the change.
     pub(super) confirmed: (u64, Durability),
     /// Whether `consistency` was `acks_changed` when the settings were last applied.
     pub(super) is_acknowledged: bool,
@@ -108,7 +109,8 @@ impl Client {
                 stats.count_error(b"NOACK");
                 let start = mark.start.wrapping_add(before) as usize;
                 if !mark.is_one_reply {
-                    // The client could not match later replies to its requests, so the error is the last one.
+                    // The client could not match later replies to its requests, so the error is the last
+                    // reply.
                     edits.push((start..self.reply.queue.len(), error));
                     deferred.marks.clear();
                     self.session.flags.insert(SessionFlags::KILLED | SessionFlags::REPLY_OFF);
@@ -159,8 +161,8 @@ impl Server {
         reached
     }
 
-    /// Fails the deferred replies whose durability `is_unreachable`, unless they are already confirmed. Their
-    /// errors are sent in order, as for a timeout.
+    /// Fails each unconfirmed deferred reply if `is_unreachable` returns true for its durability. The errors
+    /// are sent in order, as for a timeout.
     pub fn fail_deferred_replies(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
         let (reached, now_us) = (self.reached_offsets(), self.now.monotonic_us);
         for key in &self.deferred_clients.clients {

@@ -12,7 +12,8 @@ impl Server {
     pub fn is_paused_for(&self, flags: Flags, slot: Option<SlotIndex>) -> bool {
         let writes = flags.intersects(Flags::WRITE.union(Flags::MAY_REPLICATE));
         let client = self.pauses.client.filter(|pause| self.now.monotonic_us < pause.until_us);
-        // The new primary confirms writes before the old one learns that it was replaced, so a read here could be stale.
+        // The new primary confirms writes before the old primary learns that it was replaced, so a read here
+        // could be stale.
         let is_fenced = writes
             || (self.config.replication.consistency == Consistency::Acknowledged
                 && flags.intersects(Flags::USES_DATA));

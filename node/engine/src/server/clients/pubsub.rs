@@ -8,7 +8,8 @@ use crate::server::Server;
 use crate::slot::key_slot;
 
 impl Server {
-    /// Unsubscribes clients from shard channels whose slots have moved to another shard, and notifies them.
+    /// Unsubscribes clients from shard channels whose slots have moved to another shard, and notifies those
+    /// clients.
     pub fn unsubscribe_moved_channels(&mut self) {
         let lost = |name: &&Arc<[u8]>| !self.topology.is_owned_by_shard(key_slot(name));
         let lost: Vec<Arc<[u8]>> = self.pubsub.names(SubscriptionKind::Shard).filter(lost).cloned().collect();

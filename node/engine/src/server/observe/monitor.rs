@@ -9,8 +9,8 @@ use crate::observe::redaction;
 use crate::resp::{Args, Reply};
 use crate::server::Server;
 
-/// Sends a script invocation to the monitors before it runs, so that it precedes the commands that it calls.
-/// Takes the same arguments as [`feed_monitors`].
+/// Sends a script invocation to the monitors before the script runs, so that the invocation precedes the
+/// script's commands. Takes the same arguments as [`feed_monitors`].
 #[cold]
 pub fn feed_monitors_before_script(
     server: &mut Server,

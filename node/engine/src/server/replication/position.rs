@@ -65,7 +65,7 @@ impl Server {
 }
 
 impl Core {
-    /// Records that the data is that of the primary in this version of the shard's cluster map entry.
+    /// Records that this node's data is the primary's data in this version of the shard's cluster map entry.
     pub fn set_data_version(&mut self, version: u64, shard: &str) {
         let replication = &mut self.server.replication;
         let previous = replication.version;

@@ -28,8 +28,8 @@ impl Server {
         self.on_position_changed(keyspace);
     }
 
-    /// Enables the stream if there is a backlog, an AOF or a slot export. A replica does not generate one,
-    /// because it copies its primary's.
+    /// Enables the stream if there is a backlog, an AOF or a slot export. A replica does not generate a
+    /// stream, because it copies its primary's stream.
     pub fn update_stream_enabled(&mut self, keyspace: &mut Keyspace) {
         let replicas = self.replication.has_backlog && !self.replication.is_replica();
         let others = self.aof.is_enabled() || self.stream.tap().is_some();

@@ -8,13 +8,13 @@ use crate::server::Core;
 const CHUNK_BYTES: usize = 64 << 10;
 
 impl Core {
-    /// Adopts the replication history of the loaded data, so that nodes that share it can use a partial
-    /// resync.
+    /// Adopts the replication history of the loaded data, so that nodes with the same history can use a
+    /// partial resync.
     ///
     /// `position` is the exact position of the data, and `tail` is the known end of the stream up to that
     /// position. A replica requests the rest from its primary. A primary switches to a new replication id,
-    /// because other nodes may have more of the old history than the files had and must not continue from
-    /// there. If the data never had a replica, no backlog is kept.
+    /// because other nodes may have more of the old history than the files had. Those nodes must not continue
+    /// from there. If the data never had a replica, no backlog is kept.
     pub fn restore_replication_history(&mut self, position: ReplicationInfo, tail: &[u8]) {
         let Self { keyspace, server, .. } = self;
         let Ok(offset) = u64::try_from(position.offset) else { return };

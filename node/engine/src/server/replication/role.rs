@@ -43,7 +43,8 @@ impl Core {
                 server.replication.history = History::new(new_replication_id(&mut server.rng));
             }
             server.unblock_clients_on_demotion();
-            // A reply that waits only for the fsync can still succeed: the append-only file continues until a full sync.
+            // A reply that waits only for the fsync can still succeed: the append-only file continues until a
+            // full sync.
             server.fail_deferred_replies(|durability| durability.replicas > 0);
         }
         let mut upstream = Upstream::new(host.to_owned(), port, server.now.monotonic_us);
@@ -57,8 +58,8 @@ impl Core {
         server.on_position_changed(&mut self.keyspace);
     }
 
-    /// Promotes this node to primary. It switches to a new replication id, and its own replicas and those of
-    /// the old primary can continue with a partial resync.
+    /// Promotes this node to primary. The node switches to a new replication id. Its own replicas and the old
+    /// primary's replicas can continue with a partial resync.
     pub fn become_primary(&mut self) {
         self.server.promote(&mut self.keyspace);
     }

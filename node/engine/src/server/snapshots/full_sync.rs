@@ -31,8 +31,8 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let requests =
         without_keys.map(|(client, link)| (client.key, link.supports_eof_marker, link.without_functions));
     for (key, reads_to_mark, without_functions) in requests.collect::<Vec<_>>() {
-        // A replica that supports EOF markers acknowledges only a snapshot that ends with one, and the stream
-        // waits for that acknowledgement.
+        // A replica that supports EOF markers acknowledges a snapshot only if the snapshot ends with an EOF
+        // marker. The stream waits for that acknowledgement.
         let framing = if reads_to_mark {
             Framing::EofMarker(new_replication_id(&mut server.rng))
         } else {

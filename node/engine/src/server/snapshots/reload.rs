@@ -58,7 +58,7 @@ fn wait_for_disk_report(disk: &mut Disk, file: FileId) -> io::Result<()> {
 /// Loads the dump file into the keyspace synchronously.
 ///
 /// # Errors
-/// A message that describes the failure. Keys loaded before it are kept.
+/// A message that describes the failure. Keys loaded before the failure are kept.
 pub fn load_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
     let path = server.config.directory().join(&server.config.dbfilename);
     let mut file = File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;

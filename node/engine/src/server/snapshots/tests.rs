@@ -209,7 +209,7 @@ fn flushall_replies_only_after_the_empty_snapshot_is_saved() {
         assert_eq!(host.run(&mut wire, "SET key value\nCONFIG SET rdb-key-save-delay 0"), "+OK\r\n+OK\r\n");
         wire.send("SAVE");
         assert_eq!((host.wait_for_output(&mut wire).as_str(), has_key()), ("+OK\r\n", true));
-        // Slow down snapshots, so that the one started next is still running at FLUSHALL.
+        // Slow down snapshots, so that the next snapshot is still running at FLUSHALL.
         host.run(&mut wire, "CONFIG SET rdb-key-save-delay 50000");
         host.run(&mut others[0], "REPLCONF capa eof");
         host.run(&mut others[0], concurrent_command);

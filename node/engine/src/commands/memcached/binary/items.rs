@@ -13,14 +13,14 @@ use crate::keyspace::{CasGenerator, EntryRef, HashedKey, Item, NewExpiry};
 use crate::resp::memcached_binary::{Operation, Response, Status};
 use crate::resp::{Args, Reply};
 
-/// The expiration time with which an increment or decrement does not create a missing counter.
+/// A special expiration time: it prevents an increment or decrement from creating a missing counter.
 const NO_CREATE_EXPTIME: i64 = u32::MAX as i64;
 
 /// Returns the CAS token for a response.
 ///
-/// Every response includes one, so a read must not fail when no token can be assigned: on a replica, without
-/// a lease, or out of memory. It then gets a token that never matches. A token of 0 would make the client's
-/// next compare-and-swap unconditional.
+/// Every response includes a token, so a read must not fail when no token can be assigned: on a replica,
+/// without a lease, or out of memory. The read then gets a token that never matches. A token of 0 would make
+/// the client's next compare-and-swap unconditional.
 fn response_cas_token(call: &mut Call<'_>, key: &HashedKey<'_>) -> u64 {
     let assigned =
         if call.keys.find_unexpired(key).is_some() { ensure_cas_token(call, key).ok() } else { None };
@@ -122,7 +122,7 @@ pub(super) fn set(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
         (0, _) => Mode::Set,
         (cas, _) => Mode::Cas(cas),
     };
-    // The token is stored with the value: adding it afterwards would allocate the entry twice.
+    // The token is stored with the value: adding the token afterwards would allocate the entry twice.
     let cas =
         if request.header.is_quiet { 0 } else { call.keys.keyspace.cas_generator.next(call.now.unix_ms()) };
     let item = Item::with_flags(u32::from_be_bytes(request.extras_bytes(0))).with_cas(cas);
@@ -169,7 +169,8 @@ pub(super) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult
     }
 }
 
-/// INCREMENT, DECREMENT and their quiet variants. The extras are the delta, the initial value and its expiration time.
+/// INCREMENT, DECREMENT and their quiet variants. The extras are the delta, the initial value and its
+/// expiration time.
 pub(super) fn incr_or_decr(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let (request, key) = (Request::decode(extra_args), call.key(1));
     if request.has_cas_conflict(call, &key) {

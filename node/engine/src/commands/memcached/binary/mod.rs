@@ -1,5 +1,5 @@
-//! The commands of the binary protocol. They decode a request's fields, call the code that the text protocol uses, and encode
-//! the outcome.
+//! The commands of the binary protocol. They decode a request's fields, call the code that the text protocol
+//! uses, and encode the outcome.
 
 mod items;
 

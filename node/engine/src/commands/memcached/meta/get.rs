@@ -106,7 +106,7 @@ struct ResponseWriter<'a> {
 impl ResponseWriter<'_> {
     fn write(&mut self, reply: &mut Reply, entry: &EntryRef<'_>) -> Result<(), CommandError> {
         let (item, value, options) = (self.item, string_value(entry)?, self.options);
-        // Omit the value if the client's CAS token shows that it already has it.
+        // Omit the value if the client's CAS token shows that the client already has this value.
         let includes_value =
             options.wants_value && options.compare_cas.is_none_or(|number| number == 0 || number != item.cas);
         if includes_value {

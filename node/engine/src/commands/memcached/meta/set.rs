@@ -91,8 +91,8 @@ pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, extra_args: Args<
     Ok(())
 }
 
-/// Returns whether the given CAS token is older than the item's. An item without a token is compared as if it
-/// got one now.
+/// Returns whether the given CAS token is older than the item's token. An item without a token is compared as
+/// if it were assigned a token now.
 fn is_cas_token_older(call: &mut Call<'_>, cas: u64, item: Item) -> bool {
     let current_cas =
         if item.cas == 0 { call.keys.keyspace.cas_generator.next(call.now.unix_ms()) } else { item.cas };

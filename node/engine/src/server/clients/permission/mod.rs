@@ -29,8 +29,8 @@ impl Server {
         Ok(())
     }
 
-    /// Checks that the node's state allows the command. `flags` are the command's, or for EXEC those of all
-    /// queued commands. `SPECIAL` is false if the session has none of the `SPECIAL` flags.
+    /// Checks that the node's state allows the command. `flags` are the command's flags, or for EXEC the
+    /// flags of all queued commands. `SPECIAL` is false if the session has none of the `SPECIAL` flags.
     ///
     /// # Errors
     /// The error to send to the client.
@@ -98,8 +98,8 @@ fn is_write_or_ping(flags: Flags, spec: &CommandSpec) -> bool {
     flags.contains(Flags::WRITE) || spec.name == "ping"
 }
 
-/// Returns whether a RESP2 client may run this command while subscribed. It could not distinguish other
-/// replies from messages.
+/// Returns whether a RESP2 client may run this command while subscribed. Such a client could not distinguish
+/// the replies to other commands from pub/sub messages.
 fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
     const ALLOWED_COMMANDS: [&str; 9] = [
         "ping",
