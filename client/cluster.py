@@ -1,4 +1,4 @@
-# Made from async_cluster.py by scripts/blocking: change that file instead.
+# Generated from async_cluster.py by scripts/blocking. Do not edit.
 """The blocking client."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Made from async_iteration.py by scripts/blocking: change that file instead.
+# Generated from async_iteration.py by scripts/blocking. Do not edit.
 """Iterators that page through the keyspace and through large hashes, sets and sorted sets."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Made from async_dedicated.py by scripts/blocking: change that file instead.
+# Generated from async_dedicated.py by scripts/blocking. Do not edit.
 """A dedicated connection, for push messages, WATCH and other per-connection state."""
 
 from __future__ import annotations

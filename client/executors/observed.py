@@ -1,4 +1,4 @@
-# Made from async_observed.py by scripts/blocking: change that file instead.
+# Generated from async_observed.py by scripts/blocking. Do not edit.
 """OpenTelemetry instrumentation for the executor of blocking clients."""
 
 from __future__ import annotations

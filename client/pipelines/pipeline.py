@@ -1,4 +1,4 @@
-# Made from async_pipeline.py by scripts/blocking: change that file instead.
+# Generated from async_pipeline.py by scripts/blocking. Do not edit.
 """Pipelines for the blocking client."""
 
 from __future__ import annotations

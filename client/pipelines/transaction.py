@@ -1,4 +1,4 @@
-# Made from async_transaction.py by scripts/blocking: change that file instead.
+# Generated from async_transaction.py by scripts/blocking. Do not edit.
 """Transactions for the blocking client."""
 
 from __future__ import annotations

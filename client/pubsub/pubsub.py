@@ -1,4 +1,4 @@
-# Made from async_pubsub.py by scripts/blocking: change that file instead.
+# Generated from async_pubsub.py by scripts/blocking. Do not edit.
 """Pub/sub for the blocking client."""
 
 from __future__ import annotations

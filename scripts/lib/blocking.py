@@ -119,7 +119,7 @@ def main(*, check: bool) -> int:
     """Regenerate outdated modules, or only list them if ``check`` is set. Return the exit status."""
     status = 0
     for origin, name in BLOCKING_MODULES.items():
-        header = f"# Made from {Path(origin).name} by scripts/blocking: change that file instead.\n"
+        header = f"# Generated from {Path(origin).name} by scripts/blocking. Do not edit.\n"
         generated = format_source(header + to_blocking_source((CLIENT_DIR / origin).read_text()), name)
         target = CLIENT_DIR / name
         if target.exists() and target.read_text() == generated:

@@ -1,4 +1,4 @@
-# Made from async_cache.py by scripts/blocking: change that file instead.
+# Generated from async_cache.py by scripts/blocking. Do not edit.
 """The blocking cache."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Made from async_limits.py by scripts/blocking: change that file instead.
+# Generated from async_limits.py by scripts/blocking. Do not edit.
 """Rate limiters shared by all processes. Each check is one round trip."""
 
 from __future__ import annotations

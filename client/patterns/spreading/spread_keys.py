@@ -1,4 +1,4 @@
-# Made from async_spread_keys.py by scripts/blocking: change that file instead.
+# Generated from async_spread_keys.py by scripts/blocking. Do not edit.
 """Stores several copies of a value across the cluster, for keys that are read too often for one server."""
 
 from __future__ import annotations

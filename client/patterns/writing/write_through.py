@@ -1,4 +1,4 @@
-# Made from async_write_through.py by scripts/blocking: change that file instead.
+# Generated from async_write_through.py by scripts/blocking. Do not edit.
 """Write-through caching: writes to a database and to the cache so that both end up with the same value."""
 
 from __future__ import annotations
