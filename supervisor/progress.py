@@ -75,6 +75,6 @@ class BarProgress(Progress):
         self._bar.stop()
 
 
-def make_progress(label: str) -> Progress:
+def create_progress(label: str) -> Progress:
     """Return a progress bar if standard error is a terminal, and line-based progress otherwise."""
     return BarProgress(label) if sys.stderr.isatty() else Progress(label)

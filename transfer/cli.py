@@ -197,11 +197,11 @@ async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
 
     from pycluster.client import ClusterError
     from pycluster.transfer.errors import TransferError
-    from pycluster.transfer.progress import make_progress
+    from pycluster.transfer.progress import create_progress
     from pycluster.transfer.run import Import
 
     stop_requested = trio.Event()
-    progress = make_progress()
+    progress = create_progress()
     try:
         async with trio.open_nursery() as tasks:
             if plan.follow:

@@ -37,7 +37,7 @@ class ProgressState:
 
 
 class Progress(ABC):
-    """The base class for progress displays. Create one with :func:`make_progress`."""
+    """The base class for progress displays. Create one with :func:`create_progress`."""
 
     def __init__(self) -> None:
         self._rate = RateMeter()
@@ -115,7 +115,7 @@ class BarProgress(Progress):
         self._bar.refresh()
 
 
-def make_progress() -> Progress:
+def create_progress() -> Progress:
     """Return a progress bar if stdout is a terminal, otherwise a line-based display."""
     return BarProgress() if sys.stdout.isatty() else PlainProgress()
 

@@ -20,7 +20,7 @@ from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command, program_name
-from pycluster.supervisor.progress import make_progress
+from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.provisioning.data_loss import predict_impact
 from pycluster.supervisor.provisioning.machine import memory_warnings
 from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
@@ -92,7 +92,7 @@ def add_node(
         "replica_of": replica_of,
         "port": port,
     }
-    progress = make_progress("starting")
+    progress = create_progress("starting")
 
     def show_progress() -> None:
         """Show how many of the new nodes are serving."""

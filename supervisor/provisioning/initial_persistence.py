@@ -16,7 +16,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.stopping import disk_problem
-from pycluster.supervisor.progress import make_progress
+from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.report.node_replies import parse_info_fields
 
 POLL_INTERVAL_S = 0.05
@@ -256,7 +256,7 @@ class InitialSnapshot(InitialFile):
 
 def _wait(files: Sequence[InitialFile]) -> None:
     """Wait until every file is complete or has failed."""
-    with make_progress("writing") as progress:
+    with create_progress("writing") as progress:
         while pending := pending_files(files):
             poll_all(pending)
             written, total = (sum(counts) for counts in zip(*(file.keys for file in files), strict=True))

@@ -90,7 +90,7 @@ def check_change(
 
 
 def _check_maxmemory(after: ClusterConfig, maxmemory: str | None) -> None:
-    """Raise InputError for a cluster-wide limit (None: unset) that `up` or a running node would refuse."""
+    """Raise `InputError` if `up` or a running node would refuse this limit. None means no limit is set."""
     from pycluster.node._engine import Engine, EngineError
 
     if maxmemory is None:

@@ -18,7 +18,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.progress import make_progress
+from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.slots.slot_costs import MemoryUsage, memory_excess, query_memory
 from pycluster.supervisor.slots.unevictable_memory import required_memory
 
@@ -145,7 +145,7 @@ class Resharding:
 
         self.check_replicas(transfers)
         self.check_memory(transfers)
-        with make_progress("moving") as progress:
+        with create_progress("moving") as progress:
             outcome = migrate(self.directory.bus_socket, transfers, progress, self.primary_names)
         done = f"moved {outcome.moved_count} of {outcome.total_count} slots"
         if outcome.is_cancelled:

@@ -17,7 +17,7 @@ from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
-from pycluster.supervisor.progress import make_progress
+from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.endpoints import (
     TLS_URL_EXAMPLE,
@@ -145,7 +145,7 @@ def _write_backup(
     from pycluster.transfer.backup.sources import fetch_settings, fetch_users
 
     started_ms = clock.unix_ms()
-    with ExitStack() as stack, make_progress("copying") as progress:
+    with ExitStack() as stack, create_progress("copying") as progress:
         clients = {
             port: stack.enter_context(connect_endpoint("source", endpoint, timeout_s=TIMEOUT_S))
             for port, endpoint in endpoints.items()

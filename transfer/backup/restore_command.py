@@ -10,7 +10,7 @@ import click
 from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
-from pycluster.supervisor.progress import make_progress
+from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.endpoints import TLS_URL_EXAMPLE, endpoint_from_url, endpoint_name
 from pycluster.transfer.options import SingleEndpointCommand, reject_url
@@ -129,7 +129,7 @@ def restore(
 def _verify_backup(backup: "Backup") -> None:
     """Verify the backup's checksums before anything changes. Raises BackupError."""
     total_bytes = sum(part.size_bytes for data in backup.manifest.data for part in data.parts)
-    with make_progress("checking") as progress:
+    with create_progress("checking") as progress:
         backup.check(lambda done_bytes: progress.show(done_bytes >> 20, total_bytes >> 20, "MiB"))
 
 
@@ -142,7 +142,7 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
     from pycluster.transfer.errors import TransferError
 
     lines: list[str] = []
-    with make_progress("restoring") as progress:
+    with create_progress("restoring") as progress:
         run = RestoreRun(backup, plan, lines.append, lambda done, total: progress.show(done, total, "keys"))
         try:
             run.run()

@@ -41,8 +41,8 @@ class InFlightLoad:
 
     Attributes:
         done: Set when the load finishes.
-        check_count: How many times the leader has started checking that its value is still current. A check
-            is valid only for callers that joined before it started.
+        check_count: The number of freshness checks that the leader has started on its value. A check is
+            valid only for callers that joined before that check started.
         outcome: The outcome, or None if the leader was cancelled and another caller must load.
     """
 

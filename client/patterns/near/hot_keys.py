@@ -96,7 +96,7 @@ class HotKeys:
         return [key for key in counted if self.is_candidate(key)]
 
     def is_candidate(self, key: str) -> bool:
-        """Return whether this process reads the key often enough to query its total read rate."""
+        """Return whether local reads of the key are frequent enough to justify querying its global rate."""
         return self._read_count(key) * CANDIDATE_THRESHOLD_DIVISOR > self.reads
 
     def record_reports(self, reply: Iterable[Any], now_ms: int) -> None:

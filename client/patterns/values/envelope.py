@@ -4,7 +4,7 @@
 
     byte  0       0xFC, which never starts valid UTF-8
           1       format version, 1
-          2       flags: COMPRESSED, IN_PARTS, ERROR, JOURNALED, SHAPED
+          2       flags: COMPRESSED, MULTIPART, ERROR, JOURNALED, TYPE_CONVERTED
           3       the serializer's code, or ``l`` for a load lock
           4-11    the time until which the value is fresh, in Unix ms
           12-15   the duration of the load, in microseconds

@@ -28,7 +28,7 @@ const HIGH_PRESSURE_US: u64 = 2_000;
 /// When the time budget runs out, usage may remain above the limit by 1/256 of the limit.
 const OVERSHOOT_TOLERANCE_SHIFT: u32 = 8;
 
-/// Eviction continues below the limit by `limit >> AHEAD_SHIFT`, at most `HEADROOM_BYTES_MAX`, so that not
+/// Eviction continues below the limit by `limit >> HEADROOM_SHIFT`, at most `HEADROOM_BYTES_MAX`, so that not
 /// every new key triggers it.
 const HEADROOM_SHIFT: u32 = 14;
 const HEADROOM_BYTES_MAX: u64 = 64 << 10;

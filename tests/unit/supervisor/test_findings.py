@@ -125,7 +125,7 @@ def test_failed_check_requires_a_remedy(remedy: dict[str, Any]) -> None:
         Finding(kind="a", where="b", problem="c", **remedy)
 
 
-def test_remedy_requires_an_action() -> None:
+def test_remedy_with_an_empty_action_is_rejected() -> None:
     with pytest.raises(ValueError, match="action"):
         Remedy("", "pycluster up")
 

@@ -42,8 +42,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Records a key event. Call only while events [are wanted](Self::are_wanted). If `altered` is false, the
-    /// event is only published. `tracked` means that a client may have cached the key.
+    /// Records a key event. Call only while events [have consumers](Self::has_consumers). If `altered` is
+    /// false, the event is only published. `tracked` means that a client may have cached the key.
     pub fn record(
         &mut self,
         db: usize,
@@ -61,7 +61,8 @@ impl Changes {
         }
     }
 
-    /// Records an event that affects whole databases. Call only while events [are wanted](Self::are_wanted).
+    /// Records an event that affects whole databases. Call only while events [have
+    /// consumers](Self::has_consumers).
     pub fn record_database_event(&mut self, change: Change) {
         self.list.push(change);
     }

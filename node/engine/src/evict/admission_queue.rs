@@ -13,8 +13,8 @@ use crate::slot::{SLOT_COUNT, SlotIndex};
 
 /// Keys per chunk. The queue is stored in chunks so that it is never copied when it grows.
 const CHUNK_LEN: usize = 64;
-/// Overdue keys are retained up to `1 / DUE_PART` of the target length.
-const OVERDUE_DIVISOR: usize = 8;
+/// The queue retains at most one overdue key for this many keys of its target length.
+const TARGET_LEN_PER_OVERDUE_KEY: usize = 8;
 /// The prefetch distance, in keys, for each stage: the slot's table, its cells and the entry. Each stage
 /// reads what the previous one loaded.
 const TABLE_PREFETCH_DISTANCE: usize = 9;
@@ -89,7 +89,9 @@ impl AdmissionQueue {
         // Drop up to two keys per push, so that the queue shrinks to a reduced target length.
         for _ in 0..2 {
             if self.len
-                > 2 * self.target_len.min(CHUNK_LEN) + self.target_len + self.target_len / OVERDUE_DIVISOR
+                > 2 * self.target_len.min(CHUNK_LEN)
+                    + self.target_len
+                    + self.target_len / TARGET_LEN_PER_OVERDUE_KEY
             {
                 self.pop();
             }

@@ -4,7 +4,8 @@ use crate::keyspace::prefetch;
 
 /// Ghost entries per bucket. Together with the bucket's epoch, they fill one cache line.
 const ENTRIES_PER_BUCKET: usize = 31;
-/// The table is rebuilt when the requested size differs from the current size by more than `1 / MISFIT_PART`.
+/// The table is rebuilt when the requested size differs from the current size by more than
+/// `1 / RESIZE_TOLERANCE_DIVISOR`.
 const RESIZE_TOLERANCE_DIVISOR: usize = 4;
 const FREQUENCY_SHIFT: u32 = 12;
 const TAG_MASK: u16 = (1 << FREQUENCY_SHIFT) - 1;

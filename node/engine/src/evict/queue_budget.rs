@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 /// Checkpoints taken per `maxmemory` bytes of new keys. This is also the number of checkpoints retained.
 const CHECKPOINT_COUNT: usize = 256;
-/// Inserted and evicted bytes may differ by `maxmemory / TOLERANCE_PART`, plus one large value, before the
+/// Inserted and evicted bytes may differ by `maxmemory / TOLERANCE_DIVISOR`, plus one large value, before the
 /// difference counts as growth.
 const TOLERANCE_DIVISOR: u64 = 64;
 /// The allowance for a large value shrinks by one byte per `LARGE_VALUE_DECAY_DIVISOR` bytes added or freed.
@@ -19,7 +19,7 @@ const LARGE_VALUE_DECAY_DIVISOR: u64 = 4;
 /// Deleted keys keep their position in the queue, so the queue's length may exceed the number of keys in the
 /// cache, by at most this factor.
 const QUEUE_ENTRIES_PER_KEY_MAX: u64 = 2;
-/// A computed length is reused until about `1 / REUSE_PART` of the queue has been replaced.
+/// A computed length is reused until about `1 / LENGTH_REFRESH_DIVISOR` of the queue has been replaced.
 const LENGTH_REFRESH_DIVISOR: u64 = 256;
 
 /// A result of [`QueueBudget::length`], and how long it may be reused.

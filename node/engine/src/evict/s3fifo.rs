@@ -22,8 +22,8 @@ const STAMP_MASK: u64 = (1 << 21) - 1;
 
 /// Accesses that a key needs in the small queue to be promoted to the main queue.
 const PROMOTION_THRESHOLD: u32 = 2;
-/// The small queue gets `1 / SMALL_PART` of the bytes. With the paper's 1/10, bursty workloads have a much
-/// lower hit rate than under LRU, and other workloads gain very little.
+/// The small queue gets `1 / SMALL_QUEUE_DIVISOR` of the bytes. With the paper's 1/10, bursty workloads have
+/// a much lower hit rate than under LRU, and other workloads gain very little.
 const SMALL_QUEUE_DIVISOR: u64 = 7;
 /// Maximum number of distinct stamps across a queue. The stamp range is several times larger, which makes
 /// wraparound safe.

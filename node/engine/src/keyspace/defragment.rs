@@ -11,7 +11,7 @@ const BATCH_BYTES: usize = 64 << 10;
 /// Empty slots skipped between two checks of the time budget.
 const BATCH_SLOTS: usize = 256;
 /// If a round could not reclaim some fragmentation, another round starts only after that fragmentation has
-/// grown by `1 / GROWTH_PART`.
+/// grown by `1 / RETRY_GROWTH_DIVISOR`.
 const RETRY_GROWTH_DIVISOR: u64 = 8;
 
 /// Defragmentation counters since startup.

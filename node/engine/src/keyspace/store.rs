@@ -17,8 +17,8 @@ pub(super) struct Store {
     pub slabs: SlabAllocator,
     /// The current epoch, which marks new entries and entries already written to the latest snapshot.
     pub epoch: Epoch,
-    /// Number of epochs that entries may have: the current one, plus one for each snapshot aborted since the
-    /// last complete one.
+    /// Number of distinct epochs in use: the current epoch, plus an epoch for each snapshot that was aborted
+    /// since the last complete snapshot.
     pub epochs_used: u64,
     pub snapshot: Option<Box<Snapshot>>,
     lazy_free_queue: VecDeque<Box<Object>>,

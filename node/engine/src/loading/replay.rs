@@ -54,7 +54,7 @@ impl Replay {
     /// Consumes the next chunk and executes the commands that are now complete.
     ///
     /// # Errors
-    /// Returns [`ReplayError`] at the first malformed or [rejected](Self::take_not_run) command. All earlier
+    /// Returns [`ReplayError`] at the first malformed or [rejected](Self::take_rejected) command. All earlier
     /// commands have been executed.
     pub fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
         let runner = &mut self.runner;

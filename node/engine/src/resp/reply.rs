@@ -303,7 +303,7 @@ impl Reply {
         self.queue.is_at(mark)
     }
 
-    /// Removes and returns all output as one buffer. None of it may have been sent.
+    /// Removes and returns all output as one buffer. That output must still be unsent.
     pub fn take_all(&mut self) -> Vec<u8> {
         self.queue.take_since(Mark::default())
     }

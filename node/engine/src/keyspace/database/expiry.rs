@@ -17,8 +17,8 @@ pub struct TtlSample {
 
 /// The sample is drawn from several positions, a few keys from each, because keys with the same hash tag are
 /// adjacent.
-const TTL_SAMPLE_POSITIONS: u64 = 16;
-const TTL_SAMPLE_KEYS_PER_POSITION: usize = 8;
+const TTL_SAMPLE_BATCHES: u64 = 16;
+const TTL_SAMPLE_BATCH_SIZE: usize = 8;
 
 impl Database {
     /// Samples the remaining TTLs of volatile keys. The same keys are sampled on each call while the keyspace
@@ -26,9 +26,9 @@ impl Database {
     pub fn sample_ttls(&self, now_ms: i64) -> TtlSample {
         let mut sample = TtlSample::default();
         let mut ttls_ms = 0;
-        for part in 0..TTL_SAMPLE_POSITIONS {
-            let rank = self.total.volatile * part / TTL_SAMPLE_POSITIONS;
-            self.walk(rank, &mut { TTL_SAMPLE_KEYS_PER_POSITION }, true, &mut |entry| {
+        for part in 0..TTL_SAMPLE_BATCHES {
+            let rank = self.total.volatile * part / TTL_SAMPLE_BATCHES;
+            self.walk(rank, &mut { TTL_SAMPLE_BATCH_SIZE }, true, &mut |entry| {
                 let ttl_ms = entry.expiry_ms().unwrap_or_default().saturating_sub(now_ms);
                 sample.keys += 1;
                 sample.expired += u64::from(ttl_ms <= 0);
