@@ -85,10 +85,13 @@ def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_m
         count = len(cluster_map.voters)
         cause = f"this host reaches fewer than {count // 2 + 1} of the {count} voting hosts"
         cause += f" (the others are {names})" if host_id in cluster_map.voters else f" ({names})"
+    if len(others) == 1:
+        recovery = f"`pycluster recover --lost {others[0].host_id[:SHORT_ID_DIGITS]}`"
+    else:
+        recovery = "`pycluster recover` with one `--lost HOST` for each lost host"
     return (
         f"The cluster is down{since}: {cause}. Writes resume once the quorum is reachable. If a host "
-        "is permanently lost, run `pycluster recover --lost "
-        f"{others[0].host_id[:SHORT_ID_DIGITS] if others else 'HOST'}`"
+        f"is permanently lost, run {recovery}"
     )
 
 

@@ -86,7 +86,7 @@ def check_rdb_file(path: Path) -> CheckResult:
     tables = [
         _table(("RDB", str(path)), rows),
         _position_table(position),
-        _table(("says", ""), ((_decode(name), _decode(value)) for name, value in report["aux"])),
+        _table(("metadata", ""), ((_decode(name), _decode(value)) for name, value in report["aux"])),
         _table(("type", "keys"), ((name, str(count)) for name, count in report["types"].items() if count)),
         _table(
             ("database", "keys", "with expiry"),

@@ -67,7 +67,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     if not has_quorum and not loses_quorum:
         raise InputError(
             "the remaining hosts can form a quorum without the lost ones: start them, or check the "
-            "network between them"
+            "network between them. If more hosts are lost, name each one with its own --lost"
         )
     for line in _describe_consequences(cluster_map, lost):
         click.echo(line, err=True)

@@ -41,7 +41,7 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
 )
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
-from pycluster.supervisor.diagnostics.hosts import fenced_hosts
+from pycluster.supervisor.diagnostics.hosts import fenced_hosts, lease_problem
 from pycluster.supervisor.diagnostics.process_checks import (
     SUPERVISOR_NAME,
     check_processes,
@@ -157,6 +157,10 @@ def _check_running_cluster(
     supervisor: Remedy | None,
 ) -> Iterator[Finding]:
     """Query the bus and the nodes, and check their replies."""
+    # Without a quorum, no host can be fenced, so the cluster map does not show which hosts are missing.
+    if problem := lease_problem(directory):
+        remedy = Remedy("start the missing hosts, or repair the network between their bus ports")
+        yield Finding(kind="quorum", where="this host", problem=problem, remedy=remedy)
     for host in fenced_hosts(directory):
         remedy = Remedy(
             f"start that host with `{program_name()} up --detach` or `{program_name()} witness`, or repair "

@@ -147,8 +147,9 @@ def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping
         details = ["this host"] if host.host_id == host_id else []
         details.append(f"{count} node{'s' if count > 1 else ''}" if count else "no nodes")
         details += ["voter"] if host.host_id in cluster_map.voters else []
-        details += ["unreachable"] if host.is_fenced else []
-        details += [problems[host.host_id]] if host.host_id in problems else []
+        problem = problems.get(host.host_id, "")
+        details += ["unreachable"] if host.is_fenced and not problem.startswith("unreachable") else []
+        details += [problem] if problem else []
         lines.append(f"host {host_display_name(host)}: {', '.join(details)}")
     voters = len(cluster_map.voters)
     if voters == 1:

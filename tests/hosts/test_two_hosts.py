@@ -35,6 +35,7 @@ def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tu
             lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire"
         )
         assert "cannot reach host" in second.cli.run("status").stdout
+        assert "cannot reach host" in second.cli.run("doctor").stdout
         refused = second.cli.run("recover", "--lost", first.machine.address)
         assert refused.returncode != 0
         assert "will they stay off?" in refused.stderr

@@ -107,6 +107,7 @@ def test_lease_expired_message_names_the_voters_the_time_and_the_fix() -> None:
     assert "no longer part of the cluster" in lease_expired_message(cluster_map_of(VOTER), "e" * 40, None)
     text = lease_expired_message(cluster_map_of(HOST_ID, VOTER, "c" * 40), HOST_ID, None)
     assert "fewer than 2 of the 3 voting hosts (the others are bbbbbbbb at" in text
+    assert "one `--lost HOST` for each lost host" in text, "this host cannot know which of the others is lost"
 
 
 def test_new_bus_does_not_renew_the_lease_until_running_nodes_have_reported(tmp_path: Path) -> None:
