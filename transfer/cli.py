@@ -15,7 +15,13 @@ from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import pluralize
-from pycluster.transfer.endpoints import Endpoint, cluster_endpoint, endpoint_from_url, unreachable_message
+from pycluster.transfer.endpoints import (
+    Endpoint,
+    cluster_endpoint,
+    endpoint_from_url,
+    translate_tls_file_errors,
+    unreachable_message,
+)
 from pycluster.transfer.options import SingleEndpointCommand
 
 PAUSE_S_DEFAULT = 10.0
@@ -233,7 +239,8 @@ async def _connect(side: str, seeds: list[tuple[str, int]], settings: dict[str, 
     from pycluster.transfer.errors import TransferError
 
     (host, port), *others = seeds
-    client = AsyncCluster(host, port, seeds=others, client_name="pycluster-import", **settings)
+    with translate_tls_file_errors(side):
+        client = AsyncCluster(host, port, seeds=others, client_name="pycluster-import", **settings)
     try:
         await client.connect()
     except NoNodeReachableError as exc:

@@ -132,15 +132,35 @@ def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[st
 
 def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
     """Build the message for a failure to connect to any seed. ``error`` is the NoNodeReachableError."""
-    from pycluster.client.errors import AuthenticationError
+    from pycluster.client.errors import AuthenticationError, NoPermissionError
 
     if any(isinstance(cause, AuthenticationError) for _address, cause in error.causes):
         detail = "wrong username or password" if "password" in settings else "a password is required"
         return f"authentication to the {side} failed: {detail}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
+    if any(isinstance(cause, NoPermissionError) for _address, cause in error.causes):
+        user = settings.get("username") or "default"
+        return (
+            f"the {side} does not allow the user {user} to run CLUSTER SLOTS, which is needed to locate "
+            f"keys; add the ACL rule '+cluster|slots' to that user"
+        )
     reasons = "; ".join(str(cause) for _address, cause in error.causes)
+    if "DB index is out of range" in reasons or "SELECT is not allowed" in reasons:
+        database = settings.get("database")
+        return f"the {side} has no database {database} ({reasons}); sharded nodes have only database 0"
     if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
         reasons += f"; pass the CA certificate with {TLS_URL_EXAMPLE} (after `up --tls`, it is tls/ca.crt)"
     return f"the {side} cannot be reached: {reasons}"
+
+
+@contextmanager
+def translate_tls_file_errors(side: str) -> Iterator[None]:
+    """Raise a TransferError if a client's constructor cannot load its certificate files."""
+    from pycluster.transfer.errors import TransferError
+
+    try:
+        yield
+    except OSError as exc:
+        raise TransferError(f"cannot load the TLS files for the {side}: {exc.strerror or exc}") from exc
 
 
 @contextmanager
@@ -155,8 +175,10 @@ def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> It
     from pycluster.transfer.errors import TransferError
 
     ((host, port), *others), settings = endpoint
+    with translate_tls_file_errors(side):
+        client = Cluster(host, port, seeds=others, **{**settings, **extra_settings})
     # Use `closing`: the client's own context manager would connect before the error can be translated.
-    with closing(Cluster(host, port, seeds=others, **{**settings, **extra_settings})) as client:
+    with closing(client):
         try:
             client.connect()
         except NoNodeReachableError as exc:

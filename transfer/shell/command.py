@@ -11,13 +11,48 @@ import click
 from click.core import ParameterSource
 
 from pycluster.supervisor.commands.options import directory_option
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.errors import InputError, SupervisorError
 
 if TYPE_CHECKING:
     from pycluster.transfer.endpoints import Endpoint
+    from pycluster.transfer.shell.session import Session
+
+REDIS_CLI_ALTERNATIVES = {
+    "-h": "use --url redis://HOST:PORT, or --help for help",
+    **dict.fromkeys(
+        ("-a", "--pass", "--askpass", "--user"),
+        "use --url redis://[USER:PASSWORD@]HOST:PORT or $REDISCLI_AUTH; --dir needs no password",
+    ),
+    **dict.fromkeys(
+        ("--tls", "--cacert", "--cert", "--key"),
+        "use --url rediss://HOST:PORT?ssl_ca_certs=FILE; --dir needs no TLS options",
+    ),
+    "-n": "use --url redis://HOST:PORT/DB",
+    "-c": "omit it, because redirections are always followed",
+    "-x": 'pass the value as an argument, such as "$(cat FILE)", or use redis-cli for binary data',
+    "--scan": "use `KEYS PATTERN` for all shards, or `--port PORT SCAN 0` for one node",
+    "--pipe": "omit it, and write one command per line to standard input",
+}
 
 
-@click.command("cli", context_settings={"allow_interspersed_args": False})
+class ShellCommand(click.Command):
+    """A command that rejects the options of redis-cli with their alternatives."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse `args`. `-h` prints the help only if it is the sole argument."""
+        try:
+            return super().parse_args(ctx, ["--help"] if args == ["-h"] else args)
+        except click.NoSuchOption as exc:
+            if alternative := REDIS_CLI_ALTERNATIVES.get(exc.option_name):
+                raise InputError(f"redis-cli's {exc.option_name} is not supported: {alternative}") from exc
+            raise
+
+
+@click.command(
+    "cli",
+    cls=ShellCommand,
+    context_settings={"allow_interspersed_args": False, "help_option_names": ["--help"]},
+)
 @directory_option
 @click.option(
     "-p",
@@ -29,8 +64,8 @@ if TYPE_CHECKING:
     "-u",
     "--url",
     metavar="URL",
-    help="Connect to redis://[USER:PASSWORD@]HOST:PORT[/DB] instead of the local cluster. The password "
-    "defaults to $REDISCLI_AUTH.",
+    help="Connect to redis://[USER:PASSWORD@]HOST:PORT[/DB] instead of the local cluster, and send "
+    "commands without a key to that node. The password defaults to $REDISCLI_AUTH.",
 )
 @click.option(
     "--raw/--no-raw",
@@ -42,8 +77,9 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     """Run a Redis command, or read commands from standard input.
 
     Each command goes to the shard that owns its key. DBSIZE, KEYS, FLUSHALL, FLUSHDB and SCRIPT LOAD cover
-    all shards. Input has one command per line, quoted as for redis-cli. Unless the input is a terminal, the
-    first error stops the run with exit status 1. Options must precede the command.
+    all shards, unless --port selects a node. Input has one command per line, quoted as for redis-cli. Unless
+    the input is a terminal, the first error stops the run with exit status 1. Options must precede the
+    command.
 
     \b
     Examples:
@@ -54,6 +90,7 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     from pycluster.client import Address
     from pycluster.client.errors import ClusterError
     from pycluster.transfer.endpoints import connect_endpoint
+    from pycluster.transfer.errors import TransferError
     from pycluster.transfer.shell.session import Session
 
     if url is None:
@@ -61,8 +98,20 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     elif port or click.get_current_context().get_parameter_source("path") is ParameterSource.COMMANDLINE:
         raise InputError("--url cannot be combined with --dir or --port")
     else:
-        endpoint, node = _url_endpoint(url), None
+        endpoint = _url_endpoint(url)
+        node = endpoint[0][0] if len(endpoint[0]) == 1 else None
+    is_raw = not sys.stdout.isatty() if raw is None else raw
+    try:
+        with connect_endpoint("server" if url else "cluster", endpoint, protocol=2) as client:
+            session = Session(client, None if node is None else Address(*node), broadcasts=port is None)
+            _run_commands(session, command, is_raw=is_raw)
+    except (TransferError, ClusterError) as exc:
+        raise SupervisorError(str(exc)) from exc
 
+
+def _run_commands(session: "Session", command: tuple[str, ...], *, is_raw: bool) -> None:
+    """Run `command`, or the commands on standard input if it is empty, and print the replies."""
+    from pycluster.client.errors import ClusterError
     from pycluster.transfer.shell.input import prompt_commands, read_commands
     from pycluster.transfer.shell.output import format_raw, format_readable
 
@@ -72,20 +121,17 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
         commands = iter([[os.fsencode(arg) for arg in command]])
     else:
         commands = prompt_commands() if is_interactive else read_commands(sys.stdin.buffer)
-    is_raw = not sys.stdout.isatty() if raw is None else raw
-    with connect_endpoint("server" if url else "cluster", endpoint, protocol=2) as client:
-        session = Session(client, None if node is None else Address(*node))
-        for args in itertools.takewhile(lambda args: args[0].upper() not in (b"QUIT", b"EXIT"), commands):
-            try:
-                for reply in session.run(args):
-                    sys.stdout.buffer.write(format_raw(reply) if is_raw else format_readable(reply).encode())
-                    sys.stdout.buffer.flush()
-            except ClusterError as exc:
-                click.echo(f"(error) {exc}", err=True)
-                if not is_interactive:
-                    sys.exit(1)
-        if session.is_in_transaction:
-            raise InputError("the input ended before EXEC, so the transaction was not executed")
+    for args in itertools.takewhile(lambda args: args[0].upper() not in (b"QUIT", b"EXIT"), commands):
+        try:
+            for reply in session.run(args):
+                sys.stdout.buffer.write(format_raw(reply) if is_raw else format_readable(reply).encode())
+                sys.stdout.buffer.flush()
+        except ClusterError as exc:
+            click.echo(f"(error) {exc}", err=True)
+            if not is_interactive:
+                sys.exit(1)
+    if session.is_in_transaction:
+        raise SupervisorError("the input ended before EXEC, so the transaction was not executed")
 
 
 def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:

@@ -3,38 +3,56 @@
 from collections.abc import Iterator
 from typing import Any
 
-from pycluster.client import Address, Cluster
-from pycluster.client.errors import (
-    ClusterError,
-    PipelineError,
-    ResponseError,
-    UnsupportedCommandError,
-    UsageError,
-)
-from pycluster.client.pipelines.transaction import Transaction
+import click
 
-SUBSCRIBE_COMMANDS = frozenset({b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"})
-BROADCAST_COMMANDS = (
-    [b"DBSIZE"],
-    [b"KEYS"],
-    [b"FLUSHALL"],
-    [b"FLUSHDB"],
-    [b"SCRIPT", b"LOAD"],
-    [b"SCRIPT", b"FLUSH"],
-    [b"FUNCTION", b"LOAD"],
-    [b"FUNCTION", b"DELETE"],
-    [b"FUNCTION", b"FLUSH"],
+from pycluster.client import Address, Cluster
+from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.pipelines.transaction import Transaction
+from pycluster.client.protocol.command_table import BUILT_IN_SPECS, CommandTable, command_name
+from pycluster.transfer.shell.output import decode_text_reply
+
+SUBSCRIBE_COMMANDS = frozenset({"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"})
+BROADCAST_COMMANDS = frozenset(
+    {"DBSIZE", "KEYS", "FLUSHALL", "FLUSHDB", "SCRIPT|LOAD", "SCRIPT|FLUSH"}
+    | {"FUNCTION|LOAD", "FUNCTION|DELETE", "FUNCTION|FLUSH", "FUNCTION|RESTORE"}
 )
-"""Commands that go to every primary unless a node was selected."""
+"""Commands that go to every primary unless `--port` selects a node."""
+ANY_NODE_COMMANDS = frozenset({"PING", "ECHO", "PUBLISH", "CLUSTER|KEYSLOT"})
+"""Keyless commands that have the same result on every node."""
+STATEFUL_COMMANDS = frozenset(
+    {name for name, spec in BUILT_IN_SPECS.items() if spec.stateful}
+    | {"CLIENT|SETNAME", "CLIENT|SETINFO", "CLIENT|NO-EVICT", "CLIENT|NO-TOUCH", "CLIENT|CAPA"}
+    | {"CLIENT|IMPORT-SOURCE", "SCRIPT|DEBUG"}
+)
+"""Commands that affect one connection, whereas a session has a connection to each node."""
+STATEFUL_ALTERNATIVES = {
+    "AUTH": "pass the credentials with --url redis://USER:PASSWORD@HOST:PORT",
+    "SELECT": "pass the database with --url redis://HOST:PORT/DB",
+    "CLIENT|SETNAME": "pass the name with --url redis://HOST:PORT?client_name=NAME",
+}
+HELP = """\
+Enter one Redis command per line, such as: SET greeting "hello world"
+COMMAND LIST lists the commands, and COMMAND DOCS NAME describes one. QUIT or Ctrl-D exits.
+Run `pycluster cli --help` for the options."""
 
 
 class Session:
-    """Runs commands on `client`. If `node` is given, it receives all commands that have no key."""
+    """Runs commands on `client`.
 
-    def __init__(self, client: Cluster[bytes], node: Address | None) -> None:
+    Args:
+        client: A connected client.
+        node: The node that the user selected for keyless commands, if any.
+        broadcasts: Whether `BROADCAST_COMMANDS` go to all primaries instead of `node`.
+    """
+
+    def __init__(self, client: Cluster[bytes], node: Address | None, *, broadcasts: bool) -> None:
         self._client = client
         self._node = node
+        self._broadcasts = broadcasts
+        self._reported_node: Address | None = None
+        self._last_key: bytes | None = None
         self._transaction: Transaction[bytes] | None = None
+        self._queued: list[list[bytes]] = []
         self._is_aborted = False
 
     @property
@@ -48,66 +66,108 @@ class Session:
         Raises:
             ClusterError: the command failed. For EXEC, the replies are yielded first.
         """
-        name = args[0].upper()
-        if self._transaction is not None:
-            yield from self._run_in_transaction(self._transaction, args)
-        elif name == b"MULTI":
-            self._transaction, self._is_aborted = self._client.pipeline(transaction=True), False
-            yield b"OK"
-        elif name in (b"EXEC", b"DISCARD"):
-            raise UsageError(f"ERR {name.decode()} without MULTI")
-        elif name in SUBSCRIBE_COMMANDS:
-            yield from self._subscribe(name.decode().lower(), args[1:])
-        else:
+        name = command_name(args)
+        if name in ("HELP", "?"):
+            yield HELP
+        elif name in ("EXEC", "DISCARD"):
+            yield from self._end_transaction(name)
+        elif self._transaction is not None:
             try:
-                reply = self._execute(args)
-            except UnsupportedCommandError as exc:
-                raise UsageError(
-                    f"{name.decode()} changes the connection's state, which `pycluster cli` does not support;"
-                    " pass credentials and the database in --url, or use redis-cli"
-                ) from exc
-            yield reply
-
-    def _execute(self, args: list[bytes]) -> object:
-        if self._node is not None:
-            return self._client.execute(*args, node=None if self._has_key(args) else self._node)
-        start = [arg.upper() for arg in args[:2]]
-        if start in BROADCAST_COMMANDS or start[:1] in BROADCAST_COMMANDS:
-            return _merge(list(self._client.execute_all(*args).values()))
-        if start[0] == b"SCAN" and len(self._client.primaries) > 1:
-            raise UsageError("a SCAN cursor is valid on one node only; select it with --port, or use KEYS")
-        return self._client.execute(*args)
-
-    def _has_key(self, args: list[bytes]) -> bool:
-        try:
-            return bool(self._client.execute("COMMAND", "GETKEYS", *args, node=self._node))
-        except ResponseError:
-            # The command has no keys, or has invalid arguments. Executing the command reports invalid
-            # arguments.
-            return False
-
-    def _run_in_transaction(self, transaction: Transaction[bytes], args: list[bytes]) -> Iterator[object]:
-        name = args[0].upper()
-        if name not in (b"EXEC", b"DISCARD"):
-            try:
-                transaction.queue(*args)
+                self._queue(self._transaction, name, args)
             except ClusterError:
                 self._is_aborted = True
                 raise
-            yield b"QUEUED"
-            return
-        self._transaction = None
+            yield "QUEUED"
+        elif name == "MULTI":
+            self._transaction = self._client.pipeline(transaction=True, raise_on_error=False)
+            self._queued, self._is_aborted = [], False
+            yield "OK"
+        elif name in SUBSCRIBE_COMMANDS:
+            yield from self._subscribe(name.lower(), args[1:])
+        elif name in STATEFUL_COMMANDS:
+            raise UsageError(
+                f"{name.replace('|', ' ')} changes the state of a connection, which `pycluster cli` does not "
+                f"support; {STATEFUL_ALTERNATIVES.get(name, 'use redis-cli')}"
+            )
+        else:
+            yield decode_text_reply(args, self._execute(name, args))
+
+    def _execute(self, name: str, args: list[bytes]) -> object:
+        client, node = self._client, self._node
+        if (key := self._first_key(args)) is not None:
+            self._last_key = key
+            return client.execute(*args)
+        if name in BROADCAST_COMMANDS and self._broadcasts:
+            return _merge(list(client.execute_all(*args).values()))
+        if name in ("WAIT", "WAITAOF") and self._last_key is not None:
+            return client.execute(*args, node=client.primary_of(self._last_key))
+        is_sharded = len(client.primaries) > 1
+        if node is None and is_sharded and name in ("SCAN", "WAIT", "WAITAOF"):
+            alternative = "use KEYS" if name == "SCAN" else "send it after a write in the same input"
+            raise UsageError(
+                f"{name} applies to one node; select it with --port or a --url with one address, "
+                f"or {alternative}"
+            )
+        if node is None and name not in ANY_NODE_COMMANDS:
+            # Always use the same node, so that CONFIG GET returns the value of an earlier CONFIG SET.
+            node = min(client.primaries, key=str, default=None)
+        reply = client.execute(*args, node=node)
+        is_implicit = self._node is None and len(client.primaries + client.replicas) > 1
+        # With --url, KEYS covers all shards, so users may expect the same of SCAN.
+        is_partial_scan = name == "SCAN" and is_sharded and self._broadcasts
+        if (is_implicit or is_partial_scan) and node not in (None, self._reported_node):
+            self._reported_node = node
+            click.echo(
+                f"note: {name.replace('|', ' ')} ran only on node {node}; select a node with --port or --url",
+                err=True,
+            )
+        return reply
+
+    def _first_key(self, args: list[bytes]) -> bytes | None:
+        key: Any
+        if (spec := CommandTable().find(args)) is not None:
+            key = spec.first_key(args)
+        else:
+            try:
+                key = next(iter(self._client.execute("COMMAND", "GETKEYS", *args, node=self._node)), None)
+            except ResponseError:
+                # The command has no keys or has invalid arguments, which executing it will report.
+                key = None
+        return key if isinstance(key, bytes) else None
+
+    def _queue(self, transaction: Transaction[bytes], name: str, args: list[bytes]) -> None:
+        rejection = f"{name.replace('|', ' ')} cannot be used in a transaction"
+        if name in STATEFUL_COMMANDS:
+            raise UsageError(rejection)
+        if (spec := CommandTable().find(args)) is None:
+            raise UsageError(f"{rejection}: the command or the position of its keys is unknown")
+        # The keys of a transaction determine its node, which need not be the node that the user intends.
+        is_node_ambiguous = len(self._client.primaries) > 1 or self._node in self._client.replicas
+        is_keyless = not (spec.key_index or spec.numkeys_index or spec.options)
+        if is_node_ambiguous and is_keyless and name not in ANY_NODE_COMMANDS:
+            raise UsageError(f"{rejection}, which runs on the primary of one shard; run it outside MULTI")
+        transaction.queue(*args)
+        self._queued.append(args)
+        if (key := self._first_key(args)) is not None:
+            self._last_key = key
+
+    def _end_transaction(self, name: str) -> Iterator[object]:
+        transaction, self._transaction = self._transaction, None
+        if transaction is None:
+            raise UsageError(f"ERR {name} without MULTI")
         with transaction:
-            if name == b"DISCARD":
-                yield b"OK"
-            elif self._is_aborted:
+            if name == "DISCARD":
+                yield "OK"
+                return
+            if self._is_aborted:
                 raise UsageError("EXECABORT Transaction discarded because of previous errors.")
-            else:
-                try:
-                    yield transaction.execute()
-                except PipelineError as exc:
-                    yield exc.results
-                    raise
+            replies = transaction.execute()
+        yield list(map(decode_text_reply, self._queued, replies))
+        for number, (args, reply) in enumerate(zip(self._queued, replies, strict=True), 1):
+            if isinstance(reply, Exception):
+                raise ResponseError(
+                    f"command {number} ({command_name(args)}) of the transaction failed: {reply}"
+                )
 
     def _subscribe(self, method: str, channels: list[bytes]) -> Iterator[object]:
         if not channels:
