@@ -84,8 +84,8 @@ def deferred_kill_wait_reason(
     verb = "is" if len(spared) == 1 else "are"
     return (
         f"{' or '.join(names[node_id] for node_id in spared)}, which {verb} not responding and may "
-        "hold the only current data; to recover now and risk losing recent writes, use `kill -9` "
-        "or `restart --force`"
+        "hold the only current data; resume suspended processes safely with `kill -CONT`; "
+        "to recover now and risk losing recent writes, use `kill -9` or `restart --force`"
     )
 
 

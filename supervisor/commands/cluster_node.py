@@ -60,6 +60,7 @@ def run_cluster_node(
     audience = DisplayOptions(
         started_ms=started_ms,
         status_command=format_command("status", directory.path),
+        cli_command=format_command("cli", directory.path),
         stop_command=format_command("down", directory.path),
         needs_password=bool(settings.get("requirepass")),
         origin=claimed.describe_origin(),

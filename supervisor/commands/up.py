@@ -84,7 +84,8 @@ OPTION_GROUPS = {
     "--nodes",
     metavar="N",
     type=click.IntRange(1, NODE_COUNT_MAX),
-    help=f"Total number of nodes, including replicas.  [default: {NODES_DEFAULT}]",
+    help="Number of sharded nodes, including replicas. Each plain port, and each memcached port with its own "
+    f"cache, adds its own nodes.  [default: {NODES_DEFAULT}]",
 )
 @click.option(
     "--replicas",
@@ -342,6 +343,7 @@ def up(
     audience = DisplayOptions(
         started_ms=started_ms,
         status_command=format_command("status", path),
+        cli_command=format_command("cli", path),
         stop_command=format_command("down", path),
         console=console_url(claimed.config),
         needs_password=bool(claimed.config.settings.get("requirepass")),

@@ -27,9 +27,9 @@ class Credentials:
     metrics_port: int = 0
 
 
-def connection_instructions(report: ClusterReport, credentials: Credentials) -> str:
-    """Return copyable connection commands. They prompt for the password, to keep it out of the output and
-    shell history.
+def connection_instructions(report: ClusterReport, credentials: Credentials, cli_command: str) -> str:
+    """Return copyable connection commands, starting with `cli_command`. The other commands prompt for the
+    password, to keep it out of the output and shell history.
     """
     host, port = report.nodes[0].host, report.nodes[0].port
     client_host = "127.0.0.1" if host in ("0.0.0.0", "*") else "::1" if host == "::" else host
@@ -44,7 +44,8 @@ def connection_instructions(report: ClusterReport, credentials: Credentials) -> 
             [", ssl=True", *(f", {_PYTHON_TLS_ARGUMENTS[name]}={files[name]!r}" for name in files)]
         )
     lines = [
-        f"connect   redis-cli -c {host_option}-p {port}{askpass}{tls_options}",
+        f"connect   {cli_command}",
+        f"          redis-cli -c {host_option}-p {port}{askpass}{tls_options}",
         f"          {getpass}from pycluster.client import Cluster; "
         f'cluster = Cluster("{client_host}", {port}{password}{tls_arguments})',
     ]

@@ -112,7 +112,7 @@ def _connection_instructions(directory: ClusterDirectory, config: ClusterConfig)
         tls_files=client_files(config.settings),
         metrics_port=config.metrics_port,
     )
-    return connection_instructions(report, needed).splitlines()
+    return connection_instructions(report, needed, format_command("cli", directory.path)).splitlines()
 
 
 def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -> None:

@@ -67,7 +67,7 @@ class Display(ABC):
                 tls_files=self._options.tls_files,
                 metrics_port=self._options.metrics_port,
             )
-            connect = connection_instructions(report, needed)
+            connect = connection_instructions(report, needed, self._options.cli_command)
             degraded_note = (
                 f", and all data is available without the remaining nodes\n{problem}" if problem else ""
             )

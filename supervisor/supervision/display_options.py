@@ -13,6 +13,7 @@ class DisplayOptions:
         started_ms: When the command started (monotonic clock), for reporting the startup time.
         status_command: The command that shows the cluster's status.
         stop_command: The command that stops the cluster.
+        cli_command: The command that opens a prompt for Redis commands.
         console: The URL of the web console; empty if it is disabled.
         needs_password: Whether clients need a password.
         tls_files: The files that clients need for TLS (`client_files`); None without TLS.
@@ -26,6 +27,7 @@ class DisplayOptions:
     started_ms: int
     status_command: str
     stop_command: str
+    cli_command: str = "pycluster cli"
     console: str = ""
     needs_password: bool = False
     tls_files: Mapping[str, str] | None = None

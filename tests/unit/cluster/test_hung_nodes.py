@@ -40,6 +40,7 @@ def test_fully_hung_shard_resumes_without_a_failover(world: HostHarness) -> None
     hang(world, PRIMARY, REPLICA)
     assert list(world.host.shard_wait_reasons.values()) == [
         "node-0 or node-3, which are not responding and may hold the only current data; "
+        "resume suspended processes safely with `kill -CONT`; "
         "to recover now and risk losing recent writes, use `kill -9` or `restart --force`"
     ]
     hang(world, for_ms=CHECK_INTERVAL_MS)

@@ -108,7 +108,9 @@ def test_column_widths_account_for_later_rows(
 
 def test_connection_instructions_prompt_for_password() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
-    redis_cli, python = connection_instructions(report, Credentials(needs_password=True)).splitlines()
+    output = connection_instructions(report, Credentials(needs_password=True), "pycluster cli --dir data")
+    own_cli, redis_cli, python = output.splitlines()
+    assert own_cli == "connect   pycluster cli --dir data"
     assert redis_cli.endswith("redis-cli -c -p 7000 --askpass")
     assert python.strip() == (
         "from getpass import getpass; from pycluster.client import Cluster; "
@@ -119,8 +121,8 @@ def test_connection_instructions_prompt_for_password() -> None:
 def test_connection_instructions_include_tls_options() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY, attrs.evolve(PRIMARY, plain_port=6379)))
     files = {"cacert": "/etc/ca.crt", "cert": "/etc/own.crt", "key": "/etc/own.key"}
-    output = connection_instructions(report, Credentials(tls_files=files, metrics_port=9121))
-    redis_cli, python, redis_py, plain, metrics, remote_note = output.splitlines()
+    output = connection_instructions(report, Credentials(tls_files=files, metrics_port=9121), "pycluster cli")
+    _own_cli, redis_cli, python, redis_py, plain, metrics, remote_note = output.splitlines()
     assert redis_cli.endswith("-p 7000 --tls --cacert /etc/ca.crt --cert /etc/own.crt --key /etc/own.key")
     assert python.endswith(
         "7000, ssl=True, ssl_ca_certs='/etc/ca.crt', ssl_certfile='/etc/own.crt', ssl_keyfile='/etc/own.key')"
