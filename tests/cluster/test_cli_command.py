@@ -6,8 +6,9 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-from redis import RedisCluster
+from redis import Redis, RedisCluster, ResponseError
 from support.command_line import CommandLine, pycluster
+from support.waiting import wait_until
 
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -217,3 +218,24 @@ def test_reports_are_printed_as_text_and_values_are_quoted():
     reply = b"a:\x1b\r\nb:2\r\n"
     assert format_readable(decode_text_reply([b"info"], reply)) == "a:\\x1b\nb:2\n"
     assert format_readable(decode_text_reply([b"get", b"k"], reply)) == '"a:\\x1b\\r\\nb:2\\r\\n"\n'
+
+
+def test_script_kill_reaches_a_node_that_is_busy(shell):
+    assert_fails(shell.run("SCRIPT", "KILL"), 1, b"NOTBUSY")
+    node = Redis(port=shell.port, password=PASSWORD)
+    node.config_set("busy-reply-threshold", 10)
+
+    def is_busy():
+        try:
+            return not node.ping()
+        except ResponseError as exc:
+            return "BUSY" in str(exc) or "busy" in str(exc)
+
+    script = node.connection_pool.get_connection()
+    script.send_command("EVAL", "while true do end", 0)
+    wait_until(is_busy, "the script to block the node")
+    assert shell.output("script", "kill") == b"OK\n"
+    with pytest.raises(ResponseError, match="killed"):
+        script.read_response()
+    node.config_set("busy-reply-threshold", 5_000)
+    node.close()

@@ -93,6 +93,9 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     from pycluster.transfer.errors import TransferError
     from pycluster.transfer.shell.session import Session
 
+    if url is None and " ".join(command).upper() in ("SCRIPT KILL", "FUNCTION KILL"):
+        _kill_script(path, port, command)
+        return
     if url is None:
         endpoint, node = _local_endpoint(path, port)
     elif port or click.get_current_context().get_parameter_source("path") is ParameterSource.COMMANDLINE:
@@ -132,6 +135,32 @@ def _run_commands(session: "Session", command: tuple[str, ...], *, is_raw: bool)
                 sys.exit(1)
     if session.is_in_transaction:
         raise SupervisorError("the input ended before EXEC, so the transaction was not executed")
+
+
+def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None:
+    """Send SCRIPT KILL or FUNCTION KILL to the local nodes that `port` selects, or to all local nodes.
+
+    This bypasses the client, which cannot connect while a node answers CLUSTER SLOTS with BUSY.
+    """
+    from pycluster.supervisor.connections import probe
+    from pycluster.supervisor.directory.opening import open_running_cluster
+
+    _directory, config = open_running_cluster(path)
+    plans = [plan for plan in config.nodes if port in (None, plan.port, plan.plain_port)]
+    if not plans:
+        raise InputError(f"this host has no node{f' on port {port}' if port else 's'}")
+    errors, is_killed = [], False
+    for plan in plans:
+        try:
+            [reply] = probe.execute(probe.Target.for_local_node(config, plan), [command])
+        except OSError as exc:
+            reply = exc
+        is_killed |= not isinstance(reply, Exception)
+        if isinstance(reply, Exception) and not str(reply).startswith("NOTBUSY"):
+            errors.append(f"node {plan.name}: {reply}")
+    if errors or not is_killed:
+        raise SupervisorError("; ".join(errors) or "NOTBUSY No scripts in execution right now.")
+    click.echo("OK")
 
 
 def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
