@@ -4,6 +4,7 @@ mod accounting;
 mod allocator;
 mod drain;
 mod holder;
+mod poison;
 mod region;
 mod size_classes;
 mod slab;

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 
+use super::poison::unpoison;
+
 /// Size and alignment of a region. Only pages that are touched become resident.
 pub const REGION_BYTES: usize = 32 << 20;
 
@@ -140,6 +142,8 @@ impl Region {
 
 impl Drop for Region {
     fn drop(&mut self) {
+        // A later mapping may reuse these addresses.
+        unpoison(self.base.as_ptr(), REGION_BYTES);
         // SAFETY: `map` created this mapping with this address and size, and its owner no longer uses any
         // block in it. A failure would only leak address space, so it is ignored.
         let _ = unsafe { munmap(self.base.as_ptr().cast(), REGION_BYTES) };

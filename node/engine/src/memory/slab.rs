@@ -4,6 +4,7 @@ use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::{self, NonNull};
 
 use super::drain::Drain;
+use super::poison::{poison, unpoison};
 use super::region::{self, NO_BLOCK, REGION_BYTES, Region, Slab, release_memory, slab_of};
 use super::size_classes::{SizeClass, SlabKind};
 
@@ -90,9 +91,11 @@ impl<S: SlabKind> Slabs<S> {
             let offset = if slab.free_head == NO_BLOCK {
                 let offset = usize::from(slab.high_water) * usize::from(block_bytes);
                 slab.high_water += 1;
+                unpoison(slab.base.add(offset), usize::from(block_bytes));
                 offset
             } else {
                 let offset = usize::from(slab.free_head) * S::GRANULARITY_BYTES;
+                unpoison(slab.base.add(offset), usize::from(block_bytes));
                 slab.free_head = slab.base.add(offset).cast::<u16>().read();
                 offset
             };
@@ -124,6 +127,7 @@ impl<S: SlabKind> Slabs<S> {
             );
             let SizeClass { block_bytes, blocks } = S::class(class);
             block.cast::<u16>().write(slab.free_head);
+            poison(block.as_ptr(), usize::from(block_bytes));
             slab.free_head = ((block.as_ptr() as usize - slab.base as usize) / S::GRANULARITY_BYTES) as u16;
             self.allocated_bytes -= u64::from(block_bytes);
             slab.live -= 1;
@@ -215,6 +219,7 @@ impl<S: SlabKind> Slabs<S> {
                 self.new_slab().as_mut()
             }
         };
+        poison(slab.base, S::SLAB_BYTES);
         slab.class = class as u16;
         slab.free_head = NO_BLOCK;
         slab.high_water = 0;
