@@ -26,8 +26,8 @@ from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
     PROGRESS_INTERVAL_MS,
     STOP_TIMEOUT_MS,
+    kill_all,
     stop_all,
-    wait_for_exit,
 )
 from pycluster.supervisor.processes.stopping import enable_save_on_sigterm, stop_nodes, unsaved_data_message
 from pycluster.supervisor.wording import join_truncated
@@ -111,8 +111,7 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
         progress.report(
             f"{exc}: killing it (pid {supervisor.pid}) and stopping the remaining processes with signals"
         )
-        supervisor.send_signal(signal.SIGKILL)
-        wait_for_exit([supervisor], timeout_ms=KILL_TIMEOUT_MS)
+        kill_all([supervisor])
         problems = []
     orphans = _stop_orphans(directory, config, progress)
     return problems if orphans is None else [*(problems or []), *orphans]

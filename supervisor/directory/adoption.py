@@ -49,11 +49,6 @@ def running_bus(directory: ClusterDirectory) -> ProcessIdentity | None:
     return lock_holder(directory.bus_pid_file)
 
 
-def running_relay(directory: ClusterDirectory) -> ProcessIdentity | None:
-    """Return the running relay process, or None."""
-    return lock_holder(directory.relay_pid_file)
-
-
 def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
     """Return the settings that the bus receives at startup, in the form in which its pid record stores
     them.

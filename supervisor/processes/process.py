@@ -5,7 +5,7 @@ import os
 import select
 import signal
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 from pycluster.runtime import clock, processes
 from pycluster.runtime.processes import POLL_INTERVAL_S, ProcessIdentity
@@ -17,50 +17,48 @@ STOP_TIMEOUT_MS = 15_000
 SAVING_TIMEOUT_MS = 600_000
 # After SIGKILL, only kernel cleanup remains.
 KILL_TIMEOUT_MS = 5_000
-# How often the progress callback is called with the remaining processes.
+# How often progress is reported while processes stop.
 PROGRESS_INTERVAL_MS = 1_000
 
 
-ProgressCallback = Callable[[Sequence[ProcessIdentity]], None]
-
-
 def stop_all(
-    identities: Iterable[ProcessIdentity],
-    *,
-    timeout_ms: int = STOP_TIMEOUT_MS,
-    on_progress: ProgressCallback | None = None,
+    identities: Iterable[ProcessIdentity], *, timeout_ms: int = STOP_TIMEOUT_MS
 ) -> list[ProcessIdentity]:
-    """Send SIGTERM to the processes and wait for them. Send SIGKILL to the processes that are still running
-    after `timeout_ms`. Blocks.
+    """Terminate the processes, and kill those that are still running after `timeout_ms`. Blocks.
 
-    Args:
-        identities: The processes.
-        timeout_ms: The grace period.
-        on_progress: Called every second with the remaining processes.
-
-    Returns:
-        The processes that had to be killed.
+    Returns the processes that had to be killed.
     """
+    remaining = wait_for_exit(terminate_all(identities), timeout_ms=timeout_ms)
+    kill_all(remaining)
+    return remaining
+
+
+def terminate_all(identities: Iterable[ProcessIdentity]) -> list[ProcessIdentity]:
+    """Send SIGTERM to the processes, and return those that were running."""
     signalled = [identity for identity in identities if identity.send_signal(signal.SIGTERM)]
     for identity in signalled:
-        # A suspended process (Ctrl-Z, SIGSTOP) only reacts to SIGCONT and SIGKILL.
+        # A suspended process (Ctrl-Z, SIGSTOP) only handles SIGTERM after SIGCONT.
         identity.send_signal(signal.SIGCONT)
-    waiting = wait_for_exit(signalled, timeout_ms=timeout_ms, on_progress=on_progress)
-    for identity in waiting:
+    return signalled
+
+
+def kill_all(identities: Sequence[ProcessIdentity]) -> None:
+    """Send SIGKILL to the processes and wait for them to exit. Blocks."""
+    for identity in identities:
         identity.send_signal(signal.SIGKILL)
-    wait_for_exit(waiting, timeout_ms=KILL_TIMEOUT_MS)
-    return waiting
+    wait_for_exit(identities, timeout_ms=KILL_TIMEOUT_MS)
 
 
-def wait_for_exit(
-    identities: Iterable[ProcessIdentity], *, timeout_ms: int, on_progress: ProgressCallback | None = None
-) -> list[ProcessIdentity]:
-    """Block until all processes have exited or the timeout expires. Return those that are still running.
-
-    `on_progress` is called every second with the remaining processes.
-    """
+def wait_for_exit(identities: Iterable[ProcessIdentity], *, timeout_ms: int) -> list[ProcessIdentity]:
+    """Block until all processes have exited or the timeout expires. Return those that are still running."""
+    deadline_ms = clock.monotonic_ms() + timeout_ms
     if not processes.HAS_PIDFDS:
-        return _wait_by_polling(identities, timeout_ms, on_progress)
+        running = list(identities)
+        while (
+            running := [each for each in running if each.is_alive()]
+        ) and clock.monotonic_ms() < deadline_ms:
+            time.sleep(POLL_INTERVAL_S)
+        return running
     with contextlib.ExitStack() as stack:
         poll = select.poll()
         waiting: dict[int, ProcessIdentity] = {}
@@ -70,29 +68,11 @@ def wait_for_exit(
                 stack.callback(os.close, descriptor)
                 poll.register(descriptor, select.POLLIN)
                 waiting[descriptor] = identity
-        deadline_ms = clock.monotonic_ms() + timeout_ms
         while waiting and (remaining_ms := deadline_ms - clock.monotonic_ms()) > 0:
-            exited = poll.poll(min(remaining_ms, PROGRESS_INTERVAL_MS))
-            for descriptor, _event in exited:
+            for descriptor, _event in poll.poll(remaining_ms):
                 poll.unregister(descriptor)
                 del waiting[descriptor]
-            if on_progress is not None and waiting and not exited:
-                on_progress(list(waiting.values()))
         return list(waiting.values())
-
-
-def _wait_by_polling(
-    identities: Iterable[ProcessIdentity], timeout_ms: int, on_progress: ProgressCallback | None
-) -> list[ProcessIdentity]:
-    now_ms = reported_ms = clock.monotonic_ms()
-    deadline_ms = now_ms + timeout_ms
-    while (waiting := [each for each in identities if each.is_alive()]) and now_ms < deadline_ms:
-        time.sleep(POLL_INTERVAL_S)
-        now_ms = clock.monotonic_ms()
-        if on_progress is not None and now_ms - reported_ms >= PROGRESS_INTERVAL_MS:
-            on_progress(waiting)
-            reported_ms = now_ms
-    return waiting
 
 
 def describe_exit_status(status: int | None) -> str:

@@ -24,6 +24,8 @@ from pycluster.supervisor.processes.process import (
     PROGRESS_INTERVAL_MS,
     SAVING_TIMEOUT_MS,
     STOP_TIMEOUT_MS,
+    kill_all,
+    terminate_all,
     wait_for_exit,
 )
 
@@ -52,10 +54,7 @@ def stop_nodes(
         A message for each node that was killed.
     """
     waiting = {plan: nodes[plan.node_id] for plan in config.nodes if plan.node_id in nodes}
-    for identity in waiting.values():
-        identity.send_signal(signal.SIGTERM)
-        # A suspended process (Ctrl-Z, SIGSTOP) only handles SIGTERM after SIGCONT.
-        identity.send_signal(signal.SIGCONT)
+    terminate_all(waiting.values())
     started_ms = clock.monotonic_ms()
     busy_ms = dict.fromkeys(waiting, started_ms)
     killed, forced = [], set()
@@ -77,9 +76,7 @@ def stop_nodes(
                 _force_shutdown(Target.for_local_node(config, plan), waiting[plan])
             elif now_ms - busy_ms[plan] >= STOP_TIMEOUT_MS:
                 killed.append(f"{plan.name} did not exit in time and was killed")
-                identity = waiting.pop(plan)
-                identity.send_signal(signal.SIGKILL)
-                wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS)
+                kill_all([waiting.pop(plan)])
     return killed
 
 
@@ -142,9 +139,7 @@ def shutdown_nosave(target: Target, identity: ProcessIdentity) -> None:
     """Stop a node that has left the cluster, discarding its data. Blocks."""
     with contextlib.suppress(OSError):
         execute(target, [("SHUTDOWN", "NOSAVE", "NOW", "FORCE")], timeout_s=KILL_TIMEOUT_MS // 1_000)
-    if wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS):
-        identity.send_signal(signal.SIGKILL)
-        wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS)
+    kill_all(wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS))
 
 
 def unsaved_data_message(

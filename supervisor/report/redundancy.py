@@ -1,6 +1,6 @@
 """Checks whether a cluster has the redundancy to tolerate the restart of another process."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Mapping
 
 import attrs
 
@@ -37,7 +37,7 @@ def unready_components(state: ClusterState) -> list[str]:
     names = [node.name for node in state.report.nodes if not _is_ready(node)]
     if state.cluster_map is not None:
         names += (f"host {host_display_name(host)}" for host in state.cluster_map.hosts if host.is_fenced)
-        names += _unsynced_members(state, state.cluster_map)
+        names += _unsynced(state, lambda _member: True)
     if not state.has_coordinator:
         names.append("a coordinator")
     return list(dict.fromkeys(names))
@@ -47,23 +47,27 @@ def unsynced_peers(state: ClusterState, node_id: str) -> dict[str, bool]:
     """Return the other out-of-sync nodes of this node's shard, each mapped to whether it is loading or
     syncing.
     """
-    return _unsynced_in_shard(state, node_id, is_own=False)
+    own = state.cluster_map.members_by_id.get(node_id) if state.cluster_map else None
+    return _unsynced(state, lambda each: each.shard_id == own.shard_id and each != own) if own else {}
 
 
 def unsynced_self(state: ClusterState, node_id: str) -> dict[str, bool]:
     """If the node itself is out of sync, map its name to whether it is loading or syncing."""
-    return _unsynced_in_shard(state, node_id, is_own=True)
+    return _unsynced(state, lambda member: member.node_id == node_id)
 
 
-def _unsynced_in_shard(state: ClusterState, node_id: str, *, is_own: bool) -> dict[str, bool]:
-    cluster_map = state.cluster_map
-    if cluster_map is None or (shard := cluster_map.shard_of(node_id)) is None:
+def _unsynced(state: ClusterState, includes: Callable[[MemberRecord], bool]) -> dict[str, bool]:
+    """Map the selected members that are not ready or not in sync to whether they are loading or syncing.
+
+    Members on fenced hosts are omitted. A restarted node is judged by its new incarnation.
+    """
+    if (cluster_map := state.cluster_map) is None:
         return {}
     local_nodes = {node.node_id: node for node in state.report.nodes}
     not_ready = {}
-    for member in cluster_map.members_by_shard[shard.shard_id]:
+    for member in filter(includes, cluster_map.members):
         node = local_nodes.get(member.node_id)
-        if (member.node_id == node_id) is not is_own or cluster_map.hosts_by_id[member.host_id].is_fenced:
+        if cluster_map.hosts_by_id[member.host_id].is_fenced:
             continue
         if (node is not None and not _is_ready(node)) or not _is_in_sync(state, cluster_map, member):
             name = node.name if node else f"{member.host}:{member.port}"
@@ -81,18 +85,6 @@ def unreplicated_primaries(state: ClusterState) -> list[str]:
 
 def _is_ready(node: NodeReport) -> bool:
     return node.state == SERVING and (node.role != "replica" or node.link == "up")
-
-
-def _unsynced_members(state: ClusterState, cluster_map: ClusterMap) -> Iterator[str]:
-    """Yield the members that are neither primary nor in sync. A restarted node is judged by its new
-    incarnation.
-    """
-    local_nodes = {node.node_id: node.name for node in state.report.nodes}
-    for member in cluster_map.members:
-        if cluster_map.hosts_by_id[member.host_id].is_fenced:
-            continue
-        if not _is_in_sync(state, cluster_map, member):
-            yield local_nodes.get(member.node_id, f"{member.host}:{member.port}")
 
 
 def _is_in_sync(state: ClusterState, cluster_map: ClusterMap, member: MemberRecord) -> bool:

@@ -1,6 +1,7 @@
 """Restarts all processes of a host on this version, one at a time, while clients stay served."""
 
 from collections.abc import Callable
+from functools import partial
 
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.connections import control
@@ -37,9 +38,10 @@ def rolling_restart_host(
         SupervisorError: a process does not come back or cannot read this host's files, or another rolling
             restart is in progress.
     """
+    get_state = partial(collect_cluster_state, directory, config)
     with rolling_restart_lock(directory) as lock:
         check_upgrade(directory, config)
-        state = wait_until_healthy(lambda: collect_cluster_state(directory, config), report_note)
+        state = wait_until_healthy(get_state, report_note)
         if config.nodes or adoption.running_supervisor(directory) is not None:
             if unreplicated := unreplicated_primaries(state):
                 report_note(
@@ -52,8 +54,10 @@ def rolling_restart_host(
             control.request(directory.control_socket, {"t": "RestartBus"})
             report_done("bus restarted")
             for each in restart_one_by_one(
-                lambda: collect_cluster_state(directory, config),
-                lambda each: restart_node(directory, each.node_id),
+                get_state,
+                lambda each: control.request(
+                    directory.control_socket, {"t": "Restart", "node": each.node_id}
+                ),
                 report_note,
             ):
                 report_done(f"{each.name} restarted")
@@ -61,8 +65,3 @@ def rolling_restart_host(
             replace_witness(directory)
             report_done("witness restarted")
     report_done(f"this host runs pycluster {VERSION}")
-
-
-def restart_node(directory: ClusterDirectory, node_id: str) -> None:
-    """Restart a node gracefully and wait until it serves. Raises like `control.request`."""
-    control.request(directory.control_socket, {"t": "Restart", "node": node_id})

@@ -17,7 +17,7 @@ POLL_INTERVAL_S = 0.1
 
 def restart_one_by_one(
     get_state: Callable[[], ClusterState],
-    restart: Callable[[NodeReport], None],
+    restart: Callable[[NodeReport], object],
     notify: Callable[[str], None],
 ) -> Iterator[NodeReport]:
     """Restart every node of this host, replicas first, so that each primary has a replica to switch over to.

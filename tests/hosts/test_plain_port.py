@@ -76,7 +76,7 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
         )
         assert memcached_client.get("by") == (str(index - 1).encode() if index else None)
         assert memcached_client.set("by", str(index), noreply=False)
-    relay = adoption.running_relay(others[0].cli.directory)
+    relay = adoption.lock_holder(others[0].cli.directory.relay_pid_file)
     assert relay is not None
     relay.send_signal(signal.SIGKILL)
     # The client reconnects and waits for the restarted relay.

@@ -4,13 +4,12 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import pytest
 
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.processes.process import (
-    PROGRESS_INTERVAL_MS,
     describe_exit_status,
     stop_all,
     wait_for_exit,
@@ -97,13 +96,9 @@ def test_suspended_process_is_resumed_to_receive_sigterm(processes: list[subproc
     assert processes[0].wait() == -signal.SIGTERM
 
 
-def test_progress_callback_receives_remaining_processes(processes: list[subprocess.Popen[bytes]]) -> None:
+def test_wait_returns_running_processes_after_timeout(processes: list[subprocess.Popen[bytes]]) -> None:
     identity = _start(processes, IGNORES_SIGTERM)
-    remaining: list[Sequence[ProcessIdentity]] = []
-    assert wait_for_exit([identity], timeout_ms=PROGRESS_INTERVAL_MS + 500, on_progress=remaining.append) == [
-        identity
-    ]
-    assert remaining[0] == [identity]
+    assert wait_for_exit([identity], timeout_ms=50) == [identity]
 
 
 @pytest.mark.parametrize(
