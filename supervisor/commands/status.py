@@ -3,7 +3,6 @@
 import json
 import sys
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -160,16 +159,11 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
 
 def _query_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | None":
     """Query the bus for its status. Return None if it does not respond."""
-    import trio
-
     from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+    from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 
     request = BusStatusRequest(with_nodes=with_nodes)
-    try:
-        return trio.run(partial(query_bus, directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S))
-    except BusUnresponsiveError:
-        return None
+    return try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
 
 
 def _unavailable_shards(status: "BusStatus") -> tuple[UnavailableShardReport, ...]:

@@ -3,6 +3,7 @@
 import logging
 import os
 import signal
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -115,11 +116,19 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
         await trio.sleep_until(next_check)
 
 
-async def query_bus_status(socket: Path) -> BusStatus:
+async def query_bus_status(
+    socket: Path, *, with_nodes: bool = False, timeout_s: float = CHECK_INTERVAL_MS / 1_000
+) -> BusStatus:
     """Query the bus for the overall cluster status. Raises `BusUnresponsiveError` on timeout."""
-    return await query_bus(
-        socket, BusStatusRequest(with_nodes=False), BusStatus, timeout_s=CHECK_INTERVAL_MS / 1_000
-    )
+    return await query_bus(socket, BusStatusRequest(with_nodes=with_nodes), BusStatus, timeout_s=timeout_s)
+
+
+def try_query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A | None:
+    """Blocking version of `query_bus` that returns None if the bus does not respond."""
+    try:
+        return trio.run(partial(query_bus, socket, request, kind, timeout_s=timeout_s))
+    except BusUnresponsiveError:
+        return None
 
 
 async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A:

@@ -8,20 +8,20 @@ import attrs
 import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.view_builder import build_view
-from pycluster.cluster.messages.local import BusStatus
+from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord
 from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import load
-from pycluster.files.state_format import to_persistent_state
 from pycluster.files.view_file import VIEW_FILE_NAME, load_view
-from pycluster.runtime import clock
 from pycluster.runtime.client_sockets import socket_directory, socket_path
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.text import split_lines
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
+from pycluster.supervisor.connections.bus_watchdog import (
+    try_query_bus,
+)
 from pycluster.supervisor.connections.probe import (
     CONCURRENT_PROBES_MAX,
     Target,
@@ -62,7 +62,11 @@ from pycluster.supervisor.diagnostics.setting_checks import check_setting_drift
 from pycluster.supervisor.diagnostics.shards import REPLY_TIMEOUT_S
 from pycluster.supervisor.diagnostics.versions import incompatible_nodes
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import load_cluster_map, state_file_problem
+from pycluster.supervisor.directory.bus_state import (
+    load_cluster_map,
+    load_persistent_state,
+    state_file_problem,
+)
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
@@ -72,6 +76,8 @@ from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
 from pycluster.supervisor.wording import join_truncated
+
+BUS_TIMEOUT_S = 0.5
 
 
 def run_checks(
@@ -270,16 +276,14 @@ def read_cluster_files(directory: ClusterDirectory, config: ClusterConfig) -> Cl
         problem = state_file_problem(directory, config)
         if problem or not files.state_path.exists():
             return attrs.evolve(files, state_problem=problem)
-        return _with_bus_state(files)
+        return _with_bus_state(files, load_persistent_state(directory))
     except OSError as exc:
         return attrs.evolve(
             files, state_problem=f"cannot be accessed: {exc.strerror}", is_state_accessible=False
         )
 
 
-def _with_bus_state(files: ClusterFiles) -> ClusterFiles:
-    _state_file, saved = load(files.state_path)
-    state = to_persistent_state(saved, clock.new_node_id)
+def _with_bus_state(files: ClusterFiles, state: PersistentState) -> ClusterFiles:
     cluster_map = state.committed_map
     return attrs.evolve(
         files,
@@ -292,11 +296,8 @@ def _with_bus_state(files: ClusterFiles) -> ClusterFiles:
 
 def probe_cluster(directory: ClusterDirectory, config: ClusterConfig, view: ClusterView) -> ClusterProbe:
     """Query the local bus and the nodes of all hosts. Blocks."""
-    status: BusStatus | None
-    try:
-        status = trio.run(query_bus_status, directory.bus_socket)
-    except BusUnresponsiveError:
-        status = None
+    request = BusStatusRequest(with_nodes=False)
+    status = try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
     targets = [_target(config, node) for node in view.nodes]
     node_replies = probe_nodes(targets)
     # Count keys in a second pass: counting keeps this process busy, and the first query has a short timeout.

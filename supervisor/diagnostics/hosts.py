@@ -5,14 +5,14 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
-from pycluster.runtime import clock
 from pycluster.runtime.bind import is_loopback
 from pycluster.supervisor.diagnostics.versions import query_versions
-from pycluster.supervisor.directory.bus_state import has_other_hosts, load_persistent_state
+from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state, multi_host_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import save_points_hint
+from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap
@@ -40,21 +40,17 @@ def lease_problem(directory: ClusterDirectory) -> str:
     """Return the reason why this host has no lease, or an empty string if the host has a lease or does not
     need one. The bus must be running.
     """
-    from pycluster.files.lease_page import read_page
-
-    until_ms, problem = read_page(directory.path)
-    return problem if until_ms is not None and clock.boottime_ms() >= until_ms else ""
+    return lease_error(directory) or ""
 
 
 def shutdown_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Warn about the effects of stopping this host: unsaved data, or loss of the quorum."""
-    if not has_other_hosts(directory):
+    if (state := multi_host_state(directory)) is None:
         if config.is_persistence_implicitly_off:
             return [
                 f"data is saved at this shutdown, but not periodically: {save_points_hint(directory.path)}"
             ]
         return [_unsaved_data_warning(directory)] if config.nodes and not config.has_persistence else []
-    state = load_persistent_state(directory)
     if not is_needed_for_quorum(state.committed_map, state.host_id):
         return []
     return ["the other hosts have no quorum without this one, and refuse writes until it is back"]
@@ -100,16 +96,7 @@ def describe_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
     If the bus `is_up`, also report connection problems, the reason for any refusal of writes, and shards
     whose writes are acknowledged only on the primary's host.
     """
-    from pycluster.cluster.consensus.persistent_state import PersistentState
-    from pycluster.files.initial_state import STATE_FILE_NAME
-    from pycluster.files.state_file import load
-    from pycluster.files.state_format import StateFileError
-
-    try:
-        _state_file, state = load(directory.path / STATE_FILE_NAME)
-    except (OSError, StateFileError):
-        return []
-    if not isinstance(state, PersistentState) or len(state.committed_map.hosts) == 1:
+    if (state := multi_host_state(directory)) is None:
         return []
     problem = lease_problem(directory) if is_up else ""
     answer = query_versions(directory) if is_up else None
@@ -145,7 +132,7 @@ def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping
     for host in cluster_map.hosts:
         count = sum(member.host_id == host.host_id for member in cluster_map.members)
         details = ["this host"] if host.host_id == host_id else []
-        details.append(f"{count} node{'s' if count > 1 else ''}" if count else "no nodes")
+        details.append(pluralize(count, "node") if count else "no nodes")
         details += ["voter"] if host.host_id in cluster_map.voters else []
         problem = problems.get(host.host_id, "")
         details += ["unreachable"] if host.is_fenced and not problem.startswith("unreachable") else []

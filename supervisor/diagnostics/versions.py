@@ -1,12 +1,14 @@
 """Determines which pycluster versions run on a host, and whether this version can replace them."""
 
 from collections.abc import Iterator, Mapping
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.release import VERSION
-from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, state_file_problem
+from pycluster.supervisor.directory.bus_state import (
+    multi_host_state,
+    state_file_problem,
+)
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -38,9 +40,10 @@ def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[s
     from pycluster.bus.runner.shared_lease import host_display_name
 
     running = running_versions(directory, config)
-    if BUS not in running or not has_other_hosts(directory) or (answer := query_versions(directory)) is None:
+    state = multi_host_state(directory) if BUS in running else None
+    if state is None or (answer := query_versions(directory)) is None:
         return running
-    hosts = load_cluster_map(directory).hosts_by_id
+    hosts = state.committed_map.hosts_by_id
     others = {
         f"host {host_display_name(hosts[key])}": each for key, each in answer.hosts.items() if key in hosts
     }
@@ -49,16 +52,10 @@ def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[s
 
 def query_versions(directory: ClusterDirectory) -> "Versions | None":
     """Query the bus for the versions of other hosts. Return None if it is down or too old to report them."""
-    import trio
-
     from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+    from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 
-    query = partial(query_bus, directory.bus_socket, VersionsQuestion(), Versions, timeout_s=BUS_TIMEOUT_S)
-    try:
-        return trio.run(query)
-    except BusUnresponsiveError:
-        return None
+    return try_query_bus(directory.bus_socket, VersionsQuestion(), Versions, timeout_s=BUS_TIMEOUT_S)
 
 
 def mixed_version_notes(versions: Mapping[str, str]) -> list[str]:

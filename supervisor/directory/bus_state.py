@@ -155,16 +155,29 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
 
 def has_other_hosts(directory: ClusterDirectory) -> bool:
     """True if the state file lists other hosts. False if it cannot be read."""
-    from pycluster.cluster.consensus.persistent_state import PersistentState
-    from pycluster.files.initial_state import STATE_FILE_NAME
-    from pycluster.files.state_file import load
-    from pycluster.files.state_format import StateFileError
+    return multi_host_state(directory) is not None
 
+
+def multi_host_state(directory: ClusterDirectory) -> "PersistentState | None":
+    """Return the bus's persistent state if it is readable and lists other hosts, otherwise None."""
     try:
-        _state_file, state = load(directory.path / STATE_FILE_NAME)
-    except (OSError, StateFileError):
-        return False
-    return isinstance(state, PersistentState) and len(state.committed_map.hosts) > 1
+        state = load_persistent_state(directory)
+    except SupervisorError:
+        return None
+    return state if len(state.committed_map.hosts) > 1 else None
+
+
+def lease_error(directory: ClusterDirectory) -> str | None:
+    """Return the error message of an expired lease (possibly empty), or None if writes are allowed.
+
+    Raises:
+        OSError: the lease page cannot be read.
+    """
+    from pycluster.files.lease_page import read_page
+    from pycluster.runtime import clock
+
+    until_ms, text = read_page(directory.path)
+    return text if until_ms is not None and until_ms <= clock.boottime_ms() else None
 
 
 def min_replica_count(directory: ClusterDirectory, config: ClusterConfig) -> int:

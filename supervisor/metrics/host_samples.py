@@ -1,8 +1,6 @@
 """Metrics about the hosts of a cluster, so that the remaining hosts report a lost host."""
 
-from pycluster.files.lease_page import read_page
-from pycluster.runtime import clock
-from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
 
@@ -15,8 +13,7 @@ def add_host_metrics(page: MetricsPage, directory: ClusterDirectory) -> None:
         OSError: the lease page cannot be read.
         SupervisorError: the state file cannot be read.
     """
-    lease_until_ms, _reason = read_page(directory.path)
-    has_quorum = lease_until_ms is None or clock.boottime_ms() < lease_until_ms
+    has_quorum = lease_error(directory) is None
     help_text = "Whether this host holds a lease from a majority of the voters"
     page.add("pycluster_has_quorum", "gauge", help_text, int(has_quorum))
     help_text = "0 if a majority of the voters has declared the host unreachable"

@@ -6,11 +6,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import trio
 
-from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
-from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
+from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
 
@@ -43,15 +42,13 @@ class Readiness:
 
     async def _check(self, local_ids: Collection[NodeId]) -> Sequence[str]:
         try:
-            until_ms, isolation = read_page(self._directory.path)
+            isolation = lease_error(self._directory)
         except OSError as exc:
             raise file_error(f"cannot read {self._directory.path}", exc) from exc
-        if until_ms is not None and until_ms <= clock.boottime_ms():
+        if isolation is not None:
             return [isolation or "this host has no write lease yet"]
         try:
-            bus = await query_bus(
-                self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=BUS_TIMEOUT_S
-            )
+            bus = await query_bus_status(self._directory.bus_socket, with_nodes=True, timeout_s=BUS_TIMEOUT_S)
         except BusUnresponsiveError as exc:
             return [f"the bus is not responding: {exc}"]
         return list(readiness_problems({node.record.node_id: node.record for node in bus.nodes}, local_ids))

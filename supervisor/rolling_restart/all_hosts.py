@@ -2,15 +2,12 @@
 
 import time
 from collections.abc import Callable, Sequence
-from functools import partial
-
-import trio
 
 from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 
@@ -80,9 +77,5 @@ def _restart_host(host: HostRecord, send: Send, report: Report) -> None:
 
 def send_via_bus(directory: ClusterDirectory, message: RestartHost | RestartStatusRequest) -> RestartStatus:
     """Send a message through this host's bus to the host that the message names."""
-    try:
-        return trio.run(
-            partial(query_bus, directory.bus_socket, message, RestartStatus, timeout_s=REPLY_TIMEOUT_S)
-        )
-    except BusUnresponsiveError:
-        return RestartStatus(problem="this host's bus is not responding")
+    status = try_query_bus(directory.bus_socket, message, RestartStatus, timeout_s=REPLY_TIMEOUT_S)
+    return status or RestartStatus(problem="this host's bus is not responding")

@@ -1,9 +1,6 @@
 """Replaces a running supervisor or witness with the installed version, from another process."""
 
 import time
-from functools import partial
-
-import trio
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.messages.host_requests import ExecRequest
@@ -12,7 +9,7 @@ from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import StateFileError
 from pycluster.supervisor.connections import control
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 from pycluster.supervisor.diagnostics.versions import query_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_persistent_state
@@ -77,15 +74,11 @@ def replace_witness(directory: ClusterDirectory) -> None:
     """
     process, before = adoption.running_bus(directory), load_persistent_state(directory).incarnation
     request = ExecRequest(**ReexecCommand.from_current_environment(directory.path, "witness").to_plain())
-    try:
-        trio.run(
-            partial(query_bus, directory.bus_socket, request, RequestDone, timeout_s=WITNESS_REPLY_TIMEOUT_S)
-        )
-    except BusUnresponsiveError as exc:
+    if try_query_bus(directory.bus_socket, request, RequestDone, timeout_s=WITNESS_REPLY_TIMEOUT_S) is None:
         raise SupervisorError(
             "cannot replace the witness, because it is hung or runs an older version; stop it and "
             "start it again"
-        ) from exc
+        )
     deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
     while load_persistent_state(directory).incarnation == before or query_versions(directory) is None:
         has_exited = process is not None and not process.is_alive()

@@ -1,15 +1,16 @@
 """Queries all nodes of a host concurrently over persistent connections, and the bus for the cluster state."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
 import attrs
 import trio
 
-from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
+from pycluster.cluster.messages.local import BusStatus
 from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
 from pycluster.supervisor.connections.node_connection import NodeConnection
 from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -175,7 +176,7 @@ class Collector(Generic[F]):
         self._config: ClusterConfig | None = None
         self._stamp: tuple[int, int] | None = None
         self._links = NodeConnections(timeout_s)
-        self._bus: BusStatus | None = None
+        self.bus: BusStatus | None = None
 
     @property
     def config(self) -> ClusterConfig:
@@ -203,26 +204,18 @@ class Collector(Generic[F]):
                 await self._refresh_bus()
             else:
                 tasks.start_soon(self._refresh_bus)
-            nodes = endpoints(config, self._bus if self._include_remote else None)
+            nodes = endpoints(config, self.bus if self._include_remote else None)
             results = await self._links.query(nodes, lambda plan: self._queries[bool(plan.plain_port)])
-        return Sample(config=config, results=results, bus=self._bus)
+        return Sample(config=config, results=results, bus=self.bus)
 
     async def _refresh_bus(self) -> None:
         """Refresh the bus status. The node list is fetched only if the view has changed."""
+        query = partial(query_bus_status, self._directory.bus_socket, timeout_s=BUS_TIMEOUT_S)
         try:
-            status = await self._query_bus(with_nodes=False)
-            if self._bus is None or (self._bus.pid, self._bus.view_version) != (
-                status.pid,
-                status.view_version,
-            ):
-                status = await self._query_bus(with_nodes=True)
+            status, known = await query(), self.bus
+            if known is None or (known.pid, known.view_version) != (status.pid, status.view_version):
+                self.bus = await query(with_nodes=True)
             else:
-                status = attrs.evolve(status, nodes=self._bus.nodes)
+                self.bus = attrs.evolve(status, nodes=known.nodes)
         except BusUnresponsiveError:
-            self._bus = None
-        else:
-            self._bus = status
-
-    async def _query_bus(self, *, with_nodes: bool) -> BusStatus:
-        request = BusStatusRequest(with_nodes=with_nodes)
-        return await query_bus(self._directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
+            self.bus = None

@@ -15,7 +15,6 @@ import hiredis
 import trio
 
 from pycluster.cluster.map.cluster_map import MemberRecord
-from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.messages.membership import (
     AddNodesRequest,
     MembershipReply,
@@ -23,7 +22,7 @@ from pycluster.cluster.messages.membership import (
     RemoveNodesRequest,
 )
 from pycluster.runtime.client_sockets import remove_stale_sockets
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus, query_bus_status
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map, to_planned_nodes
@@ -188,8 +187,8 @@ class Membership:
         await self._tree.bus.serving.wait()
         config = self._tree.config
         try:
-            status = await query_bus(
-                self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=DECISION_TIMEOUT_S
+            status = await query_bus_status(
+                self._directory.bus_socket, with_nodes=True, timeout_s=DECISION_TIMEOUT_S
             )
         except BusUnresponsiveError as exc:
             # The next bus process will know the nodes from its state file.

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.files import lease_page
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics import host_samples
 from pycluster.supervisor.metrics.exposition import MetricsPage
@@ -20,7 +21,7 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
     ]
     state = SimpleNamespace(committed_map=SimpleNamespace(hosts=hosts))
     monkeypatch.setattr(host_samples, "load_persistent_state", lambda _directory: state)
-    monkeypatch.setattr(host_samples, "read_page", lambda _path: (lease_until_ms, ""))
+    monkeypatch.setattr(lease_page, "read_page", lambda _path: (lease_until_ms, ""))
     page = MetricsPage()
     host_samples.add_host_metrics(page, ClusterDirectory(tmp_path))
     assert [line for line in page.encode().decode().splitlines() if not line.startswith("#")] == [
