@@ -138,5 +138,5 @@ class ProcessFaults(FaultInjector):
             for node in nodes
             if node.state != SERVING or (node.role == "replica" and node.link != "up")
         ]
-        slots = sum(end - start + 1 for node in nodes for start, end in node.slots)
+        slots = sum(node.slot_count for node in nodes)
         return ", ".join(unhealthy) or ("" if slots == 16_384 else f"only {slots} slots are assigned")

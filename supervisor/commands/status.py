@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import attrs
 import click
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
+from pycluster.cluster.slots import SlotRange
 from pycluster.runtime.client_sockets import listeners_match_pids, socket_directory
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.processes import ProcessIdentity
@@ -25,7 +25,7 @@ from pycluster.supervisor.diagnostics.history import (
     with_history,
 )
 from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, lease_problem
-from pycluster.supervisor.diagnostics.slot_ranges import format_slots
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
@@ -35,7 +35,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
-from pycluster.supervisor.report.databases import CommandRateMeter, describe_database
+from pycluster.supervisor.report.databases import describe_database
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.report.report import (
     CUT_OFF,
@@ -46,10 +46,9 @@ from pycluster.supervisor.report.report import (
     ClusterReport,
     NodeReport,
     ProcessReport,
-    UnavailableShardReport,
     UsageMeter,
-    node_reports,
-    remote_node_reports,
+    build_report,
+    unavailable_shards,
 )
 from pycluster.supervisor.report.table import (
     COLUMNS,
@@ -104,10 +103,8 @@ def status(*, path: Path, as_json: bool) -> None:
 
 def unassigned_slot_warnings(report: ClusterReport, path: Path) -> list[str]:
     """Warn about unassigned slots, unless no slot is assigned at all."""
-    all_nodes = (*report.nodes, *report.elsewhere)
-    owned = to_bitset(SlotRange(start, end) for node in all_nodes for start, end in node.slots)
-    free = from_bitset(((1 << SLOT_COUNT) - 1) & ~owned)
-    if not owned or not free:
+    owned = [SlotRange(start, end) for node in report.all_nodes for start, end in node.slots]
+    if not owned or not (free := unassigned_slots(owned)):
         return []
     return [
         f"{format_slots(free)}: not assigned to any shard; run `{format_command('doctor', path)}` for a fix"
@@ -116,7 +113,7 @@ def unassigned_slot_warnings(report: ClusterReport, path: Path) -> list[str]:
 
 def missing_replica_warnings(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
     """Warn about primaries without a replica, in a cluster that was created with replicas."""
-    replicated = {node.primary for node in (*report.nodes, *report.elsewhere) if node.role == "replica"}
+    replicated = {node.primary for node in report.all_nodes if node.role == "replica"}
     unreplicated = [
         node.name
         for node in report.nodes
@@ -142,13 +139,13 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
         records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
         report = with_remote_nodes(report, records)
     history = collect_history(directory, bytes_max=HISTORY_BYTES_MAX, voters_only=True)
-    known = with_history((*report.nodes, *report.elsewhere), history.failovers)
+    known = with_history(report.all_nodes, history.failovers)
     has_sockets = listeners_match_pids(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
         report,
         nodes=known[: len(report.nodes)],
         elsewhere=known[len(report.nodes) :],
-        waits=_unavailable_shards(bus) if bus else (),
+        waits=unavailable_shards(bus),
         replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
         versions=known_versions(directory, config),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
@@ -164,18 +161,6 @@ def _query_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus |
 
     request = BusStatusRequest(with_nodes=with_nodes)
     return try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
-
-
-def _unavailable_shards(status: "BusStatus") -> tuple[UnavailableShardReport, ...]:
-    """Return the shards that cannot accept writes."""
-    return tuple(
-        UnavailableShardReport(
-            slots=" ".join(map(str, each.slots)), waits_for=each.waits_for, plain_port=each.plain_port
-        )
-        for each in status.waits
-        # A newly created shard has no slots or port yet, so no writes are affected.
-        if each.slots or each.plain_port
-    )
 
 
 def _current_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
@@ -225,7 +210,7 @@ def status_text(
     # Omit the replication columns if there are no replicas.
     replication = REPLICATION_COLUMNS if any(node.primary for node in report.nodes) else ()
     # Omit the failover column if there has never been a failover.
-    history = FAILOVER_COLUMNS if any(map(_was_promoted, (*report.nodes, *report.elsewhere))) else ()
+    history = FAILOVER_COLUMNS if any(map(_was_promoted, report.all_nodes)) else ()
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
     columns = (*COLUMNS, *replication, *history, *limits, *USAGE_COLUMNS)
     problems = [*map(str, report.waits), *report.replication_stalls]
@@ -243,12 +228,12 @@ def status_text(
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
-    problems += [describe_loss(node) for node in (*report.nodes, *report.elsewhere) if node.lost_bytes]
+    problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes]
     problems += [report.backup_problem] if report.backup_problem else []
     problems += mixed_version_notes(report.versions)
     problems += notes
-    if nodes := (*report.nodes, *report.elsewhere):
-        lines += ["", *table_lines(nodes, columns, width=width)]
+    if report.all_nodes:
+        lines += ["", *table_lines(report.all_nodes, columns, width=width)]
     databases = [describe_database(node.plain_port, each) for node in report.nodes for each in node.databases]
     databases += [memcached_address(report.host, each) for each in report.memcached_ports]
     for section in (databases, problems):
@@ -281,18 +266,15 @@ def _report_without_supervisor(
             if node_reply is not None and node_reply.myself == plan.node_id:
                 node_replies[plan.node_id] = node_reply
         processes[plan.node_id] = _process_report(node.identity if node else None, state, meter)
-    return ClusterReport(
-        cluster_id=config.cluster_id,
-        directory=str(directory.path),
-        host=config.host,
-        port=config.port,
+    report = build_report(
+        directory.path,
+        config,
         supervisor_pid=hung_supervisor.pid if hung_supervisor else None,
-        supervisor_answers=hung_supervisor is None,
         bus=_process_report(bus, _bus_state(directory, config, bus), meter),
-        nodes=node_reports(config, processes, node_replies, CommandRateMeter()),
-        elsewhere=remote_node_reports(config, node_replies),
-        memcached_ports=config.open_memcached_ports,
+        processes=processes,
+        node_replies=node_replies,
     )
+    return attrs.evolve(report, supervisor_answers=hung_supervisor is None)
 
 
 def _bus_state(directory: ClusterDirectory, config: ClusterConfig, bus: ProcessIdentity | None) -> str:

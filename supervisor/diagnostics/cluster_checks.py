@@ -9,7 +9,7 @@ import attrs
 
 from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges, from_bitset, to_bitset
+from pycluster.cluster.slots import SlotRange, compress_to_ranges, to_bitset
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, OpenSlot, Role
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import (
@@ -20,7 +20,7 @@ from pycluster.supervisor.diagnostics.remedies import (
     restart_node_remedy,
     start_cluster_remedy,
 )
-from pycluster.supervisor.diagnostics.slot_ranges import format_slots
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.hints import program_name, url_host
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.wording import join_truncated
@@ -133,8 +133,9 @@ def address_of(node: NodeRecord) -> str:
 def check_shards(cluster: CheckContext, format_cmd: CommandFormatter) -> Iterator[Finding]:
     """Find unassigned slots, shards without a replica, and shards without a replica on another host."""
     view = cluster.view
-    owned = to_bitset(slots for node in view.nodes for slots in node.slots)
-    if free := from_bitset(((1 << SLOT_COUNT) - 1) & ~owned) if view.sharded.nodes else ():
+    if view.sharded.nodes and (
+        free := unassigned_slots(slots for node in view.nodes for slots in node.slots)
+    ):
         yield Finding(
             kind="no-owner",
             where=format_slots(free),
@@ -149,7 +150,7 @@ def check_shards(cluster: CheckContext, format_cmd: CommandFormatter) -> Iterato
         if not replicas and wants_replicas:
             remedy = cluster.add_replica_remedy(primary, format_cmd)
             yield Finding(kind="no-copy", where=name, problem="this primary has no replica", remedy=remedy)
-        elif replicas and has_other_hosts and all(_on_same_host(primary, each) for each in replicas):
+        elif replicas and has_other_hosts and all(on_same_host(primary, each) for each in replicas):
             problem = "this primary and all its replicas are on the same host"
             remedy = remote_host_remedy(
                 f"a host other than {primary.bus_host}", f"add-node --replica-of {address_of(primary)}"
@@ -210,7 +211,7 @@ def check_users(
         expected = at_start if counts[at_start] == count else expected
     for node in cluster.view.nodes:
         if (users := users_by_node.get(node.node_id, expected)) != expected:
-            names = sorted({line.split(" ", 2)[1] for line in users ^ expected})
+            names = sorted(_user_names(users ^ expected))
             name = cluster.node_name(node)
             if node.node_id not in cluster.names or configured_users(name) == expected:
                 remedy = cluster.restart_remedy(node, format_cmd)
@@ -228,15 +229,15 @@ def check_users(
             )
 
 
+def _user_names(users: Users) -> set[str]:
+    return {line.split(" ", 2)[1] for line in users if line.startswith("user ")}
+
+
 def _check_missing_users(
     running: Users, configured: Users, format_cmd: CommandFormatter
 ) -> Iterator[Finding]:
     """Report configured users that all nodes lack, as after a change that every node refused."""
-    present, wanted = (
-        {line.split(" ", 2)[1] for line in lines if line.startswith("user ")}
-        for lines in (running, configured)
-    )
-    if missing := sorted(wanted - present):
+    if missing := sorted(_user_names(configured) - _user_names(running)):
         yield Finding(
             kind="users",
             where="all nodes",
@@ -249,11 +250,10 @@ def _align_users_remedy(users: Users, expected: Users, format_cmd: CommandFormat
     """Return the remedy that aligns the users of all nodes, when the majority differs from the
     configuration.
     """
-    own, others = ({line.split(" ", 2)[1] for line in lines} for lines in (users, expected))
-    if extra_users := sorted(own - others):
+    if extra_users := sorted(_user_names(users) - _user_names(expected)):
         command = format_cmd(f"acl delete {shlex.join(extra_users)}")
         return Remedy(f"delete {join_truncated(extra_users)} on all nodes", command, needs_supervisor=True)
-    differing = min(line.split(" ", 2)[1] for line in users ^ expected)
+    differing = min(_user_names(users ^ expected))
     action = f"set {differing} on all nodes, with the intended rules in place of RULE..."
     return Remedy(action, format_cmd(f"acl set {shlex.quote(differing)} RULE..."), needs_supervisor=True)
 
@@ -337,7 +337,8 @@ def _outdated_message(version: int, newest: int) -> str:
     return f"its cluster map is outdated: version {version}, but the newest is {newest}"
 
 
-def _on_same_host(one: NodeRecord, other: NodeRecord) -> bool:
+def on_same_host(one: NodeRecord, other: NodeRecord) -> bool:
+    """Return whether two nodes belong to the same bus."""
     return (one.bus_host, one.bus_port) == (other.bus_host, other.bus_port)
 
 

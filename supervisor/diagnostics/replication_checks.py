@@ -4,7 +4,12 @@ from collections.abc import Iterator, Sequence
 
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.view import NodeId, NodeRecord, Role
-from pycluster.supervisor.diagnostics.cluster_checks import CheckContext, ClusterProbe, address_of
+from pycluster.supervisor.diagnostics.cluster_checks import (
+    CheckContext,
+    ClusterProbe,
+    address_of,
+    on_same_host,
+)
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
@@ -40,7 +45,7 @@ def check_replication(
         if node.node_id in reported or answer is None or answer.reply is None:
             continue
         if problem := answer.reply.link_problem:
-            shard = _primary_first(cluster.view.shard(node.shard_id))
+            shard = cluster.view.shard(node.shard_id)
             reported.add(shard[0].node_id)
             # The replica that a primary reports may be a server outside the cluster.
             remedy = (
@@ -52,16 +57,12 @@ def check_replication(
             yield Finding(kind="replication", where=cluster.node_name(node), problem=problem, remedy=remedy)
 
 
-def _affected_shard_nodes(cluster: CheckContext, fault: ShardWait | ReplicationStall) -> list[NodeRecord]:
+def _affected_shard_nodes(cluster: CheckContext, fault: ShardWait | ReplicationStall) -> Sequence[NodeRecord]:
     """The nodes of the faulty shard, primary first; empty if its slots have changed in the meantime."""
     for node in cluster.view.nodes:
         if node.role is Role.PRIMARY and (node.slots, node.plain_port) == (fault.slots, fault.plain_port):
-            return _primary_first(cluster.view.shard(node.shard_id))
+            return cluster.view.shard(node.shard_id)
     return []
-
-
-def _primary_first(nodes: Sequence[NodeRecord]) -> list[NodeRecord]:
-    return sorted(nodes, key=lambda node: node.role is not Role.PRIMARY)
 
 
 def _unreachable_nodes(probe: ClusterProbe, shard: Sequence[NodeRecord]) -> list[NodeRecord]:
@@ -82,7 +83,7 @@ def _replication_remedy(
     # The replica that lags most comes first, and disconnected replicas come before connected replicas.
     replica = min(replicas, key=lambda node: _replica_progress(probe, node))
     restart = cluster.restart_remedy(replica, format_cmd)
-    if (replica.bus_host, replica.bus_port) == (primary.bus_host, primary.bus_port):
+    if on_same_host(replica, primary):
         return restart
     return Remedy(
         f"allow connections from {replica.bus_host} to {address_of(primary)} in firewalls and routes; "

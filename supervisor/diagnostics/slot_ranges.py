@@ -1,9 +1,9 @@
 """Parses and formats slot ranges in command-line syntax: `0-100 200` or `0-100,200`."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges, from_bitset, to_bitset
 from pycluster.supervisor.errors import InputError
 
 RANGES_SHOWN_MAX = 4
@@ -28,6 +28,11 @@ def parse_slots(args: Sequence[str]) -> tuple[SlotRange, ...]:
     if duplicate is not None:
         raise InputError(f"slot {duplicate} is specified more than once")
     return compress_to_ranges(slots)
+
+
+def unassigned_slots(owned: Iterable[SlotRange]) -> tuple[SlotRange, ...]:
+    """Return the slots that are in none of the `owned` ranges."""
+    return from_bitset(((1 << SLOT_COUNT) - 1) & ~to_bitset(owned))
 
 
 def format_slots(slots: Sequence[SlotRange]) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.supervisor.wording import pluralize
 
 
 @attrs.frozen(kw_only=True)
@@ -76,7 +77,7 @@ class CommandRateMeter:
 
 def describe_database(plain_port: int, database: DatabaseReport) -> str:
     """Format a database's line for `status`."""
-    keys = "1 key" if database.keys_count == 1 else f"{database.keys_count} keys"
+    keys = pluralize(database.keys_count, "key")
     expires = f" ({database.expires_count} with an expiry)" if database.expires_count else ""
     load = f"{database.commands_per_s:.0f} commands/s"
     return f"port {plain_port}, database {database.number}: {keys}{expires}, {load}"

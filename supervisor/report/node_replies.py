@@ -55,11 +55,6 @@ class ClusterNodesEntry:
     address: str = ""
     is_connected: bool = True
 
-    @property
-    def slot_count(self) -> int:
-        """The number of slots that the node owns."""
-        return sum(end - start + 1 for start, end in self.slots)
-
 
 @attrs.frozen(kw_only=True)
 class ReplicationState:

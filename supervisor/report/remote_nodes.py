@@ -18,7 +18,7 @@ def with_remote_nodes(report: ClusterReport, records: Sequence[NodeRecord]) -> C
 
     Also corrects the primary of each replica behind a plain port, which knows only its primary's port.
     """
-    known = {node.node_id: node.name for node in (*report.nodes, *report.elsewhere)}
+    known = {node.node_id: node.name for node in report.all_nodes}
     names = {each.node_id: known.get(each.node_id, f"{each.host}:{each.port}") for each in records}
     primaries = {each.shard_id: names[each.node_id] for each in records if each.role is Role.PRIMARY}
     primary_of = {each.node_id: primaries.get(each.shard_id) for each in records if each.role is Role.REPLICA}
@@ -31,12 +31,7 @@ def with_remote_nodes(report: ClusterReport, records: Sequence[NodeRecord]) -> C
             role=each.role.value,
             primary=primary_of.get(each.node_id),
             slots=tuple((slots.start, slots.end) for slots in each.slots),
-            pid=None,
             state=_STATE_BY_HEALTH[each.health],
-            restarts=0,
-            cpu_percent=None,
-            memory_bytes=None,
-            uptime_s=None,
             plain_port=each.plain_port,
         )
         for each in records

@@ -1,7 +1,8 @@
 """The cluster report that `status` shows and `status --json` prints."""
 
 from collections.abc import Mapping
-from typing import Any, Self
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
 
 import attrs
 import psutil
@@ -10,8 +11,11 @@ from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.report.databases import CommandRateMeter, DatabaseReport
-from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply, ReplicationState
+from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+
+if TYPE_CHECKING:
+    from pycluster.cluster.messages.local import BusStatus
 
 SERVING, SILENT, STARTING, RESTARTING, STOPPED = "serving", "silent", "starting", "restarting", "stopped"
 FAILED = "failed"
@@ -78,12 +82,12 @@ class NodeReport:
     role: str | None
     primary: str | None
     slots: tuple[tuple[int, int], ...]
-    pid: int | None
+    pid: int | None = None
     state: str
-    restarts: int
-    cpu_percent: float | None
-    memory_bytes: int | None
-    uptime_s: float | None
+    restarts: int = 0
+    cpu_percent: float | None = None
+    memory_bytes: int | None = None
+    uptime_s: float | None = None
     link: str | None = None
     offset: int | None = None
     lag_bytes: int | None = None
@@ -106,6 +110,11 @@ class NodeReport:
     maxmemory_policy: str = ""
 
     @property
+    def slot_count(self) -> int:
+        """The number of slots that the node owns."""
+        return sum(end - start + 1 for start, end in self.slots)
+
+    @property
     def slot_text(self) -> str:
         """The slot ranges, such as `0-5460`, or the plain port if the primary serves a plain port."""
         if self.plain_port and self.role == "primary":
@@ -126,6 +135,18 @@ class UnavailableShardReport:
     def __str__(self) -> str:
         subject = f"port {self.plain_port}" if self.plain_port else f"slots {self.slots}"
         return f"{subject} cannot accept writes: waiting for {self.waits_for}"
+
+
+def unavailable_shards(bus: "BusStatus | None") -> tuple[UnavailableShardReport, ...]:
+    """Return the shards that cannot accept writes, according to the bus."""
+    return tuple(
+        UnavailableShardReport(
+            slots=" ".join(map(str, each.slots)), waits_for=each.waits_for, plain_port=each.plain_port
+        )
+        for each in (bus.waits if bus else ())
+        # A newly created shard has no slots or port yet, so no writes are affected.
+        if each.slots or each.plain_port
+    )
 
 
 @attrs.frozen(kw_only=True)
@@ -164,6 +185,11 @@ class ClusterReport:
     replication_stalls: tuple[str, ...] = ()
 
     @property
+    def all_nodes(self) -> tuple[NodeReport, ...]:
+        """The nodes of this host, followed by the nodes of other hosts."""
+        return (*self.nodes, *self.elsewhere)
+
+    @property
     def state(self) -> str:
         """The overall health: `ok`, `degraded` or `down`.
 
@@ -172,17 +198,16 @@ class ClusterReport:
         means that no node is known to be serving, or that this host has no nodes and its bus is stopped or
         partitioned. Anything else is `degraded`.
         """
-        all_nodes = (*self.nodes, *self.elsewhere)
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls)
         if not self.nodes and self.bus.state != SERVING:
             return "down"
-        if not all_nodes:
+        if not self.all_nodes:
             return "degraded" if has_faults else "ok"
-        serving = [node for node in all_nodes if node.state == SERVING]
+        serving = [node for node in self.all_nodes if node.state == SERVING]
         if not serving:
             return "down"
         is_supervised = not self.nodes or (self.supervisor_pid is not None and self.supervisor_answers)
-        all_serving = len(serving) == len(all_nodes) and not has_faults and is_supervised
+        all_serving = len(serving) == len(self.all_nodes) and not has_faults and is_supervised
         all_healthy = all_serving and not any(
             node.disk_problem or node.memory_problem or node.link_problem for node in serving
         )
@@ -191,12 +216,8 @@ class ClusterReport:
     @property
     def is_fully_served(self) -> bool:
         """Whether every slot and plain port has a serving primary."""
-        primaries = [
-            node
-            for node in (*self.nodes, *self.elsewhere)
-            if node.state == SERVING and node.role == "primary"
-        ]
-        slots = sum(end - start + 1 for node in primaries for start, end in node.slots)
+        primaries = [node for node in self.all_nodes if node.state == SERVING and node.role == "primary"]
+        slots = sum(node.slot_count for node in primaries)
         return slots == SLOT_COUNT and self.plain_ports <= {node.plain_port for node in primaries}
 
     @property
@@ -248,24 +269,34 @@ def _known_fields(kind: type[attrs.AttrsInstance], fields: Mapping[str, Any]) ->
     return {name: value for name, value in fields.items() if name in names}
 
 
-def node_reports(
+def build_report(
+    directory: Path,
     config: ClusterConfig,
+    *,
+    supervisor_pid: int | None,
+    bus: ProcessReport,
     processes: Mapping[str, ProcessReport],
     node_replies: Mapping[str, NodeReply],
-    loads: CommandRateMeter,
-) -> tuple[NodeReport, ...]:
-    """Build the report of every local node that is not being removed.
+    loads: CommandRateMeter | None = None,
+) -> ClusterReport:
+    """Build the report of a host. Nodes that are being removed are omitted.
 
-    Args:
-        config: The cluster configuration.
-        processes: The process of every node, by node id.
-        node_replies: The probe replies by node id. A node's own reply takes precedence over what others
-            report about it.
-        loads: Holds the database counters of the previous sample.
+    `processes` and `node_replies` are indexed by node id. A node's own reply takes precedence over what other
+    nodes report about it. `loads` holds the database counters of the previous sample.
     """
-    return tuple(
-        _node_report(config, plan, processes[plan.node_id], node_replies, loads)
-        for plan in config.active_nodes
+    return ClusterReport(
+        cluster_id=config.cluster_id,
+        directory=str(directory),
+        host=config.host,
+        port=config.port,
+        supervisor_pid=supervisor_pid,
+        bus=bus,
+        nodes=tuple(
+            _node_report(config, plan, processes[plan.node_id], node_replies, loads or CommandRateMeter())
+            for plan in config.active_nodes
+        ),
+        elsewhere=remote_node_reports(config, node_replies),
+        memcached_ports=config.open_memcached_ports,
     )
 
 
@@ -293,12 +324,7 @@ def remote_node_reports(
                 role=role.role,
                 primary=local_names.get(primary_id) or (primary.address if primary else role.primary_id),
                 slots=role.slots,
-                pid=None,
                 state=_remote_state(role),
-                restarts=0,
-                cpu_percent=None,
-                memory_bytes=None,
-                uptime_s=None,
             )
         )
     return tuple(sorted(reports, key=lambda node: (node.host, node.port)))
@@ -318,11 +344,14 @@ def _node_report(
     loads: CommandRateMeter,
 ) -> NodeReport:
     role = _role_of(plan.node_id, node_replies)
-    replication = _replication_state(plan.node_id, node_replies)
-    primary_plan = _primary_of(config, role)
-    primary = _replication_state(primary_plan.node_id, node_replies) if primary_plan else None
     node_reply = node_replies.get(plan.node_id)
-    is_comparable = replication is not None and primary is not None and replication.link == "up"
+    replication = node_reply.replication if node_reply else None
+    primary_plan = _primary_of(config, role)
+    primary = node_replies.get(primary_plan.node_id) if primary_plan else None
+    lag_bytes = None
+    if replication and replication.link == "up" and primary and primary.replication:
+        # The two offsets were sampled at different times, so the difference may be negative.
+        lag_bytes = max(primary.replication.offset - replication.offset, 0)
     return NodeReport(
         name=plan.name,
         node_id=plan.node_id,
@@ -335,17 +364,12 @@ def _node_report(
         state=process.state,
         restarts=process.restarts,
         trouble=process.trouble or _failed_commands_message(node_reply),
-        cpu_percent=process.usage.cpu_percent if process.usage else None,
-        memory_bytes=process.usage.memory_bytes if process.usage else None,
-        uptime_s=process.usage.uptime_s if process.usage else None,
         link=replication.link if replication else None,
         offset=replication.offset if replication else None,
-        # The two offsets were sampled at different times, so the difference may be negative.
-        lag_bytes=max(primary.offset - replication.offset, 0)
-        if is_comparable and primary and replication
-        else None,
+        lag_bytes=lag_bytes,
         plain_port=plan.plain_port,
         databases=_database_reports(node_reply, process, loads),
+        **(attrs.asdict(process.usage) if process.usage else {}),
         **({name: getattr(node_reply, name) for name in _COPIED_FIELDS} if node_reply else {}),
     )
 
@@ -400,10 +424,6 @@ def _primary_address(role: ClusterNodesEntry | None, node_replies: Mapping[str, 
         return None
     named = (node_reply.roles.get(role.primary_id) for node_reply in node_replies.values())
     return next((each.address for each in named if each is not None and each.address), role.primary_id)
-
-
-def _replication_state(node_id: str, node_replies: Mapping[str, NodeReply]) -> ReplicationState | None:
-    return node_replies[node_id].replication if node_id in node_replies else None
 
 
 def _role_of(node_id: str, node_replies: Mapping[str, NodeReply]) -> ClusterNodesEntry | None:

@@ -20,7 +20,7 @@ from pycluster.supervisor.errors import NoAnswerError, NotRunningError, Supervis
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.log_tail import last_log_message
 from pycluster.supervisor.report.redundancy import ClusterState
-from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport
+from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, build_report
 from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REEXEC_ERROR, ReexecCommand
 
 REPLACE_TIMEOUT_S = 120.0
@@ -117,14 +117,9 @@ def _witness_report(directory: ClusterDirectory, config: ClusterConfig) -> Clust
             "no witness is running in this directory; start one with "
             f"`{format_command('witness', directory.path)}`"
         )
-    return ClusterReport(
-        cluster_id=config.cluster_id,
-        directory=str(directory.path),
-        host=config.host,
-        port=config.port,
-        supervisor_pid=None,
-        bus=ProcessReport(pid=bus.pid, state=SERVING),
-        nodes=(),
+    process = ProcessReport(pid=bus.pid, state=SERVING)
+    return build_report(
+        directory.path, config, supervisor_pid=None, bus=process, processes={}, node_replies={}
     )
 
 

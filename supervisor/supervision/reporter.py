@@ -14,8 +14,7 @@ from pycluster.supervisor.report.report import (
     ClusterReport,
     ProcessReport,
     UsageMeter,
-    node_reports,
-    remote_node_reports,
+    build_report,
 )
 from pycluster.supervisor.supervision.children import Child, State
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -75,16 +74,14 @@ class ClusterReporter:
                 processes[each.plan.node_id] = _process_report(
                     each, SILENT if is_unresponsive else str(each.state)
                 )
-        return ClusterReport(
-            cluster_id=self._tree.config.cluster_id,
-            directory=str(self._directory.path),
-            host=self._tree.config.host,
-            port=self._tree.config.port,
+        return build_report(
+            self._directory.path,
+            self._tree.config,
             supervisor_pid=os.getpid(),
             bus=_process_report(self._tree.bus, str(self._tree.bus.state)),
-            nodes=node_reports(self._tree.config, processes, node_replies, self._loads),
-            elsewhere=remote_node_reports(self._tree.config, node_replies),
-            memcached_ports=self._tree.config.open_memcached_ports,
+            processes=processes,
+            node_replies=node_replies,
+            loads=self._loads,
         )
 
     async def _probe(self, each: Child, node_replies: dict[str, NodeReply]) -> None:

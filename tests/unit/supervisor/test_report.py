@@ -14,7 +14,6 @@ from pycluster.supervisor.commands.status import (
     unassigned_slot_warnings,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.report.databases import CommandRateMeter
 from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply, ReplicationState
 from pycluster.supervisor.report.report import (
     CUT_OFF,
@@ -24,7 +23,7 @@ from pycluster.supervisor.report.report import (
     ClusterReport,
     ProcessReport,
     UsageMeter,
-    node_reports,
+    build_report,
     remote_node_reports,
 )
 
@@ -40,16 +39,13 @@ ROLES = {
 }
 
 
-def _report(states: dict[str, str], node_replies: dict[str, NodeReply]) -> ClusterReport:
+def _report(
+    states: dict[str, str], node_replies: dict[str, NodeReply], config: ClusterConfig = CONFIG
+) -> ClusterReport:
     processes = {node_id: ProcessReport(pid=1, state=state) for node_id, state in states.items()}
-    return ClusterReport(
-        cluster_id=CONFIG.cluster_id,
-        directory="/data",
-        host=CONFIG.host,
-        port=CONFIG.port,
-        supervisor_pid=1,
-        bus=ProcessReport(pid=2, state=SERVING, usage=UsageMeter().read(os.getpid())),
-        nodes=node_reports(CONFIG, processes, node_replies, CommandRateMeter()),
+    bus = ProcessReport(pid=2, state=SERVING, usage=UsageMeter().read(os.getpid()))
+    return build_report(
+        Path("/data"), config, supervisor_pid=1, bus=bus, processes=processes, node_replies=node_replies
     )
 
 
@@ -214,5 +210,4 @@ def test_primary_without_replica_causes_warning(tmp_path: Path) -> None:
 
 def test_node_being_removed_is_omitted() -> None:
     leaving = CONFIG.with_nodes([attrs.evolve(CONFIG.nodes[1], is_leaving=True)])
-    processes = {PRIMARY: ProcessReport(pid=1, state=SERVING)}
-    assert [node.node_id for node in node_reports(leaving, processes, {}, CommandRateMeter())] == [PRIMARY]
+    assert [node.node_id for node in _report({PRIMARY: SERVING}, {}, leaving).nodes] == [PRIMARY]
