@@ -3,14 +3,12 @@
 import json
 import shutil
 import sys
-from collections import deque
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from pycluster.runtime import clock
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -20,14 +18,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pycluster.supervisor.diagnostics.events import ClusterEvent
-    from pycluster.supervisor.stats.node_stats import NodeStats
     from pycluster.supervisor.stats.overview import Overview
 
     Show = Callable[[Overview, tuple[ClusterEvent, ...]], None]
 
 INTERVAL_S_DEFAULT = 1.0
-FIRST_INTERVAL_S = 0.5
-"""Interval between the first two samples, from which the initial rates are computed."""
 NODE_TIMEOUT_S = 0.5
 EVENTS_MAX = 20
 
@@ -74,31 +69,16 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
     """Query the cluster and call `show` at every interval, until cancelled."""
     import trio
 
-    from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
+    # Imported lazily, as other commands do not need this module.
+    from pycluster.supervisor.stats.poller import OverviewPoller
 
-    # Imported lazily, as other commands do not need these modules.
-    from pycluster.supervisor.stats.collector import Collector
-    from pycluster.supervisor.stats.node_stats import StatsQuery
-    from pycluster.supervisor.stats.overview import build_overview
-
-    collector = Collector(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, include_remote=True)
-    watcher = EventWatcher(directory)
-    events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
-    before: dict[str, NodeStats] = {}
-    sampled_ms, wait_s, is_first = clock.monotonic_ms(), FIRST_INTERVAL_S, True
+    poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
     while True:
-        sample = await collector.collect()
-        now_ms = clock.monotonic_ms()
-        events.extend(await watcher.poll())
-        # If no node responds, there is no point in waiting for a second sample.
-        if not is_first or not any(answer.value for answer in sample.results):
-            show(build_overview(before, sample, (now_ms - sampled_ms) / 1_000), tuple(events))
-            wait_s = interval_s
-            if once:
-                return
-        before = {each.plan.node_id: each.value for each in sample.results if each.value}
-        sampled_ms, is_first = now_ms, False
-        await trio.sleep(wait_s)
+        _sample, summary = await poller.poll()
+        show(summary, tuple(poller.events))
+        if once:
+            return
+        await trio.sleep(interval_s)
 
 
 def _print_text(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:

@@ -3,15 +3,11 @@ step.
 """
 
 import logging
-from collections import deque
-from collections.abc import Mapping
 from typing import Any
 
 import attrs
 import trio
 
-from pycluster.cluster.messages.local import BusStatus
-from pycluster.cluster.view import Role
 from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.runtime.limited_log import LimitedLog
@@ -19,21 +15,18 @@ from pycluster.supervisor.console.keyspaces import keyspaces
 from pycluster.supervisor.console.lists import TopListsQuery, big_keys, hot_keys, slowlog_entries
 from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
-from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.stats.collector import Collector, NodeConnections, Sample, endpoints
-from pycluster.supervisor.stats.node_stats import NodeStats, StatsQuery
-from pycluster.supervisor.stats.overview import build_overview
+from pycluster.supervisor.stats.collector import NodeConnections, Sample, endpoints
+from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.stats.poller import FIRST_INTERVAL_S, OverviewPoller
 from pycluster.supervisor.web.credentials import AuthenticatedQuery, Credentials
 
 log = logging.getLogger(__name__)
 
 POLL_INTERVAL_S = 2.0
-FIRST_POLL_INTERVAL_S = 0.5
-"""Delay between the first two samples, which are needed to compute the first rates."""
 VIEWER_TIMEOUT_S = 10.0
 """The page counts as closed after this long without a request."""
 NODE_TIMEOUT_S = 1.0
@@ -49,16 +42,10 @@ class ClusterMonitor:
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
-        self._collector = Collector(
-            directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, include_remote=True
-        )
+        self._poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
         self._user_links = NodeConnections(NODE_TIMEOUT_S)
-        self._bus: BusStatus | None = None
-        self._event_reader = EventWatcher(directory)
-        self._events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
         self._timeline = Timeline()
-        self._previous_sample: tuple[float, Mapping[str, NodeStats]] | None = None
-        self._last_point_sample: tuple[float, Mapping[str, NodeStats]] | None = None
+        self._last_point_sample: Sample[NodeStats] | None = None
         self._page_data: dict[str, Any] = {}
         self._has_data = trio.Event()
         self._last_request_s = float("-inf")
@@ -76,7 +63,7 @@ class ClusterMonitor:
                 # This process also serves `/ready`, so a malformed node reply must not crash it.
                 self._limited_log.warning("cannot parse the nodes' replies: %r", exc)
             if not self._has_data.is_set():
-                await trio.sleep(FIRST_POLL_INTERVAL_S)
+                await trio.sleep(FIRST_INTERVAL_S)
                 continue
             if trio.current_time() - self._last_request_s < VIEWER_TIMEOUT_S:
                 await trio.sleep(POLL_INTERVAL_S)
@@ -99,25 +86,14 @@ class ClusterMonitor:
 
     async def query_top_lists(self, credentials: Credentials) -> dict[str, Any]:
         """Query the slow log and the hot and big keys as this user, so that each node applies its own ACL."""
-        config, query = self._collector.config, AuthenticatedQuery(credentials, TopListsQuery())
-        nodes = endpoints(config, self._bus, as_member=False)
-        answers = await self._user_links.query(nodes, lambda _plan: query)
-        sample = Sample(config=config, results=answers, bus=self._bus)
+        config, bus = self._poller.collector.config, self._poller.collector.bus
+        query = AuthenticatedQuery(credentials, TopListsQuery())
+        answers = await self._user_links.query(endpoints(config, bus, as_member=False), lambda _plan: query)
+        sample = Sample(config=config, results=answers, bus=bus)
         return {"slow": slowlog_entries(sample), "hot": hot_keys(sample), "big": big_keys(sample)}
 
     async def _poll(self) -> None:
-        sample, sampled_s = await self._collector.collect(), trio.current_time()
-        self._bus = sample.bus
-        self._events.extend(await self._event_reader.poll())
-        stats = {each.plan.node_id: each.value for each in sample.results if each.value}
-        before, self._previous_sample = self._previous_sample, (sampled_s, stats)
-        if before is None:
-            self._last_point_sample = self._previous_sample
-            if stats:
-                return
-            # No node responded, so there is no point in waiting for a second sample.
-            before = self._previous_sample
-        summary = build_overview(before[1], sample, sampled_s - before[0])
+        sample, summary = await self._poller.poll()
         has_supervisor = adoption.running_supervisor(self._directory) is not None
         problems = list(describe_problems(summary, has_supervisor=has_supervisor))
         self._page_data = {
@@ -127,15 +103,14 @@ class ClusterMonitor:
             "keyspaces": [
                 attrs.asdict(each) for each in keyspaces(summary.rows, sample.config.memcached_only_ports)
             ],
-            "slots_of": _slots_by_shard(sample),
-            "events": [event_fields(each) for each in reversed(self._events)],
+            "slots_of": {shard: " ".join(map(str, each.slots)) for shard, each in sample.primaries.items()},
+            "events": [event_fields(each) for each in reversed(self._poller.events)],
         }
         self._has_data.set()
-        point_s, point_stats = self._last_point_sample or before
-        if sampled_s - point_s >= STEP_S:
-            unix_s = clock.unix_ms() // 1_000
-            self._timeline.add(point_between(point_stats, sample, sampled_s - point_s, unix_s=unix_s))
-            self._last_point_sample = self._previous_sample
+        before = self._last_point_sample = self._last_point_sample or sample
+        if (seconds := sample.time_s - before.time_s) >= STEP_S:
+            self._timeline.add(point_between(before.values, sample, seconds, unix_s=clock.unix_ms() // 1_000))
+            self._last_point_sample = sample
 
 
 def event_fields(event: ClusterEvent) -> dict[str, Any]:
@@ -144,9 +119,3 @@ def event_fields(event: ClusterEvent) -> dict[str, Any]:
     """
     reason = {"restart": event.reason.partition(": ")[0], "backup": ""}.get(event.kind, event.reason)
     return {**event.to_plain(), "reason": reason}
-
-
-def _slots_by_shard(sample: Sample[NodeStats]) -> dict[str, str]:
-    """Map each shard id to its slot ranges."""
-    records = [each.record for each in sample.bus.nodes] if sample.bus else []
-    return {each.shard_id: " ".join(map(str, each.slots)) for each in records if each.role is Role.PRIMARY}

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.supervisor.stats.collector import Sample
 from pycluster.supervisor.stats.node_stats import NodeStats
-from pycluster.supervisor.stats.rates import Rates, histogram_delta, percentile
+from pycluster.supervisor.stats.rates import Rates, histogram_delta, percentile, total_hit_share
 
 STEP_S = 10
 POINTS_MAX = 3_600 // STEP_S
@@ -45,8 +45,6 @@ def point_between(
     if not samples:
         return Point(unix_s=unix_s)
     rates = [Rates.between(*sample, seconds) for sample in samples]
-    reads = sum(each.reads_per_s for each in rates)
-    hits = sum(each.reads_per_s * (each.hit_share or 0) for each in rates)
     calls: Counter[int] = Counter()
     for earlier, later in samples:
         same_process = earlier is not None and earlier.info.get("run_id") == later.info.get("run_id")
@@ -58,7 +56,7 @@ def point_between(
     return Point(
         unix_s=unix_s,
         ops_per_s=sum(each.ops_per_s for each in rates),
-        hit_share=hits / reads if reads else None,
+        hit_share=total_hit_share(rates),
         memory_bytes=sum(later.numeric_field("used_memory") for _, later in samples),
         p50_us=percentile(ascending, 0.5),
         p99_us=percentile(ascending, 0.99),

@@ -5,12 +5,13 @@ from collections import Counter
 
 import attrs
 
-from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord, Role
+from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
+from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.stats.collector import Sample
 from pycluster.supervisor.stats.node_stats import NodeStats
 
@@ -80,19 +81,17 @@ def add_cluster_metrics(page: MetricsPage, gathered: Sample[NodeStats]) -> None:
         return
     page.add("pycluster_epoch", "gauge", "Latest version of the cluster map", bus.current_epoch)
     local_ids = {plan.node_id for plan in config.active_nodes}
-    primaries = {each.record.shard_id: each.record for each in bus.nodes if each.record.role is Role.PRIMARY}
-    for each in bus.nodes:
-        if each.record.node_id in local_ids:
-            _add_member_metrics(page, each.record, primaries.get(each.record.shard_id))
+    for node in gathered.records.values():
+        if node.node_id in local_ids:
+            _add_member_metrics(page, node, gathered.primaries.get(node.shard_id))
     name, help_text = (
         "pycluster_waits",
         "Slots or ports that are unavailable for writes, and what they are waiting for",
     )
-    for wait in bus.waits[:UNAVAILABLE_SHARDS_MAX]:
-        data = f"port {wait.plain_port}" if wait.plain_port else " ".join(map(str, wait.slots))
-        if data:
-            labels = format_labels(data=data[:LABEL_LENGTH_MAX], waits_for=wait.waits_for[:LABEL_LENGTH_MAX])
-            page.add(name, "gauge", help_text, 1, labels)
+    for wait in unavailable_shards(bus)[:UNAVAILABLE_SHARDS_MAX]:
+        data = f"port {wait.plain_port}" if wait.plain_port else wait.slots
+        labels = format_labels(data=data[:LABEL_LENGTH_MAX], waits_for=wait.waits_for[:LABEL_LENGTH_MAX])
+        page.add(name, "gauge", help_text, 1, labels)
     name, help_text = "pycluster_replication_stalls", "Writable shards with running replicas out of sync"
     page.add(name, "gauge", help_text, len(bus.stalls))
 

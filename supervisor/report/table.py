@@ -1,27 +1,30 @@
-"""Formats nodes as the rows of a table, for `up` and `status`."""
+"""Formats nodes as the rows of a table, for `up`, `status` and `top`."""
 
 import shutil
 import sys
 from collections.abc import Callable, Sequence
+from typing import Generic, TypeAlias, TypeVar
 
 import attrs
 
 from pycluster.runtime import clock
 from pycluster.supervisor.report.report import NodeReport
 
+Row = TypeVar("Row")
+
 # Slot ranges that are longer than this are shown as a count.
 SLOT_TEXT_LENGTH_MAX = 24
 
 
 @attrs.frozen
-class Column:
+class Column(Generic[Row]):
     """A column's title and cell formatter.
 
     If the table is too wide, columns with a `drop_priority` above 0 are dropped, highest first.
     """
 
     title: str
-    cell: Callable[[NodeReport], str]
+    cell: Callable[[Row], str]
     drop_priority: int = 0
 
 
@@ -35,7 +38,7 @@ def _format_slots(node: NodeReport) -> str:
     text = node.slot_text or "-"
     if len(text) <= SLOT_TEXT_LENGTH_MAX:
         return text
-    return f"{sum(end - start + 1 for start, end in node.slots)} in {len(node.slots)} ranges"
+    return f"{node.slot_count} in {len(node.slots)} ranges"
 
 
 def _format_lag(node: NodeReport) -> str:
@@ -82,23 +85,24 @@ def _format_duration(seconds: float) -> str:
     return f"{minutes}m {seconds}s" if minutes else f"{seconds}s"
 
 
-COLUMNS = (
+NodeColumns: TypeAlias = tuple[Column[NodeReport], ...]
+COLUMNS: NodeColumns = (
     Column("port", lambda node: node.name),
     Column("role", _format_role),
     Column("slots", _format_slots, 1),
     Column("pid", lambda node: "-" if node.pid is None else str(node.pid), 6),
     Column("state", lambda node: node.state),
 )
-REPLICATION_COLUMNS = (
+REPLICATION_COLUMNS: NodeColumns = (
     Column("link", lambda node: node.link or "-", 2),
     Column("lag", _format_lag, 3),
 )
-LIMIT_COLUMNS = (
+LIMIT_COLUMNS: NodeColumns = (
     Column("maxmemory", _format_maxmemory, 4),
     Column("policy", lambda node: node.maxmemory_policy or "-", 6),
 )
-FAILOVER_COLUMNS = (Column("leads since", _format_primary_since, 3),)
-USAGE_COLUMNS = (
+FAILOVER_COLUMNS: NodeColumns = (Column("leads since", _format_primary_since, 3),)
+USAGE_COLUMNS: NodeColumns = (
     Column("cpu", _format_cpu, 7),
     Column("memory", _format_memory, 4),
     Column("restarts", lambda node: str(node.restarts), 5),
@@ -108,7 +112,7 @@ USAGE_COLUMNS = (
 INITIAL_WIDTHS = (5, 16, 11, 7, 8)
 
 
-def table_lines(nodes: Sequence[NodeReport], columns: Sequence[Column], *, width: int | None) -> list[str]:
+def table_lines(nodes: Sequence[Row], columns: Sequence[Column[Row]], *, width: int | None) -> list[str]:
     """Format the header and rows as aligned lines, with the columns that `fit_columns` selects."""
     chosen = fit_columns(columns, nodes, width=width)
     rows = [
@@ -120,8 +124,8 @@ def table_lines(nodes: Sequence[NodeReport], columns: Sequence[Column], *, width
 
 
 def fit_columns(
-    columns: Sequence[Column], nodes: Sequence[NodeReport], *, width: int | None
-) -> tuple[Column, ...]:
+    columns: Sequence[Column[Row]], nodes: Sequence[Row], *, width: int | None
+) -> tuple[Column[Row], ...]:
     """Select the columns that fit in `width` characters, always keeping the mandatory ones. None
     selects all.
     """

@@ -1,13 +1,14 @@
 """Queries all nodes of a host concurrently over persistent connections, and the bus for the cluster state."""
 
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
 import attrs
 import trio
 
 from pycluster.cluster.messages.local import BusStatus
+from pycluster.cluster.view import NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
@@ -65,6 +66,37 @@ class Sample(Generic[F]):
     config: ClusterConfig
     results: tuple[NodeResult[F], ...]
     bus: BusStatus | None
+    time_s: float = 0.0
+    """When the round finished, on trio's clock."""
+
+    @cached_property
+    def values(self) -> dict[NodeId, F]:
+        """The parsed replies of the nodes that responded, by node id."""
+        return {each.plan.node_id: each.value for each in self.results if each.value is not None}
+
+    @cached_property
+    def records(self) -> dict[NodeId, NodeRecord]:
+        """The nodes that the bus lists, by node id."""
+        return {each.record.node_id: each.record for each in self.bus.nodes} if self.bus else {}
+
+    @cached_property
+    def primaries(self) -> dict[ShardId, NodeRecord]:
+        """The primaries that the bus lists, by shard id."""
+        return {each.shard_id: each for each in self.records.values() if each.role is Role.PRIMARY}
+
+    @cached_property
+    def names(self) -> dict[NodeId, str]:
+        """The display names by node id: ports on a single host, otherwise addresses."""
+        is_multi_host = len({each.host for each in self.results}) > 1
+        return {
+            each.plan.node_id: f"{each.host}:{each.plan.port}" if is_multi_host else each.plan.name
+            for each in self.results
+        }
+
+    def shard_of(self, plan: NodePlan) -> str:
+        """Identify a node's shard. Without the bus, the id of the configured primary stands for the shard."""
+        record = self.records.get(plan.node_id)
+        return record.shard_id if record else plan.replica_of or plan.node_id
 
 
 class Endpoint(NamedTuple):
@@ -206,7 +238,7 @@ class Collector(Generic[F]):
                 tasks.start_soon(self._refresh_bus)
             nodes = endpoints(config, self.bus if self._include_remote else None)
             results = await self._links.query(nodes, lambda plan: self._queries[bool(plan.plain_port)])
-        return Sample(config=config, results=results, bus=self.bus)
+        return Sample(config=config, results=results, bus=self.bus, time_s=trio.current_time())
 
     async def _refresh_bus(self) -> None:
         """Refresh the bus status. The node list is fetched only if the view has changed."""

@@ -89,16 +89,13 @@ class ClusterKey:
 
 def merge_hot_keys(sample: Sample[tuple[HotKey, ...]], *, by_size: bool) -> list[ClusterKey]:
     """Merge the keys that the nodes reported, sorted by descending access rate or size."""
-    records = {each.record.node_id: each.record for each in sample.bus.nodes} if sample.bus else {}
-    is_multi_host = len({answer.host for answer in sample.results}) > 1
     primaries: dict[str, str] = {}
     found: dict[tuple[str, int, str], ClusterKey] = {}
     for answer in sample.results:
-        plan, record = answer.plan, records.get(answer.plan.node_id)
-        shard = record.shard_id if record else plan.replica_of or plan.node_id
-        name = f"{answer.host}:{plan.port}" if is_multi_host else plan.name
+        plan, record = answer.plan, sample.records.get(answer.plan.node_id)
+        shard = sample.shard_of(plan)
         if (record.role is Role.PRIMARY if record else plan.replica_of is None) or shard not in primaries:
-            primaries[shard] = name
+            primaries[shard] = sample.names[plan.node_id]
         for key in answer.value or ():
             key_id = shard, key.db, key.name
             # Replicas also serve reads, so a key may be reported by several nodes.

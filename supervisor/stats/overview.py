@@ -5,23 +5,19 @@ from typing import Any
 
 import attrs
 
-from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT
-from pycluster.cluster.view import Health, NodeRecord
+from pycluster.cluster.view import Health
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.supervisor.report.node_problems import disk_problem, link_problem, memory_problem
-from pycluster.supervisor.report.report import UnavailableShardReport
-from pycluster.supervisor.report.table import format_row
+from pycluster.supervisor.report.report import unavailable_shards
+from pycluster.supervisor.report.table import Column, table_lines
 from pycluster.supervisor.stats.collector import NodeResult, Sample
 from pycluster.supervisor.stats.node_stats import NodeStats
-from pycluster.supervisor.stats.rates import Rates
+from pycluster.supervisor.stats.rates import Rates, total_hit_share
 
 OK, SILENT, DOWN, LOADING, SYNCING, TROUBLED = "ok", "silent", "down", "loading", "syncing", "trouble"
 EVENTS_MAX = 6
-COLUMNS = ("node", "role", "slots", "ops/s", "hits", "memory", "p50", "p99", "lag", "state")
-COLUMN_DROP_ORDER = ("role", "hits", "p50", "memory", "lag", "p99", "slots")
-"""The order in which columns are dropped on narrow terminals."""
 
 
 @attrs.frozen(kw_only=True)
@@ -47,23 +43,30 @@ class NodeRow:
     keys: int | None = None
     evicted_keys: int | None = None
 
-    @property
-    def cells(self) -> tuple[str, ...]:
-        """The formatted value for each of `COLUMNS`."""
-        is_primary, rates = self.role == "primary", self.rates
-        slots = f"port {self.plain_port}" if self.plain_port else str(self.slots)
-        return (
-            f"  {self.name}" if self.role == "replica" else self.name,
-            self.role,
-            slots if is_primary else "",
-            "-" if rates is None else format_number(rates.ops_per_s),
-            "-" if rates is None or rates.hit_share is None else f"{100 * rates.hit_share:.0f}%",
-            "-" if self.memory_bytes is None else format_number(self.memory_bytes, 1024),
-            "-" if rates is None else format_latency(rates.p50_us),
-            "-" if rates is None else format_latency(rates.p99_us),
-            "-" if self.lag_bytes is None else format_number(self.lag_bytes, 1024),
-            self.state,
-        )
+
+def _format_slots(row: NodeRow) -> str:
+    slots = f"port {row.plain_port}" if row.plain_port else str(row.slots)
+    return slots if row.role == "primary" else ""
+
+
+def _format_hits(row: NodeRow) -> str:
+    return "-" if row.rates is None or row.rates.hit_share is None else f"{100 * row.rates.hit_share:.0f}%"
+
+
+COLUMNS: tuple[Column[NodeRow], ...] = (
+    Column("node", lambda row: f"  {row.name}" if row.role == "replica" else row.name),
+    Column("role", lambda row: row.role, 7),
+    Column("slots", _format_slots, 1),
+    Column("ops/s", lambda row: format_number(row.rates.ops_per_s) if row.rates else "-"),
+    Column("hits", _format_hits, 6),
+    Column(
+        "memory", lambda row: "-" if row.memory_bytes is None else format_number(row.memory_bytes, 1024), 4
+    ),
+    Column("p50", lambda row: format_latency(row.rates.p50_us if row.rates else None), 5),
+    Column("p99", lambda row: format_latency(row.rates.p99_us if row.rates else None), 2),
+    Column("lag", lambda row: "-" if row.lag_bytes is None else format_number(row.lag_bytes, 1024), 3),
+    Column("state", lambda row: row.state),
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -101,13 +104,12 @@ class Overview:
         """The summary line with cluster-wide totals."""
         # Count only primaries, as replicas re-execute the same commands.
         rates = [row.rates for row in self.rows if row.rates is not None and row.role == "primary"]
-        reads = sum(each.reads_per_s for each in rates)
-        hits = sum(each.reads_per_s * (each.hit_share or 0) for each in rates)
+        hit_share = total_hit_share(rates)
         memory = sum(row.memory_bytes or 0 for row in self.rows if row.role == "primary")
         parts = [
             f"cluster {self.cluster_id:.8} is {self.state}",
             f"{format_number(sum(each.ops_per_s for each in rates))} ops/s",
-            *([f"{100 * hits / reads:.0f}% hits"] if reads else []),
+            *([] if hit_share is None else [f"{100 * hit_share:.0f}% hits"]),
             f"{format_number(memory, 1024)} memory",
             f"{sum(row.clients or 0 for row in self.rows)} clients",
         ]
@@ -127,7 +129,7 @@ class Overview:
         lines = [
             self.headline,
             "",
-            *_format_table(rows, width=width),
+            *table_lines(rows, COLUMNS, width=width),
             *([overflow_line] if overflow_line else []),
             *footer,
         ]
@@ -139,14 +141,7 @@ def build_overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], s
     """Build the overview from two samples taken `seconds` apart. `before` is the earlier sample, by
     node id.
     """
-    records = _node_records_by_id(sample.bus)
-    hosts = {answer.host for answer in sample.results}
-    rows = [
-        _build_node_row(
-            answer, records, before.get(answer.plan.node_id), seconds, sample, is_multi_host=len(hosts) > 1
-        )
-        for answer in sample.results
-    ]
+    rows = [_build_node_row(each, before.get(each.plan.node_id), seconds, sample) for each in sample.results]
     rows.sort(key=lambda row: (row.shard, row.role != "primary", row.name))
     # Order the shards by the names of their primaries, which users recognize.
     first = {row.shard: row.name for row in reversed(rows)}
@@ -154,41 +149,21 @@ def build_overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], s
     return Overview(
         cluster_id=sample.config.cluster_id,
         rows=tuple(rows),
-        waits=tuple(
-            str(UnavailableShardReport(slots=slots, waits_for=each.waits_for, plain_port=each.plain_port))
-            for each in (sample.bus.waits if sample.bus else ())
-            if (slots := " ".join(map(str, each.slots))) or each.plain_port
-        ),
+        waits=tuple(map(str, unavailable_shards(sample.bus))),
         bus_answers=sample.bus is not None,
         replication_stalls=tuple(map(str, sample.bus.stalls if sample.bus else ())),
     )
 
 
-def _format_table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
-    """Format the header and rows, with as many columns as fit."""
-    columns = dict(zip(COLUMNS, zip(COLUMNS, *(row.cells for row in rows), strict=True), strict=True))
-    widths = {title: max(map(len, cells)) for title, cells in columns.items()}
-    for title in COLUMN_DROP_ORDER:
-        if sum(widths.values()) + 2 * (len(widths) - 1) > width:
-            del widths[title], columns[title]
-    return [format_row(cells, [*widths.values()]) for cells in zip(*columns.values(), strict=True)]
-
-
 def _build_node_row(
-    answer: NodeResult[NodeStats],
-    records: Mapping[str, NodeRecord],
-    before: NodeStats | None,
-    seconds: float,
-    sample: Sample[NodeStats],
-    *,
-    is_multi_host: bool,
+    answer: NodeResult[NodeStats], before: NodeStats | None, seconds: float, sample: Sample[NodeStats]
 ) -> NodeRow:
-    plan, stats, record = answer.plan, answer.value, records.get(answer.plan.node_id)
+    plan, stats, record = answer.plan, answer.value, sample.records.get(answer.plan.node_id)
     role = record.role.value if record else _role_of(stats)
     row = NodeRow(
-        name=f"{answer.host}:{plan.port}" if is_multi_host else plan.name,
+        name=sample.names[plan.node_id],
         role=role,
-        shard=record.shard_id if record else plan.replica_of or plan.node_id,
+        shard=sample.shard_of(plan),
         slots=record.slot_count if record else 0,
         plain_port=plan.plain_port,
     )
@@ -196,12 +171,10 @@ def _build_node_row(
         is_down = record is None or record.health is Health.FAIL
         return attrs.evolve(row, state=DOWN if is_down else SILENT, problem=answer.problem)
     lag_bytes = None
-    if role == "replica":
-        primary = _primary_stats(record, records, sample)
-        replica_offset = stats.numeric_field("slave_repl_offset")
-        lag_bytes = (
-            int(max(primary.numeric_field("master_repl_offset") - replica_offset, 0)) if primary else None
-        )
+    primary = sample.primaries.get(row.shard) if record and role == "replica" else None
+    if primary and (primary_stats := sample.values.get(primary.node_id)):
+        primary_offset = primary_stats.numeric_field("master_repl_offset")
+        lag_bytes = int(max(primary_offset - stats.numeric_field("slave_repl_offset"), 0))
     state = OK
     if stats.info.get("loading") == "1":
         state = LOADING
@@ -227,32 +200,10 @@ def _build_node_row(
     )
 
 
-def _node_records_by_id(bus: BusStatus | None) -> dict[str, NodeRecord]:
-    return {each.record.node_id: each.record for each in bus.nodes} if bus else {}
-
-
 def _role_of(stats: NodeStats | None) -> str:
     if stats is None:
         return "-"
     return "replica" if stats.info.get("role") == "slave" else "primary"
-
-
-def _primary_stats(
-    record: NodeRecord | None, records: Mapping[str, NodeRecord], sample: Sample[NodeStats]
-) -> NodeStats | None:
-    """Return the statistics of a replica's primary."""
-    if record is None:
-        return None
-    return next(
-        (
-            answer.value
-            for answer in sample.results
-            if (other := records.get(answer.plan.node_id)) is not None
-            and other.shard_id == record.shard_id
-            and other.role.value == "primary"
-        ),
-        None,
-    )
 
 
 def _display_priority(row: NodeRow) -> tuple[bool, float]:

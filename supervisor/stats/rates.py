@@ -1,7 +1,7 @@
 """Computes a node's rates and latency percentiles from two samples."""
 
 import itertools
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Self
 
 import attrs
@@ -60,6 +60,12 @@ class Rates:
             p99_us=percentile(calls, 0.99),
             evictions_per_s=delta("evicted_keys") / max(seconds, 0.1),
         )
+
+
+def total_hit_share(rates: Sequence[Rates]) -> float | None:
+    """Return the combined hit ratio of several nodes, or None if there were no reads."""
+    reads = sum(each.reads_per_s for each in rates)
+    return sum(each.reads_per_s * (each.hit_share or 0) for each in rates) / reads if reads else None
 
 
 def percentile(calls: Mapping[int, int], quantile: float) -> float | None:

@@ -1,0 +1,37 @@
+"""Polls the nodes and events of all hosts, for `top` and the console."""
+
+from collections import deque
+
+import trio
+
+from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
+from pycluster.supervisor.diagnostics.events import ClusterEvent
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.stats.collector import Collector, Sample
+from pycluster.supervisor.stats.node_stats import NodeStats, StatsQuery
+from pycluster.supervisor.stats.overview import Overview, build_overview
+
+FIRST_INTERVAL_S = 0.5
+"""Interval between the first two samples, from which the initial rates are computed."""
+
+
+class OverviewPoller:
+    """Builds an overview from each two consecutive samples, and retains the last `events_max` events."""
+
+    def __init__(self, directory: ClusterDirectory, *, timeout_s: float, events_max: int) -> None:
+        self.collector = Collector(directory, StatsQuery.brief, timeout_s=timeout_s, include_remote=True)
+        self.events: deque[ClusterEvent] = deque(maxlen=events_max)
+        self._watcher = EventWatcher(directory)
+        self._previous: Sample[NodeStats] | None = None
+
+    async def poll(self) -> tuple[Sample[NodeStats], Overview]:
+        """Return a new sample and its overview. Raises like `Collector.collect`."""
+        while True:
+            sample = await self.collector.collect()
+            self.events.extend(await self._watcher.poll())
+            before, self._previous = self._previous, sample
+            # Rates need a second sample, but there is no point in waiting for it if no node responds.
+            if before is not None or not sample.values:
+                before = before or sample
+                return sample, build_overview(before.values, sample, sample.time_s - before.time_s)
+            await trio.sleep(FIRST_INTERVAL_S)
