@@ -35,7 +35,9 @@ class FakeTree:
 
     def __init__(self) -> None:
         self.nodes = [Child(name=plan.name, plan=plan) for plan in PLANS]
-        self.config = SimpleNamespace(node=lambda name: next(plan for plan in PLANS if plan.name == name))
+        self.config = SimpleNamespace(
+            find_node=lambda name: next(plan for plan in PLANS if plan.name == name)
+        )
         self.restarted: list[tuple[str, bool]] = []
         self.fails = False
 
