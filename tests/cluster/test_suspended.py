@@ -26,10 +26,10 @@ from pycluster.runtime.processes import ProcessIdentity
 
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
 directory = ClusterDirectory(Path(sys.argv[1]))
-lock = FileLock(directory.lock_file)
+lock = FileLock(directory.supervisor_lock_path)
 while not lock.acquire():
     pass
-lock.write(ProcessIdentity.of(os.getpid()).to_record())
+lock.write(ProcessIdentity.from_pid(os.getpid()).to_record())
 directory.control_socket.unlink(missing_ok=True)
 listener = socket.socket(socket.AF_UNIX)
 listener.bind(str(directory.control_socket))
