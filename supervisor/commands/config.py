@@ -1,7 +1,7 @@
 """`pycluster config`: manages cluster-wide settings."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
     from pycluster.cluster.map.setting_changes import ChangeSettings
     from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
+    from pycluster.supervisor.diagnostics.setting_sources import ExplainedValue
 
 
 # A value may start with a dash, as in `config set list-max-listpack-size -2`.
@@ -36,9 +37,12 @@ if TYPE_CHECKING:
     shell_complete=complete_setting,
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the output of `get` as JSON.")
+@click.option("--explain", is_flag=True, help="Make `get` show the source of each value on this host.")
 @yes_option
 @directory_option
-def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, path: Path) -> None:
+def config(
+    *, action: str, words: tuple[str, ...], as_json: bool, explain: bool, yes: bool, path: Path
+) -> None:
     """Show or change settings on all nodes.
 
     `get` shows the settings that match a pattern, and any nodes whose value differs.
@@ -53,8 +57,10 @@ def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, pat
       pycluster config unset maxmemory
     """
     if action == "get":
-        _get(path, words or ("*",), as_json=as_json)
+        _get(path, words or ("*",), as_json=as_json, explain=explain)
         return
+    if explain:
+        raise InputError("--explain applies only to `config get`")
     if not words:
         raise InputError(f"`config {action}` needs a setting name")
     if action == "unset":
@@ -136,29 +142,44 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         click.echo(line, err=True)
 
 
-def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
-    from pycluster.supervisor.diagnostics.cluster_settings import query_settings
-
+def _get(path: Path, patterns: Sequence[str], *, as_json: bool, explain: bool) -> None:
     directory, config = open_running_cluster(path)
-    found, unreachable = query_settings(
-        config, load_cluster_map(directory), [each.lower() for each in patterns]
-    )
-    if as_json:
-        click.echo(
-            json.dumps({each.name: _setting_to_json(each) for each in found}, indent=2, ensure_ascii=False)
-        )
+    cluster_map, lowered = load_cluster_map(directory), [each.lower() for each in patterns]
+    found: dict[str, object]
+    if explain:
+        from pycluster.supervisor.diagnostics.setting_sources import explain_settings
+
+        explained, unreachable = explain_settings(directory, config, cluster_map, lowered)
+        found = {
+            name: {node: each._asdict() for node, each in nodes.items()} for name, nodes in explained.items()
+        }
+        rows = [(name, text) for name, nodes in explained.items() for text in _format_sources(nodes)]
     else:
-        width = max((len(each.name) for each in found), default=0)
-        for each in found:
-            click.echo(f"{each.name:{width}}  {escape_line(_format_setting(each))}".rstrip())
+        from pycluster.supervisor.diagnostics.cluster_settings import query_settings
+
+        observed, unreachable = query_settings(config, cluster_map, lowered)
+        found = {each.name: attrs.asdict(each, filter=attrs.filters.exclude("name")) for each in observed}
+        rows = [(each.name, _format_setting(each)) for each in observed]
+    if as_json:
+        click.echo(json.dumps(found, indent=2, ensure_ascii=False))
+    else:
+        width = max(map(len, found), default=0)
+        for name, text in rows:
+            click.echo(f"{name:{width}}  {escape_line(text)}".rstrip())
     if unreachable:
         click.echo(f"no response from {join_truncated(unreachable)}", err=True)
     if not found:
         raise SupervisorError(f"no setting matches {join_truncated(patterns)}")
 
 
-def _setting_to_json(setting: "ObservedSetting") -> dict[str, object]:
-    return attrs.asdict(setting, filter=attrs.filters.exclude("name"))
+def _format_sources(nodes: Mapping[str, "ExplainedValue"]) -> list[str]:
+    """Format one line for each combination of value and source, with the nodes that have it."""
+    groups: dict[ExplainedValue, list[str]] = {}
+    for node, each in nodes.items():
+        groups.setdefault(each, []).append(node)
+    return [
+        f"{each.value or 'none'}  ({each.source}: {join_truncated(names)})" for each, names in groups.items()
+    ]
 
 
 def _format_setting(setting: "ObservedSetting") -> str:

@@ -70,10 +70,12 @@ from pycluster.supervisor.directory.bus_state import (
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
-from pycluster.supervisor.directory.node_settings import effective_settings
+from pycluster.supervisor.directory.node_settings import settings_at_startup
+from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.report.node_replies import NodeReply
+from pycluster.supervisor.settings.settings import trial_engine
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
 from pycluster.supervisor.wording import join_truncated
 
@@ -245,20 +247,12 @@ def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: 
     """Return the users that a node would have after a restart; empty if its settings would prevent it from
     starting.
     """
-    from pycluster.node._engine import Engine, EngineError
-    from pycluster.node.acl_file import load_acl_file
-    from pycluster.node.kept_settings import read_kept
-
+    plan = config.find_node(name)
     try:
-        plan = config.find_node(name)
-        saved_settings = read_kept(directory.node_directory(plan))
-        engine = Engine(config={**effective_settings(config, plan), **saved_settings})
-        load_acl_file(engine)
-    except (EngineError, ConfigFileError, OSError):
+        with trial_engine(settings_at_startup(directory, config, plan).values) as engine:
+            return frozenset(split_lines(engine.users_text().decode("utf-8", "replace")))
+    except (InputError, ConfigFileError, OSError):
         return frozenset()
-    users = engine.users_text().decode("utf-8", "replace")
-    engine.close()
-    return frozenset(split_lines(users))
 
 
 def read_cluster_files(directory: ClusterDirectory, config: ClusterConfig) -> ClusterFiles:

@@ -45,33 +45,33 @@ def query_settings(
     config: ClusterConfig, cluster_map: ClusterMap, patterns: Sequence[str]
 ) -> tuple[list[ObservedSetting], list[str]]:
     """Query all nodes for settings. Return the settings and the names of unreachable nodes. Blocks."""
-    replies = _query_all(config, cluster_map, ("CONFIG", "GET", *patterns))
-    answers = {
-        node: {name: str(value) for name, value in reply_to_dict(reply).items()}
-        for node, reply in replies.items()
-        if reply is not None
-    }
+    answers, unreachable = query_values(config, cluster_map, cluster_map.members, patterns)
     common = {
         each.name: _normalize(each.name, each.value)
         for each in cluster_map.settings.entries
         if not each.name.startswith(USER_SETTING_PREFIX)
     }
     found = sorted({name for answer in answers.values() for name in answer})
-    observed = [
-        _summarize(name, answers, common)
-        for name in found
-        if name not in PER_NODE_SETTINGS or name in patterns
-    ]
-    return observed, [node for node, reply in replies.items() if reply is None]
+    return [_summarize(name, answers, common) for name in found], unreachable
+
+
+def query_values(
+    config: ClusterConfig, cluster_map: ClusterMap, members: Sequence[MemberRecord], patterns: Sequence[str]
+) -> tuple[dict[str, dict[str, str]], list[str]]:
+    """Return the matching settings of `members` by node name, and the names of unreachable nodes. Blocks."""
+    replies, unreachable = _query_all(config, cluster_map, members, ("CONFIG", "GET", *patterns))
+    hidden = PER_NODE_SETTINGS.difference(patterns)
+    return {
+        node: {name: str(value) for name, value in reply_to_dict(reply).items() if name not in hidden}
+        for node, reply in replies.items()
+    }, unreachable
 
 
 def query_users(config: ClusterConfig, cluster_map: ClusterMap) -> tuple[list[ObservedSetting], list[str]]:
     """Like `query_settings`, for users. Each value is an ACL file line, or empty for a deleted user."""
-    replies = _query_all(config, cluster_map, ("ACL", "LIST"))
+    replies, unreachable = _query_all(config, cluster_map, cluster_map.members, ("ACL", "LIST"))
     answers = {
-        node: {user_name(line): line for line in map(_user_line, reply)}
-        for node, reply in replies.items()
-        if reply is not None
+        node: {user_name(line): line for line in map(_user_line, reply)} for node, reply in replies.items()
     }
     common = {
         join_args([name]): f"{join_args([name])} {each.value}" if each.value else ""
@@ -79,9 +79,7 @@ def query_users(config: ClusterConfig, cluster_map: ClusterMap) -> tuple[list[Ob
         for name in users_in_setting_names([each.name])
     }
     found = sorted({name for answer in answers.values() for name in answer})
-    return [_summarize(name, answers, common) for name in found], [
-        node for node, reply in replies.items() if reply is None
-    ]
+    return [_summarize(name, answers, common) for name in found], unreachable
 
 
 def _user_line(entry: str) -> str:
@@ -95,13 +93,13 @@ def _summarize(
     values = {node: answer.get(name, "") for node, answer in answers.items()}
     [(most_common, _count)] = Counter(values.values()).most_common(1)
     value = common.get(name, most_common)
-    others = {node: own for node, own in values.items() if own != value}
-    if name in SECRET_SETTING_NAMES:
-        value, others = (
-            value and REDACTED_VALUE,
-            {node: own and REDACTED_VALUE for node, own in others.items()},
-        )
-    return ObservedSetting(name=name, value=value, is_common=name in common, others=others)
+    others = {node: redact(name, own) for node, own in values.items() if own != value}
+    return ObservedSetting(name=name, value=redact(name, value), is_common=name in common, others=others)
+
+
+def redact(name: str, value: str) -> str:
+    """Return a setting's value for display, hiding it if the setting is a secret."""
+    return REDACTED_VALUE if value and name in SECRET_SETTING_NAMES else value
 
 
 def _normalize(name: str, value: str) -> str:
@@ -115,9 +113,9 @@ def _normalize(name: str, value: str) -> str:
 
 
 def _query_all(
-    config: ClusterConfig, cluster_map: ClusterMap, command: tuple[str, ...]
-) -> dict[str, list[str] | None]:
-    """Send a command to all nodes and return the replies by node name, with None for a failure."""
+    config: ClusterConfig, cluster_map: ClusterMap, members: Sequence[MemberRecord], command: tuple[str, ...]
+) -> tuple[dict[str, list[str]], list[str]]:
+    """Send a command to `members`. Return the replies by node name, and the nodes that failed."""
 
     def query(member: MemberRecord) -> list[str] | None:
         try:
@@ -126,9 +124,11 @@ def _query_all(
             return None
         return reply if isinstance(reply, list) else None
 
-    names = [member_display_name(member, config) for member in cluster_map.members]
+    names = [member_display_name(member, config) for member in members]
     with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        return dict(zip(names, pool.map(query, cluster_map.members), strict=True))
+        results = zip(names, pool.map(query, members), strict=True)
+        replies = {name: reply for name, reply in results if reply is not None}
+    return replies, [name for name in names if name not in replies]
 
 
 def _target(config: ClusterConfig, cluster_map: ClusterMap, member: MemberRecord) -> Target:

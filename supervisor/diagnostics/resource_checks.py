@@ -8,13 +8,18 @@ from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy, redis_cli_for_node
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.node_settings import (
-    NOEVICTION,
-    POLICY_SETTING,
-    effective_settings,
+    maxmemory_bytes,
     port_overrides,
+    shard_settings,
 )
 from pycluster.supervisor.report.node_replies import NodeReply
-from pycluster.supervisor.settings.memory import SHARE_BYTES_MIN, cache_bytes, parse_size
+from pycluster.supervisor.settings.memory import (
+    NOEVICTION,
+    POLICY_SETTING,
+    SHARE_BYTES_MIN,
+    cache_bytes,
+)
+from pycluster.supervisor.settings.resolver import Source
 
 MEMORY_GROWTH_FACTOR = 1.5
 """The suggested memory limit for a full node, as a multiple of its current usage."""
@@ -55,7 +60,7 @@ def _raise_memory_limit_remedy(
 ) -> Remedy:
     """Raise the limit through the setting that determines it, as other settings would have no effect."""
     action = "delete keys, choose an evicting maxmemory-policy, or"
-    configured = parse_size(effective_settings(config, plan).get("maxmemory", "0"))
+    configured = maxmemory_bytes(config, plan.plain_port)
     suggested = _MIB * math.ceil(
         max(MEMORY_GROWTH_FACTOR * max(reply.used_bytes, reply.maxmemory_bytes), SHARE_BYTES_MIN) / _MIB
     )
@@ -69,14 +74,18 @@ def _raise_memory_limit_remedy(
         grown = [each for each in config.active_nodes if each.plain_port == plan.plain_port]
     else:
         grown = [each for each in config.active_nodes if not port_overrides(config, each).get("maxmemory")]
-    if config.cache and (plan.plain_port or "maxmemory" not in config.common):
+    source = shard_settings(config, plan.plain_port).source("maxmemory")
+    if source is Source.CACHE or (config.cache and plan.plain_port):
         # One extra MiB per node compensates for the rounding of the per-node limits.
         total = cache_bytes(config.cache) + len(grown) * (suggested - configured + _MIB)
         options.append(f"--cache {_format_size(total)}")
-        if config.given.get(POLICY_SETTING) == NOEVICTION and POLICY_SETTING not in config.common:
+        if (
+            config.resolved.source(POLICY_SETTING) is Source.HOST
+            and config.settings[POLICY_SETTING] == NOEVICTION
+        ):
             # `--cache` alone would make the nodes evict.
             options.append(f"--{POLICY_SETTING} {NOEVICTION}")
-    command = f"config set maxmemory {size}" if "maxmemory" in config.common else f"up --maxmemory {size}"
+    command = f"config set maxmemory {size}" if source is Source.CLUSTER_WIDE else f"up --maxmemory {size}"
     return Remedy(
         f"{action}, if the host has enough memory, raise the limit",
         format_cmd(f"up {' '.join(options)}" if options else command),

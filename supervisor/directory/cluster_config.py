@@ -12,10 +12,10 @@ from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.logs import LogFormat
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
-from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, with_rules
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.resolver import Resolved, resolve_host
 from pycluster.supervisor.settings.settings import (
     STOP_WRITES_SETTING,
     hash_passwords,
@@ -134,25 +134,18 @@ class ClusterConfig:
     makes_certificates: bool = False
     tls_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
     supervisor_pid: int | None = attrs.field(default=None, eq=False)
+    memcached_ports: tuple[MemcachedPort, ...] = ()
 
     @cached_property
-    def settings(self) -> dict[str, str]:
-        """The effective settings of this host's nodes, excluding per-node values."""
-        settings = dict(self.given)
-        if "save" in self.common and STOP_WRITES_SETTING in self.defaulted:
-            # Same rule as in `with_settings`.
-            settings[STOP_WRITES_SETTING] = "yes"
-        rules: dict[str, str] = {}
-        for name, each in self.common.items():
-            if name.startswith(USER_SETTING_PREFIX):
-                rules[name.removeprefix(USER_SETTING_PREFIX)] = each.value
-            else:
-                settings[name] = each.value
-        if rules:
-            settings[USERS] = with_rules(settings.get(USERS, ""), rules)
-        return settings
+    def resolved(self) -> Resolved:
+        """The effective settings of this host's nodes with their sources, excluding per-node values."""
+        cluster_wide = {name: each.value for name, each in self.common.items()}
+        return resolve_host(self.given, self.defaulted, cluster_wide)
 
-    memcached_ports: tuple[MemcachedPort, ...] = ()
+    @property
+    def settings(self) -> dict[str, str]:
+        """The values of `resolved`."""
+        return self.resolved.values
 
     @classmethod
     def new(
@@ -308,7 +301,7 @@ class ClusterConfig:
         if self.makes_certificates and "tls-cert-file" in up_options:
             return self._without_own_certificate().with_settings(up_options)
         if "save" in up_options and STOP_WRITES_SETTING in self.defaulted:
-            # Setting `save` explicitly also enables Redis's default of rejecting writes after a failed save.
+            # `resolve_host` applies the same rule to a cluster-wide `save`.
             up_options = {STOP_WRITES_SETTING: "yes", **up_options}
         up_options = merge_partial_settings(self.given, with_users(self.given, up_options))
         defaulted = tuple(name for name in self.defaulted if name not in up_options)
@@ -362,20 +355,16 @@ class ClusterConfig:
 
     def with_cluster_wide_settings(self, common: "ClusterSettings") -> Self:
         """Return a copy with the cluster-wide settings from the cluster map."""
-        entries = common.entries
-        return self.with_cluster_wide_values(
-            {each.name: ClusterWideValue(value=each.value, version=each.version) for each in entries}
-        )
-
-    def with_cluster_wide_values(self, common: Mapping[str, ClusterWideValue]) -> Self:
-        """Like `with_cluster_wide_settings`, but takes the settings in the form stored in `cluster.json`."""
-        return attrs.evolve(self, common=common)
+        values = {
+            each.name: ClusterWideValue(value=each.value, version=each.version) for each in common.entries
+        }
+        return attrs.evolve(self, common=values)
 
     def with_cluster_wide_change(self, given: Mapping[str, str], unset: Collection[str] = ()) -> Self:
         """Preview a change of the cluster-wide settings that is not committed yet."""
         remaining = {name: each for name, each in self.common.items() if name not in unset}
         new = {name: ClusterWideValue(value=value, version=0) for name, value in given.items()}
-        return self.with_cluster_wide_values(remaining | new)
+        return attrs.evolve(self, common=remaining | new)
 
     def with_cache_budget(self, cache: str, *, keeps_policy: bool = False) -> Self:
         """Return a copy whose nodes share the memory budget `cache`, replacing `maxmemory`. "0" removes the

@@ -1,51 +1,57 @@
-"""Computes each node's effective settings from the host's settings, its memory share and its port's
-overrides.
-"""
+"""Passes a cluster's configuration to the settings resolver, and divides `--cache` among the nodes."""
 
 from collections.abc import Mapping
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
-    CACHE_POLICY_DEFAULT,
-    MEMCACHED_MAXMEMORY_DEFAULT,
+    NOEVICTION,
+    POLICY_SETTING,
     SHARE_BYTES_MIN,
     cache_bytes,
     parse_size,
 )
-from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
+from pycluster.supervisor.settings.resolver import Resolved, Source, resolve_shard
 
-POLICY_SETTING = "maxmemory-policy"
-NOEVICTION = "noeviction"
 _MIB = 1 << 20
 
 
-def effective_settings(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
-    """Return the effective settings of one node.
+def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
+    """Return the settings of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
+    return resolve_shard(
+        config.resolved,
+        cache_share=maxmemory_share(config) if config.cache else "",
+        is_plain=bool(plain_port),
+        is_memcached_only=plain_port in config.memcached_only_ports,
+        overrides=config.port_settings.get(plain_port, {}),
+    )
 
-    Cluster-wide settings (`config set`) override this host's `--cache`. With `--cache`, the nodes of a plain
-    port do not evict unless the port overrides the policy, because they may hold job queues. A memcached-only
-    shard is always a cache, regardless of the other nodes' settings, and accepts writes even when saving
-    fails.
+
+def effective_settings(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
+    """Return the settings that the supervisor assigns to one node."""
+    return shard_settings(config, plan.plain_port).values
+
+
+def settings_at_startup(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> Resolved:
+    """Return the settings that a node would start with, including those saved by CONFIG REWRITE.
+
+    Raises `ConfigFileError` or `OSError`.
     """
-    settings = dict(config.settings)
-    if plan.plain_port in config.memcached_only_ports:
-        settings.pop("eviction-protect", None)
-        settings["maxmemory"] = maxmemory_share(config) if config.cache else MEMCACHED_MAXMEMORY_DEFAULT
-        settings |= {POLICY_SETTING: CACHE_POLICY_DEFAULT, STOP_WRITES_SETTING: "no"}
-    elif config.cache:
-        if "maxmemory" not in config.common:
-            settings["maxmemory"] = maxmemory_share(config)
-        settings[POLICY_SETTING] = (
-            NOEVICTION if plan.plain_port else settings.get(POLICY_SETTING, CACHE_POLICY_DEFAULT)
-        )
-    return {**settings, **port_overrides(config, plan)}
+    from pycluster.node.kept_settings import read_kept
+
+    saved = read_kept(directory.node_directory(plan))
+    return shard_settings(config, plan.plain_port).overridden(Source.SAVED, saved)
 
 
 def eviction_policy(config: ClusterConfig, plain_port: int) -> str:
-    """Return the eviction policy of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
-    plan = NodePlan(node_id="", port=0, plain_port=plain_port)
-    return effective_settings(config, plan).get(POLICY_SETTING, NOEVICTION).lower()
+    """Return the eviction policy in `shard_settings`."""
+    return shard_settings(config, plain_port).values.get(POLICY_SETTING, NOEVICTION).lower()
+
+
+def maxmemory_bytes(config: ClusterConfig, plain_port: int) -> int:
+    """Return the memory limit in `shard_settings`; 0 means no limit."""
+    return parse_size(shard_settings(config, plain_port).values.get("maxmemory", "0"))
 
 
 def port_overrides(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
@@ -68,10 +74,10 @@ def maxmemory_share_bytes(config: ClusterConfig) -> int:
 def describe_share_change(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     """Return a message if the per-node share of `--cache` has changed."""
     old, new = (
-        maxmemory_share(each) if each.cache and "maxmemory" not in each.common else ""
-        for each in (before, after)
+        each.values["maxmemory"] if each.source("maxmemory") is Source.CACHE else ""
+        for each in (shard_settings(before, 0), shard_settings(after, 0))
     )
-    if old and not after.cache and not parse_size(after.settings.get("maxmemory", "0")):
+    if old and not after.cache and not maxmemory_bytes(after, 0):
         return [f"nodes now have no memory limit (was {old} each); set one with --maxmemory"]
     if new in ("", old):
         return []

@@ -15,13 +15,12 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import (
-    NOEVICTION,
-    effective_settings,
     eviction_policy,
+    maxmemory_bytes,
     port_overrides,
 )
 from pycluster.supervisor.report.limits import describe_limit, describe_ports
-from pycluster.supervisor.settings.memory import parse_size
+from pycluster.supervisor.settings.memory import NOEVICTION
 from pycluster.supervisor.wording import join_truncated, pluralize
 
 QUERY_TIMEOUT_S = 2.0
@@ -67,12 +66,10 @@ def predict_impact(
     existing = {plan.node_id for plan in before.active_nodes}
     plans = [plan for plan in after.nodes if plan.node_id in existing]
     # All nodes of a port have the same settings.
-    ports = {plan.plain_port: plan for plan in plans if not plan.is_leaving}
-    limits = {
-        port: (_maxmemory_bytes(before, plan), _maxmemory_bytes(after, plan)) for port, plan in ports.items()
-    }
+    ports = {plan.plain_port for plan in plans if not plan.is_leaving}
+    limits = {port: (maxmemory_bytes(before, port), maxmemory_bytes(after, port)) for port in ports}
     changed = {port for port, (old, new) in limits.items() if new not in (0, old)}
-    closed = {plan.plain_port for plan in plans if plan.plain_port} - ports.keys()
+    closed = {plan.plain_port for plan in plans if plan.plain_port} - ports
     nodes = [
         _local_node(directory, before, plan) for plan in plans if plan.plain_port in changed | closed
     ] + ([] if all_hosts is None else _remote_nodes(after, all_hosts))
@@ -90,7 +87,7 @@ def predict_impact(
         if port in closed:
             losses += _describe_deletion(label, list(port_usage.values()))
             continue
-        limit = _maxmemory_bytes(after, next(iter(port_usage)).plan)
+        limit = maxmemory_bytes(after, port)
         old = limits[port][0] if port in limits else 0
         is_lower = not 0 < old <= limit
         if eviction_policy(after, port) == NOEVICTION:
@@ -132,10 +129,6 @@ def _describe_deletion(label: str, usage: Sequence[_MemoryUsage | None]) -> list
     return []
 
 
-def _maxmemory_bytes(config: ClusterConfig, plan: NodePlan) -> int:
-    return parse_size(effective_settings(config, plan).get("maxmemory", "0"))
-
-
 def _local_node(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> _Node:
     is_running = adoption.running_node(directory, plan) is not None
     return _Node(
@@ -152,7 +145,7 @@ def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]
         if primary is None or primary.node_id in local or shard.plain_port in config.memcached_only_ports:
             continue
         plan = NodePlan(node_id=primary.node_id, port=primary.port, plain_port=shard.plain_port)
-        if "maxmemory" not in port_overrides(config, plan) and _maxmemory_bytes(config, plan):
+        if "maxmemory" not in port_overrides(config, plan) and maxmemory_bytes(config, shard.plain_port):
             host = primary.bus_host if primary.host in WILDCARD_HOSTS else primary.host
             target = Target.for_node(config, host, primary.port, is_plain=bool(shard.plain_port))
             nodes.append(_Node(name=f"{host}:{primary.port}", plan=plan, target=target))

@@ -10,8 +10,9 @@ from collections.abc import Collection, Iterable, Mapping
 from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY_SETTING, eviction_policy
+from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
 
 
 def ports_needing_noeviction(before: ClusterConfig, after: ClusterConfig) -> list[int]:

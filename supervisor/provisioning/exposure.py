@@ -10,6 +10,7 @@ from pycluster.supervisor.connections.probe import Target, execute, reply_to_dic
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.settings.open_users import (
     acl_lines,
@@ -113,10 +114,7 @@ def _passwordless_users(directory: ClusterDirectory, config: ClusterConfig) -> l
             lines = [split_on_spaces(str(line)) for line in users] if isinstance(users, list) else []
             return [] if is_protected else [rules[1] for rules in lines if {"on", "nopass"} <= {*rules[2:]}]
 
-    from pycluster.node.kept_settings import read_kept
-
-    given = dict(config.settings)
-    # The node itself reports errors in the file when it starts.
+    # The node itself reports errors in its saved settings when it starts.
     with suppress(ConfigFileError, OSError):
-        given |= read_kept(directory.node_directory(config.nodes[0]))
-    return passwordless_users(given)
+        return passwordless_users(settings_at_startup(directory, config, config.nodes[0]).values)
+    return passwordless_users(config.settings)

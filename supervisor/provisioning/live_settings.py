@@ -14,6 +14,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.settings.settings import setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.wording import group_by_problem
 
@@ -130,19 +131,8 @@ def changed_settings(
     if users_in_setting_names(dropped):
         dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}
     for name in {*old, *dropped} - new.keys():
-        new[name] = "" if name == USERS else setting_default(name)
+        new[name] = setting_default(name)
     return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}
-
-
-def setting_default(name: str) -> str:
-    """Return the engine's default value for a setting."""
-    from pycluster.node._engine import Engine
-
-    engine = Engine()
-    try:
-        return engine.config_get(name)[name]
-    finally:
-        engine.close()
 
 
 def drop_node_overrides(

@@ -10,7 +10,6 @@ from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import POLICY_SETTING
 from pycluster.supervisor.provisioning.eviction_policies import (
     describe_noeviction_overrides,
     describe_policies,
@@ -19,6 +18,7 @@ from pycluster.supervisor.provisioning.eviction_policies import (
     with_noeviction,
 )
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.memory import POLICY_SETTING
 
 if TYPE_CHECKING:
     from pycluster.cluster.messages.join import ClusterInfoReply

@@ -12,22 +12,23 @@ from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import (
-    NOEVICTION,
-    POLICY_SETTING,
     check_maxmemory_share,
     effective_settings,
+    eviction_policy,
+    maxmemory_bytes,
 )
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.provisioning.machine import memory_warnings
 from pycluster.supervisor.report.node_replies import parse_info_fields
-from pycluster.supervisor.settings.memory import check_node_limit, parse_size
+from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING, check_node_limit
 from pycluster.supervisor.settings.settings import (
     MAXCLIENTS_DEFAULT,
     SECRET_SETTING_NAMES,
     check_combination,
     check_names,
     check_settings,
+    trial_engine,
 )
 from pycluster.supervisor.settings.users import check_no_acl_file
 from pycluster.supervisor.wording import group_by_problem
@@ -91,21 +92,17 @@ def check_change(
 
 def _check_maxmemory(after: ClusterConfig, maxmemory: str | None) -> None:
     """Raise `InputError` if `up` or a running node would refuse this limit. None means no limit is set."""
-    from pycluster.node._engine import Engine, EngineError
-
     if maxmemory is None:
         check_maxmemory_share(after)
         return
     if after.cache:
         check_node_limit(maxmemory)
     # CONFIG SET can be stricter than startup, and a node would only reject the value after the commit.
-    engine = Engine()
     try:
-        engine.config_set({"maxmemory": maxmemory})
-    except EngineError as exc:
+        with trial_engine({}) as engine:
+            engine.config_set({"maxmemory": maxmemory})
+    except InputError as exc:
         raise InputError(f"maxmemory {maxmemory}: {str(exc).rpartition(' - ')[2]}") from exc
-    finally:
-        engine.close()
 
 
 def check_nodes(
@@ -144,7 +141,7 @@ def check_maxmemory_shares(directory: ClusterDirectory, before: ClusterConfig, a
 
 
 def _lowers_maxmemory(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
-    old, new = (parse_size(effective_settings(each, plan).get("maxmemory", "0")) for each in (before, after))
+    old, new = (maxmemory_bytes(each, plan.plain_port) for each in (before, after))
     return new > 0 and not 0 < old <= new
 
 
@@ -185,19 +182,20 @@ def _node_problem(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequenc
         current = int(str(reply_to_dict(known[names.index(MAXCLIENTS)])[MAXCLIENTS]))
         if wanted > current and (supported := max_clients_for_fd_limit(pid, wanted)) < wanted:
             return f"the open file limit is too low for {wanted} clients; use at most {supported}"
-    settings, memory = effective_settings(after, plan), parse_info_fields(info)
+    memory = parse_info_fields(info)
     used_bytes = int(memory.get("used_memory", "0")) - int(memory.get("mem_not_counted_for_evict", "0"))
-    limit_bytes = parse_size(settings.get("maxmemory", "0"))
+    limit_bytes = maxmemory_bytes(after, plan.plain_port)
     # A node that is already full must not block a change that leaves it no worse off.
     is_no_worse = (
         memory.get("maxmemory_policy") == "noeviction" and 0 < int(memory["maxmemory"]) <= limit_bytes
     )
-    if "maxmemory" in names and 0 < limit_bytes < used_bytes and _is_noeviction(settings) and not is_no_worse:
+    is_noeviction = eviction_policy(after, plan.plain_port) == NOEVICTION
+    if "maxmemory" in names and 0 < limit_bytes < used_bytes and is_noeviction and not is_no_worse:
         evicts = memory.get("maxmemory_policy", "noeviction") != "noeviction"
         hint = " (the policy would become noeviction; set another with --maxmemory-policy)" if evicts else ""
         return (
             f"{used_bytes / 2**20:.1f} MiB are used and eviction is off, so a limit of "
-            f"{settings['maxmemory']} would make the node reject writes{hint}"
+            f"{effective_settings(after, plan)['maxmemory']} would make the node reject writes{hint}"
         )
     return ""
 
@@ -216,7 +214,3 @@ def max_clients_for_fd_limit(pid: int, wanted: int) -> int:
         return max(hard - RESERVED_FDS, 1)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
     return wanted
-
-
-def _is_noeviction(settings: Mapping[str, str]) -> bool:
-    return settings.get(POLICY_SETTING, NOEVICTION).lower() == NOEVICTION

@@ -93,7 +93,7 @@ class UpOptions:
         except ValueError as exc:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
-        config = self.hosts.applied_to(self.with_ports(self.with_memory_settings(config)))
+        config = self.hosts.applied_to(self.with_ports(self._with_memory_settings(config)))
         check_maxmemory_share(config)
         return with_http_ports(config, self.metrics_port, self.console)
 
@@ -138,7 +138,7 @@ class UpOptions:
             port_settings=joiner.cluster.port_settings,
             memcached_ports=MemcachedPort.deserialize_all(joiner.cluster.memcached_ports) or (),
         )
-        config = self.with_certificate(joiner.with_certificate(self.with_memory_settings(config)))
+        config = self.with_certificate(joiner.with_certificate(self._with_memory_settings(config)))
         check_maxmemory_share(config)
         check_socket_group(config.settings)
         for plan in nodes:
@@ -179,7 +179,7 @@ class UpOptions:
                     f"cannot be changed to {requested}"
                 )
         self._check_settings()
-        changed = self.with_certificate(self.with_memory_settings(config).with_settings(self.settings))
+        changed = self.with_settings(config)
         if self.settings:
             check_password(changed.settings, self.settings)
             check_combination(changed.settings)
@@ -203,7 +203,11 @@ class UpOptions:
         config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
         return without_plain_ports(config, self.closed_ports)
 
-    def with_memory_settings(self, config: ClusterConfig) -> ClusterConfig:
+    def with_settings(self, config: ClusterConfig) -> ClusterConfig:
+        """Return an existing `config` with the general, memory and certificate options applied."""
+        return self.with_certificate(self._with_memory_settings(config).with_settings(self.settings))
+
+    def _with_memory_settings(self, config: ClusterConfig) -> ClusterConfig:
         """Return `config` with `--cache` and the per-port settings applied, but not the general settings."""
         if self.cache is not None:
             config = config.with_cache_budget(self.cache, keeps_policy="maxmemory-policy" in self.settings)

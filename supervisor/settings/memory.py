@@ -11,6 +11,8 @@ from pycluster.supervisor.settings.cgroups import memory_limit_bytes
 from pycluster.supervisor.settings.settings import check_settings, normalize_units
 from pycluster.supervisor.wording import did_you_mean_suffix, join_with_and
 
+POLICY_SETTING = "maxmemory-policy"
+NOEVICTION = "noeviction"
 CACHE_POLICY_DEFAULT = "allkeys-s3fifo"
 """The default eviction policy with `--cache`."""
 MEMCACHED_MAXMEMORY_DEFAULT = "64mb"

@@ -1,7 +1,9 @@
 """Redis settings on the command line: pycluster's defaults, and validation by the engine."""
 
 import functools
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import closing, contextmanager
+from typing import TYPE_CHECKING
 
 from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.units import QUANTITY_PATTERN
@@ -9,6 +11,9 @@ from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.users import removed_users
 from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated
+
+if TYPE_CHECKING:
+    from pycluster.node._engine import Engine
 
 # Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000.
 SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
@@ -31,6 +36,34 @@ SECRET_SETTING_NAMES = frozenset(
 )
 
 
+@contextmanager
+def trial_engine(settings: Mapping[str, str], *, member: bool = False) -> "Iterator[Engine]":
+    """Yield a temporary engine that has these settings and their users, but does not listen.
+
+    With `member`, the engine has the defaults of a cluster node.
+
+    Raises:
+        InputError: the engine rejects the settings, or a call inside the block.
+    """
+    # Imported lazily, because most commands do not need the engine.
+    from pycluster.node._engine import Engine, EngineError
+    from pycluster.node.acl_file import load_acl_file
+
+    try:
+        with closing(Engine(config=dict(settings), member=member)) as engine:
+            load_acl_file(engine)
+            yield engine
+    except EngineError as exc:
+        raise InputError(str(exc)) from exc
+
+
+def setting_default(name: str) -> str:
+    """Return the engine's default value for a setting."""
+    from pycluster.node.setting_facts import facts_by_name
+
+    return facts_by_name()[name]["default"]
+
+
 def snapshot_defaults(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the default settings to add for a new cluster or node if `save` was not given.
 
@@ -50,18 +83,14 @@ def merge_partial_settings(before: Mapping[str, str], given: Mapping[str, str]) 
     """Return `given` with a partial `client-output-buffer-limit` merged into the previous value."""
     if not before.get(OUTPUT_BUFFER_SETTING) or not given.get(OUTPUT_BUFFER_SETTING):
         return dict(given)
-    from pycluster.node._engine import Engine, EngineError
-
-    engine = Engine(config={OUTPUT_BUFFER_SETTING: before[OUTPUT_BUFFER_SETTING]})
     try:
-        old = engine.config_get(OUTPUT_BUFFER_SETTING)[OUTPUT_BUFFER_SETTING]
-        engine.config_set({OUTPUT_BUFFER_SETTING: given[OUTPUT_BUFFER_SETTING]})
-        new = engine.config_get(OUTPUT_BUFFER_SETTING)[OUTPUT_BUFFER_SETTING]
-    except EngineError:
+        with trial_engine({OUTPUT_BUFFER_SETTING: before[OUTPUT_BUFFER_SETTING]}) as engine:
+            old = engine.config_get(OUTPUT_BUFFER_SETTING)[OUTPUT_BUFFER_SETTING]
+            engine.config_set({OUTPUT_BUFFER_SETTING: given[OUTPUT_BUFFER_SETTING]})
+            new = engine.config_get(OUTPUT_BUFFER_SETTING)[OUTPUT_BUFFER_SETTING]
+    except InputError:
         # Validation reports the invalid value later.
         return dict(given)
-    finally:
-        engine.close()
     return {**given, OUTPUT_BUFFER_SETTING: before[OUTPUT_BUFFER_SETTING] if new == old else new}
 
 
@@ -138,19 +167,11 @@ def check_settings(settings: Mapping[str, str]) -> None:
     Raises:
         InputError: a setting is unknown or has an invalid value. The message names it.
     """
-    if not settings:
-        return
-
-    from pycluster.node._engine import Engine, EngineError
-    from pycluster.node.acl_file import load_acl_file
-
     check_names(settings)
     for name, value in settings.items():
         try:
-            engine = Engine(config={name: value})
-            load_acl_file(engine)
-            engine.close()
-        except EngineError as exc:
+            check_combination({name: value})
+        except InputError as exc:
             # The engine formats the error like CONFIG SET, with the cause after the last dash.
             shown = "" if name in SECRET_SETTING_NAMES else f" {value!r}"
             example = f", such as {EXAMPLE_VALUES[name]}" if name in EXAMPLE_VALUES else ""
@@ -161,24 +182,12 @@ def check_combination(settings: Mapping[str, str]) -> None:
     """Raise `InputError` if a node cannot start with this combination of settings, even if each is valid
     alone.
     """
-    from pycluster.node._engine import Engine, EngineError
-    from pycluster.node.acl_file import load_acl_file
-
-    try:
-        engine = Engine(config=dict(settings))
-        load_acl_file(engine)
-        engine.close()
-    except EngineError as exc:
-        raise InputError(str(exc)) from exc
+    with trial_engine(settings):
+        pass
 
 
 @functools.cache
 def known_names() -> frozenset[str]:
     """Return the names of all node settings."""
-    from pycluster.node._engine import Engine
-
-    engine = Engine()
-    try:
+    with trial_engine({}) as engine:
         return frozenset(engine.config_get("*")) | {USERS}
-    finally:
-        engine.close()

@@ -21,12 +21,9 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
 from pycluster.supervisor.hints import format_command, memcached_address, plain_port_url, program_name
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
-from pycluster.supervisor.provisioning.live_settings import (
-    setting_default,
-)
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
-from pycluster.supervisor.settings.settings import describe_changes
+from pycluster.supervisor.settings.settings import describe_changes, setting_default
 
 
 def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:

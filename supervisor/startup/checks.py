@@ -11,10 +11,22 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.databases import check_databases
-from pycluster.supervisor.provisioning.noeviction_overrides import remote_primaries
+from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction, remote_primaries
 from pycluster.supervisor.provisioning.ports import check_bus_port, check_http_ports, check_ports
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.wording import join_with_and
+
+
+def plan_change(
+    directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
+) -> tuple[ClusterConfig, UpOptions, list[int]]:
+    """Like `validated_config`, but first add the overrides that keep plain ports from starting to evict.
+
+    Returns the config, the options including those overrides, and the affected ports.
+    """
+    config = validated_config(directory, before, up_options)
+    up_options, ports = preserve_noeviction(directory, before, config, up_options)
+    return (validated_config(directory, before, up_options) if ports else config), up_options, ports
 
 
 def validated_config(
@@ -59,21 +71,20 @@ def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain
     check_http_ports(None, config)
 
 
-def check_maxclients(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Raise `InputError` if a running node cannot support `maxclients`. (A starting node lowers the limit
-    instead.)
+def check_running_nodes(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
+    """Raise `InputError` if a running node cannot support its new share of `--cache` or its new `maxclients`.
+
+    A starting node lowers `maxclients` instead.
     """
+    changes_maxclients = before.settings.get("maxclients") != after.settings.get("maxclients")
+    if not (before.cache or after.cache or changes_maxclients):
+        return
     # Imported lazily to keep startup fast; few starts need it.
-    from pycluster.supervisor.provisioning.settings_validation import MAXCLIENTS, check_nodes
+    from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares, check_nodes
 
-    check_nodes(directory, config, [MAXCLIENTS])
-
-
-def check_memory_shares(directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig) -> None:
-    """Raise `InputError` if a running node would reject writes under its new memory share."""
-    from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
-
-    check_maxmemory_shares(directory, before, config)
+    check_maxmemory_shares(directory, before, after)
+    if changes_maxclients:
+        check_nodes(directory, after, ["maxclients"])
 
 
 def confirm_data_loss(

@@ -41,7 +41,6 @@ from pycluster.supervisor.provisioning.live_settings import (
     drop_node_overrides,
 )
 from pycluster.supervisor.provisioning.noeviction_overrides import (
-    preserve_noeviction,
     preserve_noeviction_on_join,
 )
 from pycluster.supervisor.provisioning.ports import check_ports
@@ -60,10 +59,10 @@ from pycluster.supervisor.startup.change_messages import (
     print_notes,
 )
 from pycluster.supervisor.startup.checks import (
-    check_maxclients,
-    check_memory_shares,
     check_new_ports,
+    check_running_nodes,
     confirm_data_loss,
+    plan_change,
     validated_config,
 )
 from pycluster.supervisor.startup.reconfigure import apply_cluster_wide_options, reconfigure_running_cluster
@@ -168,12 +167,8 @@ def _claim_existing(
     before = directory.load_config()
     if before is None:
         raise InputError(f"the cluster in {directory.path} has just been deleted")
-    config = validated_config(directory, before, up_options)
-    up_options, kept = preserve_noeviction(directory, before, config, up_options)
-    if kept:
-        config = validated_config(directory, before, up_options)
-    if before.cache or config.cache:
-        check_memory_shares(directory, before, config)
+    config, up_options, kept = plan_change(directory, before, up_options)
+    check_running_nodes(directory, before, config)
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
     is_start = adoption.running_supervisor(directory) is None
     common = before.common
@@ -185,8 +180,6 @@ def _claim_existing(
         settings, notes = without_user_changes(directory.path, before, up_options.settings)
         up_options, override_notes = attrs.evolve(up_options, settings=settings), [*override_notes, *notes]
     config = validated_config(directory, before, up_options)
-    if config.settings.get("maxclients") != before.settings.get("maxclients"):
-        check_maxclients(directory, config)
     print_notes([*override_notes, *describe_noeviction_overrides(kept)])
     lock = _lock_directory(directory, config, is_new=before.settings != config.settings)
     if lock is None:

@@ -374,7 +374,7 @@ class SupervisorRun:
                 tls_names=request.get("tls_names"),
             )
             after = attrs.evolve(
-                given.with_certificate(given.with_memory_settings(before).with_settings(given.settings)),
+                given.with_settings(before),
                 log_format=request["log_format"],
                 bus_port=request.get("bus_port", before.bus_port),
                 bus_secret=request.get("bus_secret", before.bus_secret),

@@ -12,6 +12,8 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
 Up = Callable[..., int]
 MIB = 2**20
 
@@ -64,6 +66,37 @@ def test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts(
     assert _value(port + 2) == str(400 * MIB)
     command_line.succeed("config", "unset", "maxmemory")
     assert [_value(port + number) for number in range(3)] == [str(95 * MIB)] * 3
+
+
+def test_explain_shows_the_source_of_each_value(command_line: CommandLine) -> None:
+    port = find_free_port_range(8)
+    plain = port + 7
+    command_line.succeed(
+        *("up", "--detach", "--nodes", "2", "--replicas", "0", "--port", str(port), "--cache", "100mb"),
+        *("--plain-port", f"{plain},maxmemory=20mb", "--hz", "20"),
+    )
+    _node(port).config_set("hz", "30")
+    _node(port).config_rewrite()
+    command_line.succeed("config", "set", "timeout", "600")
+    _node(port + 1).config_set("timeout", "700")
+    output = command_line.succeed("config", "get", "--explain", "hz", "maxmemory", "timeout")
+    assert output.splitlines() == [
+        f"hz         30  (node.conf: {port})",
+        f"hz         20  (host: {port + 1}, {port + 2})",
+        f"maxmemory  {40 * MIB}  (cache: {port}, {port + 1})",
+        f"maxmemory  {20 * MIB}  (port: {port + 2})",
+        f"timeout    600  (cluster-wide: {port}, {port + 2})",
+        f"timeout    700  (runtime: {port + 1})",
+    ]
+    found = json.loads(command_line.succeed("config", "get", "--explain", "--json"))
+    assert found["maxclients"].keys() == {str(port + number) for number in range(3)}
+    assert found["appendonly"][str(port)] == {"value": "no", "source": "default"}
+    changed = {
+        name for name, nodes in found.items() for each in nodes.values() if each["source"] == "runtime"
+    }
+    # A node lowers `maxclients` if the open file limit is low.
+    assert changed - {"maxclients"} == {"timeout"}
+    assert "only to `config get`" in _expect_error(command_line, "config", "set", "hz", "5", "--explain")
 
 
 def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: CommandLine) -> None:

@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-import attrs
-
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
@@ -14,12 +12,10 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
 from pycluster.supervisor.provisioning.eviction_policies import (
     check_no_new_eviction,
-    ports_needing_noeviction,
 )
-from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction
 from pycluster.supervisor.provisioning.settings_validation import check_nodes
 from pycluster.supervisor.settings.user_rules import apply_user_rules
-from pycluster.supervisor.startup.checks import check_maxclients, check_memory_shares, validated_config
+from pycluster.supervisor.startup.checks import check_running_nodes, plan_change
 from pycluster.supervisor.startup.claim import claim_directory
 from pycluster.transfer.backup.saved_settings import Settings
 
@@ -29,18 +25,12 @@ def check_settings_change(path: Path, settings: Settings) -> None:
     InputError.
     """
     directory, config = open_cluster(path)
-    options = settings.options()
-    after = validated_config(directory, config, options)
-    check_no_new_eviction(
-        config, after, exempt=(*settings.restored_ports, *ports_needing_noeviction(config, after))
-    )
+    after, _options, _ports = plan_change(directory, config, settings.options())
+    check_no_new_eviction(config, after, exempt=settings.restored_ports)
     # `up` runs these checks too, but only after the keys have been restored, and never in a dry run.
-    options, _kept = preserve_noeviction(directory, config, after, options)
-    check_memory_shares(directory, config, options.applied_to(directory, config))
-    if after.settings.get("maxclients") != config.settings.get("maxclients"):
-        check_maxclients(directory, after)
-    if common := {name: value for name, value in settings.shared.items() if name in config.common}:
-        check_nodes(directory, configs_before_and_after(path, settings)[1], list(common))
+    check_running_nodes(directory, config, after)
+    if common := _cluster_wide_changes(config, settings):
+        check_nodes(directory, after.with_cluster_wide_change(common), list(common))
     with control.require_supervisor(path, "its users and settings cannot be changed"):
         control.request(directory.control_socket, {"t": "Ping"})
 
@@ -50,14 +40,13 @@ def configs_before_and_after(path: Path, settings: Settings) -> tuple[ClusterCon
     InputError.
     """
     directory, config = open_cluster(path)
-    options = settings.options()
-    options, _kept = preserve_noeviction(directory, config, options.applied_to(directory, config), options)
-    # Cluster-wide settings override this host's settings, so they are updated too.
-    common = {
-        name: attrs.evolve(each, value=options.settings.get(name, each.value))
-        for name, each in config.common.items()
-    }
-    return config, options.applied_to(directory, config).with_cluster_wide_values(common)
+    after, _options, _ports = plan_change(directory, config, settings.options())
+    return config, after.with_cluster_wide_change(_cluster_wide_changes(config, settings))
+
+
+def _cluster_wide_changes(config: ClusterConfig, settings: Settings) -> dict[str, str]:
+    """Return the settings that `up` changes on all hosts, because they already have a cluster-wide value."""
+    return {name: value for name, value in settings.shared.items() if name in config.common}
 
 
 def has_acl_file(path: Path) -> bool:

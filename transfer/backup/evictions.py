@@ -1,12 +1,8 @@
 """Checks whether a backup's settings would expose the target's keys to eviction. No I/O."""
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.node_settings import (
-    NOEVICTION,
-    POLICY_SETTING,
-    effective_settings,
-    eviction_policy,
-)
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.node_settings import eviction_policy, shard_settings
+from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
 
 _PROTECT_SETTING = "eviction-protect"
 
@@ -25,7 +21,7 @@ def eviction_exposure_error(
     """
     old, new = eviction_policy(before, port), eviction_policy(after, port)
     was_protected, protected = (
-        _port_settings(each, port).get(_PROTECT_SETTING, "").split() for each in (before, after)
+        shard_settings(each, port).values.get(_PROTECT_SETTING, "").split() for each in (before, after)
     )
     if new == NOEVICTION or "*" in protected:
         return ""
@@ -53,12 +49,8 @@ def changes_eviction_settings(before: ClusterConfig, after: ClusterConfig, port:
     """Return whether the memory limit or eviction settings change for a plain port (0: the sharded
     keyspace).
     """
-    old, new = _port_settings(before, port), _port_settings(after, port)
+    old, new = shard_settings(before, port).values, shard_settings(after, port).values
     return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY_SETTING, _PROTECT_SETTING))
-
-
-def _port_settings(config: ClusterConfig, port: int) -> dict[str, str]:
-    return effective_settings(config, NodePlan(node_id="", port=0, plain_port=port))
 
 
 def _eviction_scope(policy: str) -> int:

@@ -7,6 +7,8 @@ import attrs
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.provisioning.settings_validation import PER_HOST_PREFIXES
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.memory import POLICY_SETTING
+from pycluster.supervisor.settings.resolver import Source
 from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES, STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
@@ -14,7 +16,6 @@ _HOST_SPECIFIC_PREFIXES = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", 
 _HOST_SPECIFIC_SUFFIXES = frozenset(
     {"aclfile", "appenddirname", "appendfilename", "dir", "file", "logfile", "pidfile", "port"}
 )
-_POLICY_SETTING = "maxmemory-policy"
 
 
 @attrs.frozen(kw_only=True)
@@ -52,14 +53,12 @@ def portable_settings(config: ClusterConfig) -> dict[str, str]:
     """Return the settings that were set explicitly, by `up` or `config set`, and are neither secret nor
     host-specific.
     """
-    defaulted = {*config.defaulted} - config.common.keys()
-    if "save" in config.common:
-        # Configuring `save` implies the setting for failed saves, so it no longer counts as a default.
-        defaulted.discard(STOP_WRITES_SETTING)
     return {
         name: value
         for name, value in config.settings.items()
-        if name not in defaulted and name not in SECRET_SETTING_NAMES and not _is_host_specific(name)
+        if config.resolved.source(name) is not Source.DEFAULT
+        and name not in SECRET_SETTING_NAMES
+        and not _is_host_specific(name)
     }
 
 
@@ -80,7 +79,7 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
     shared = _diff_settings(manifest.settings, config.settings)
     # A backup has both `maxmemory` and a `--cache` size if `config set maxmemory` overrode `--cache`.
     restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
-    side_effects = {STOP_WRITES_SETTING: "save" in shared, _POLICY_SETTING: restores_cache}
+    side_effects = {STOP_WRITES_SETTING: "save" in shared, POLICY_SETTING: restores_cache}
     return Settings(
         shared=shared,
         cache=manifest.cache if restores_cache else None,
@@ -96,11 +95,8 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
 
 def describe_changes(config: ClusterConfig, settings: Settings) -> list[str]:
     """Describe each setting that would change, including side effects, one line each."""
-    options = settings.options()
-    before, after = (
-        _settings_by_display_name(config),
-        _settings_by_display_name(options.with_memory_settings(config).with_settings(options.settings)),
-    )
+    before = _settings_by_display_name(config)
+    after = _settings_by_display_name(settings.options().with_settings(config))
     # Cluster-wide settings override this host's settings, and would be changed too.
     after |= settings.shared
     return [

@@ -10,9 +10,9 @@ from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.join import ClusterInfoReply
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import POLICY_SETTING, eviction_policy
+from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning import eviction_policies
 from pycluster.supervisor.provisioning.noeviction_overrides import (
@@ -21,6 +21,7 @@ from pycluster.supervisor.provisioning.noeviction_overrides import (
 )
 from pycluster.supervisor.provisioning.settings_validation import check_change
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.memory import POLICY_SETTING
 from pycluster.transfer.backup import cluster_changes
 from pycluster.transfer.backup.saved_settings import Settings
 
@@ -115,9 +116,7 @@ def test_new_replica_inherits_noeviction_from_its_primary(
 
 
 def test_config_unset_is_rejected_if_plain_port_would_start_evicting(tmp_path: Path) -> None:
-    config = make_config(None, LRU).with_cluster_wide_values(
-        {POLICY_SETTING: ClusterWideValue(value="noeviction", version=1)}
-    )
+    config = make_config(None, LRU).with_cluster_wide_change({POLICY_SETTING: "noeviction"})
     with pytest.raises(InputError, match="port 6379 would start evicting keys under allkeys-lru"):
         check_change(ClusterDirectory(tmp_path), config, {}, [POLICY_SETTING])
 

@@ -6,7 +6,6 @@ import attrs
 import pytest
 
 from pycluster.supervisor.commands.node import node
-from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.exposure import (
     exposure_warnings,
@@ -45,8 +44,8 @@ def test_public_bind_without_authentication_causes_warning(
 
 def test_warning_suggests_acl_set_for_cluster_wide_default_user(tmp_path: Path) -> None:
     config = UpOptions(nodes=1, replicas=0, bind="*").new_config()
-    common = {"user default": ClusterWideValue(value="on nopass ~* +@all", version=3)}
-    [note] = exposure_warnings(ClusterDirectory(tmp_path), config.with_cluster_wide_values(common))
+    common = {"user default": "on nopass ~* +@all"}
+    [note] = exposure_warnings(ClusterDirectory(tmp_path), config.with_cluster_wide_change(common))
     assert "acl set default resetpass '>PASSWORD'" in note
 
 

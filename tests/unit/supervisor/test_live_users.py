@@ -8,7 +8,6 @@ import pytest
 
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning import live_settings
 from pycluster.supervisor.provisioning.live_settings import (
@@ -60,11 +59,8 @@ def test_per_user_change_leaves_other_users_untouched(
     [node] = before.nodes
     monkeypatch.setattr(adoption, "running_nodes", lambda *_: {node.node_id: None})
     monkeypatch.setattr(live_settings, "execute", execute)
-    rules = {
-        "user ada": ClusterWideValue(value="off", version=5),
-        "user bob": ClusterWideValue(value="", version=5),
-    }
-    after = before.with_cluster_wide_values(rules)
+    rules = {"user ada": "off", "user bob": ""}
+    after = before.with_cluster_wide_change(rules)
     assert after.settings[USERS] == "ada off"
     assert not apply_to_running_nodes(ClusterDirectory(tmp_path), before, after, dropped=[*rules]).problems
     set_ada = ("ACL", "SETUSER", "ada", "reset", "off", "resetchannels", "-@all")

@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.provisioning.start_users import without_user_changes
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
@@ -24,7 +23,7 @@ def test_existing_users_are_neither_changed_nor_removed() -> None:
 
 
 def test_startup_adds_new_users_but_does_not_restore_deleted_ones() -> None:
-    config = CONFIG.with_cluster_wide_values({"user bob": ClusterWideValue(value="", version=3)})
+    config = CONFIG.with_cluster_wide_change({"user bob": ""})
     settings, [note] = without_user_changes(PATH, config, {"user": f"{LINES}\neve on nopass"})
     assert note.startswith("added eve on this host only")
     lines = config.with_settings(settings).settings["user"].split("\n")

@@ -1,6 +1,6 @@
 """Saving a cluster's settings in a backup and restoring them to another cluster."""
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 from pycluster.transfer.backup.saved_settings import (
@@ -16,8 +16,7 @@ def cluster(given: dict[str, str], cluster_wide: dict[str, str] | None = None) -
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=1, replicas=0, settings=given, log_format="text"
     )
-    values = {name: ClusterWideValue(value=value, version=1) for name, value in (cluster_wide or {}).items()}
-    return config.with_cluster_wide_values(values)
+    return config.with_cluster_wide_change(cluster_wide or {})
 
 
 def settings_to_restore(source: ClusterConfig, target: ClusterConfig, *data: DataSet) -> Settings:
@@ -27,8 +26,7 @@ def settings_to_restore(source: ClusterConfig, target: ClusterConfig, *data: Dat
 
 
 def restored(source: ClusterConfig, target: ClusterConfig) -> ClusterConfig:
-    options = settings_to_restore(source, target).options()
-    return options.with_memory_settings(target).with_settings(options.settings)
+    return settings_to_restore(source, target).options().with_settings(target)
 
 
 def test_config_set_overrides_of_defaults_are_saved() -> None:

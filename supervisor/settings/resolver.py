@@ -1,0 +1,101 @@
+"""The precedence rules for settings: computes each effective value and its source. No I/O."""
+
+from collections.abc import Collection, Mapping
+from enum import StrEnum
+from typing import NamedTuple
+
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, with_rules
+from pycluster.supervisor.settings.memory import (
+    CACHE_POLICY_DEFAULT,
+    MEMCACHED_MAXMEMORY_DEFAULT,
+    NOEVICTION,
+    POLICY_SETTING,
+)
+from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
+
+
+class Source(StrEnum):
+    """The origin of a setting's value, as `config get --explain` shows it."""
+
+    DEFAULT = "default"
+    HOST = "host"
+    CLUSTER_WIDE = "cluster-wide"
+    CACHE = "cache"
+    MEMCACHED = "memcached"
+    PORT = "port"
+    NODE = "node"
+    SAVED = "node.conf"
+    RUNTIME = "runtime"
+
+
+class Resolved(NamedTuple):
+    """Effective settings and their sources. A setting that is not in `values` has the engine's default."""
+
+    values: dict[str, str]
+    sources: dict[str, Source]
+
+    def source(self, name: str) -> Source:
+        """Return the source of one setting."""
+        return self.sources.get(name, Source.DEFAULT)
+
+    def overridden(self, source: Source, layer: Mapping[str, str]) -> "Resolved":
+        """Return a copy in which the settings of `layer` take precedence."""
+        return Resolved({**self.values, **layer}, self.sources | dict.fromkeys(layer, source))
+
+
+def resolve_host(
+    given: Mapping[str, str], defaulted: Collection[str], cluster_wide: Mapping[str, str]
+) -> Resolved:
+    """Resolve the settings that all nodes of a host have in common.
+
+    Args:
+        given: The settings that `up` has stored on the host.
+        defaulted: The names in `given` that hold a default of `up`, not an explicit value.
+        cluster_wide: The cluster-wide settings. An entry `user NAME` replaces the rules of that user only.
+    """
+    layer: dict[str, str] = {}
+    if "save" in cluster_wide and STOP_WRITES_SETTING in defaulted:
+        # Setting `save` explicitly also enables Redis's default of rejecting writes after a failed save.
+        layer[STOP_WRITES_SETTING] = "yes"
+    rules: dict[str, str] = {}
+    for name, value in cluster_wide.items():
+        if name.startswith(USER_SETTING_PREFIX):
+            rules[name.removeprefix(USER_SETTING_PREFIX)] = value
+        else:
+            layer[name] = value
+    if rules:
+        layer[USERS] = with_rules(given.get(USERS, ""), rules)
+    host = Resolved(dict(given), {name: Source.HOST for name in given if name not in defaulted})
+    return host.overridden(Source.CLUSTER_WIDE, layer)
+
+
+def resolve_shard(
+    host: Resolved, *, cache_share: str, is_plain: bool, is_memcached_only: bool, overrides: Mapping[str, str]
+) -> Resolved:
+    """Resolve the settings that a host assigns to its nodes of one shard.
+
+    Args:
+        host: The result of `resolve_host`.
+        cache_share: Each node's share of `--cache`; empty without `--cache`.
+        is_plain: Whether the shard belongs to a plain port. `--cache` does not make such a shard evict,
+            because it may hold job queues.
+        is_memcached_only: Whether the shard belongs to a memcached port. Such a shard is always a cache,
+            regardless of the host's settings, and accepts writes even when saving fails.
+        overrides: The settings of the shard's port.
+    """
+    cache = {"maxmemory": cache_share} if cache_share else {}
+    if is_memcached_only:
+        memcached = {
+            "maxmemory": MEMCACHED_MAXMEMORY_DEFAULT,
+            POLICY_SETTING: CACHE_POLICY_DEFAULT,
+            STOP_WRITES_SETTING: "no",
+            "eviction-protect": "",
+        }
+        host = host.overridden(Source.MEMCACHED, memcached)
+        del host.values["eviction-protect"]
+    elif cache_share:
+        if host.source("maxmemory") is Source.CLUSTER_WIDE:
+            del cache["maxmemory"]
+        if is_plain or POLICY_SETTING not in host.values:
+            cache[POLICY_SETTING] = NOEVICTION if is_plain else CACHE_POLICY_DEFAULT
+    return host.overridden(Source.CACHE, cache).overridden(Source.PORT, overrides)
