@@ -54,6 +54,10 @@ def assert_harmless(done):
 @pytest.mark.parametrize(
     ("args", "expected"),
     [
+        # The health checks come first: the fake replica never acknowledges, so it soon counts as lagging.
+        (("doctor",), "no problems found"),
+        (("top", "--once"), "is ok"),
+        (("status",), "is ok"),
         (("logs",), ESCAPED),
         (("acl", "list"), ESCAPED),
         (("acl", "list", f"missing{HOSTILE}"), f"missing{ESCAPED}"),
@@ -62,9 +66,6 @@ def assert_harmless(done):
         (("config", "set", "eviction-protect", "b\udcff"), "not valid UTF-8"),
         (("config", "get", "proc-title-template"), rf"{ESCAPED}\x0aforged"),
         (("hotkeys", "--big"), r"\x1b]0;title"),
-        (("status",), "is ok"),
-        (("top", "--once"), "is ok"),
-        (("doctor",), "no problems found"),
     ],
 )
 def test_commands_escape_control_characters(cli, args, expected):

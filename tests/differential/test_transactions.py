@@ -116,9 +116,9 @@ CONVERSATIONS = {
         "a: EXEC",
     ],
     "expired while it was watched": [
-        "b: SET k 1 PX 50",
+        "b: SET k 1 PX 400",
         "a: WATCH k",
-        "b: BLPOP nothing 0.1",
+        "b: BLPOP nothing 0.45",
         "a: MULTI",
         "a: PING",
         "a: EXEC",

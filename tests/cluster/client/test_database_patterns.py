@@ -109,7 +109,7 @@ def test_failed_invalidation_raises_stale_cache_error(database: Database) -> Non
         valkey.server.stop()
         changes = Changes(cache)
         changes.delete("row:a")
-        with pytest.raises(StaleCacheError, match="old values of row:a") as caught:
+        with pytest.raises(StaleCacheError, match="stale values for row:a") as caught:
             changes.apply()
         assert caught.value.names == ("row:a",)
         with pytest.raises(StaleCacheError):

@@ -124,7 +124,7 @@ def test_lock_bypassed_during_an_outage_logs_one_warning(
             with Lock(cluster, "a", outage="allow") as held:
                 assert held.token == 0
         (message,) = caplog.messages
-        assert "continuing without lock" in message
+        assert "the cluster is unavailable for a" in message
 
 
 def test_limiters_and_locks_follow_their_outage_policy() -> None:

@@ -44,7 +44,7 @@ def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
 
 
 def test_ring_client_rejects_excess_copies_and_keyless_commands() -> None:
-    with pytest.raises(UsageError, match="2 copies"):
+    with pytest.raises(UsageError, match=r"copies must be .*, got 2"):
         RingClient([("127.0.0.1", 1)], copies=2)
     with pytest.raises(UsageError, match="without a key"), RingClient([("127.0.0.1", 1)]) as ring:
         ring.execute("DBSIZE")
