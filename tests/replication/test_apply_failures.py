@@ -94,7 +94,7 @@ def test_replica_stops_if_it_lacks_a_replicated_database(start: StartPeer) -> No
     wait_until(lambda: "has stopped" in str(few.info.get("master_link_problem")), "replication to stop")
     # The write was not applied to a different database.
     assert few.client.info("keyspace") == {}
-    assert "16 databases here" in _log_text(few)
+    assert "only 16 databases are configured" in _log_text(few)
 
 
 def test_snapshot_load_failure_on_a_replica_triggers_backoff(start: StartPeer) -> None:

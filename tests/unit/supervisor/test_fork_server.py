@@ -15,7 +15,7 @@ PROGRAM = """
 import linecache, sys
 at_first = {*sys.modules}
 from pycluster.supervisor import nursery
-nursery.load()
+nursery.preload()
 print(*{*sys.modules} - at_first)
 print(len(linecache.cache))
 
