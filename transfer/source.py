@@ -14,6 +14,7 @@ from pycluster.client import Address
 from pycluster.node.replication.handshake import NO_REPLICATION_ID, HandshakeError, ReplicaInfo, SyncStart
 from pycluster.node.replication.link_stream import LinkStream, TlsEngine
 from pycluster.node.replication.primary_link import PrimaryAddress, connect, describe_error
+from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position
 from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand
@@ -191,16 +192,15 @@ class Source:
         return self.stream
 
     async def _reconnect(self, reason: str, failures: int) -> tuple[LinkStream, SyncStart]:
-        delay_s = RETRY_DELAY_INITIAL_S
+        backoff = ExponentialBackoff(RETRY_DELAY_INITIAL_S, RETRY_DELAY_MAX_S)
         hint = "if its replica output buffer overflowed, raise its client-output-buffer-limit replica"
         while failures < FAILURES_MAX:
-            await trio.sleep(delay_s)
+            await trio.sleep(backoff.next_delay())
             try:
                 return await self._connect()
             except SourceError as exc:
                 reason, hint = describe_error(exc.__cause__ or exc), "check that it is running"
             failures += 1
-            delay_s = min(2 * delay_s, RETRY_DELAY_MAX_S)
         raise SourceError(f"cannot reconnect to {self._name}: {reason}; {hint}, then run the import again")
 
     async def _read_link(

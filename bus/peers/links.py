@@ -25,6 +25,7 @@ from pycluster.cluster.messages.peers import (
     CommittedMap,
 )
 from pycluster.runtime import clock
+from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.frames import FrameError, encode_frame
 
 log = logging.getLogger(__name__)
@@ -91,7 +92,7 @@ class PeerLinks:
 
     async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
-        delay_ms, last_reason = RECONNECT_DELAY_MIN_MS, ""
+        backoff, last_reason = ExponentialBackoff(RECONNECT_DELAY_MIN_MS, RECONNECT_DELAY_MAX_MS), ""
         while (address := self._address_of(host_id)) is not None:
             name = f"{address[0]}:{address[1]}"
             try:
@@ -101,7 +102,8 @@ class PeerLinks:
                     log.info("connected to host %.8s at %s", host_id, name)
                     link.protocol_level = stream.peer.knows
                     self.problems.pop(host_id, None)
-                    delay_ms, last_reason = RECONNECT_DELAY_MIN_MS, ""
+                    backoff.reset()
+                    last_reason = ""
                     await _send_all(stream, link, self._encoder)
                 reason = "the peer closed the connection"
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
@@ -116,9 +118,7 @@ class PeerLinks:
                 reason,
             )
             last_reason = reason
-            # Jitter prevents all hosts from reconnecting at the same moment.
-            await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
-            delay_ms = min(2 * delay_ms, RECONNECT_DELAY_MAX_MS)
+            await trio.sleep(jittered(backoff.next_delay(), self._rng) / 1_000)
         del self._links[host_id]
         self.problems.pop(host_id, None)
 

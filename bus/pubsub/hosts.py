@@ -26,6 +26,7 @@ from pycluster.cluster.messages.pubsub import FromBus, PeerListingBegin
 from pycluster.cluster.pubsub.subscription_table import PeerKind
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import wire_names
+from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.frames import FrameError
 
 log = logging.getLogger(__name__)
@@ -170,13 +171,13 @@ class PubSubBridge:
                 raise MessageError("a multi-part message exceeds the size limit")
 
     async def _maintain_connection(self, host_id: HostId, scope: trio.CancelScope) -> None:
-        delay_s = RECONNECT_DELAY_MIN_S
+        backoff = ExponentialBackoff(RECONNECT_DELAY_MIN_S, RECONNECT_DELAY_MAX_S)
         with scope:
             while True:
                 self._reconnect_events[host_id] = reconnected = trio.Event()
                 try:
                     async with await self._connect(host_id) as stream:
-                        delay_s = RECONNECT_DELAY_MIN_S
+                        backoff.reset()
                         await self._run_connection(host_id, stream)
                     reason = "the peer closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
@@ -184,13 +185,12 @@ class PubSubBridge:
                 finally:
                     self._hub.handle_host_lost(host_id)
                 log.debug("no pub/sub connection to host %.8s: %s", host_id, reason)
-                jitter = 0.5 + self._rng.random() / 2
+                jitter = jittered(1, self._rng)
                 await trio.sleep(RECONNECT_DELAY_MIN_S * jitter)
                 # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
                 # once this host has received those subscriptions.
-                with trio.move_on_after((delay_s - RECONNECT_DELAY_MIN_S) * jitter):
+                with trio.move_on_after((backoff.next_delay() - RECONNECT_DELAY_MIN_S) * jitter):
                     await reconnected.wait()
-                delay_s = min(2 * delay_s, RECONNECT_DELAY_MAX_S)
 
     async def _run_connection(self, host_id: HostId, stream: PeerStream) -> None:
         """Receive a host's subscriptions and send it the matching messages, until it disconnects.

@@ -23,6 +23,7 @@ from pycluster.client.errors import (
     TooManyRedirectsError,
     TryAgainError,
 )
+from pycluster.runtime.backoff import backoff_delay
 
 REDIRECTS_MAX: Final = 8
 """The maximum number of consecutive redirects (MOVED and ASK) that one command follows."""
@@ -146,7 +147,7 @@ class GiveUp:
 
 def backoff_ms(step: int, rng: random.Random) -> int:
     """Return the backoff delay before retry number ``step`` (starting at 0), with up to 50% jitter."""
-    full_ms = min(BACKOFF_BASE_MS << min(max(step + 1 - BACKOFF_CONSTANT_STEPS, 0), 16), BACKOFF_MAX_MS)
+    full_ms = backoff_delay(BACKOFF_BASE_MS, BACKOFF_MAX_MS, max(step + 1 - BACKOFF_CONSTANT_STEPS, 0))
     return full_ms - rng.randrange(full_ms // 2 + 1)
 
 

@@ -12,6 +12,7 @@ from attrs.validators import in_
 from pycluster.client.address import UNKNOWN_HOST, Address
 from pycluster.client.options import ReadFrom
 from pycluster.client.slots import SLOT_COUNT
+from pycluster.runtime.backoff import backoff_delay
 
 
 @attrs.frozen
@@ -200,7 +201,7 @@ class RefreshPolicy:
     is_failing: bool = attrs.field(default=False, init=False)
     _requested: bool = attrs.field(default=False, init=False)
     _preferred: Address | None = attrs.field(default=None, init=False)
-    _interval_ms: int = attrs.field(default=REFRESH_INTERVAL_MS, init=False)
+    _failures: int = attrs.field(default=0, init=False)
     _next_ms: int | None = attrs.field(default=None, init=False)
 
     def request(self, preferred: Address | None = None, *, unresponsive: Address | None = None) -> None:
@@ -225,9 +226,8 @@ class RefreshPolicy:
         self._requested = self.is_failing = not succeeded
         if succeeded:
             self.unresponsive = frozenset()
-        doubled_ms = min(2 * self._interval_ms, REFRESH_BACKOFF_MS_MAX)
-        self._interval_ms = REFRESH_INTERVAL_MS if succeeded else doubled_ms
-        self._next_ms = now_ms + self._interval_ms
+        self._failures = 0 if succeeded else self._failures + 1
+        self._next_ms = now_ms + backoff_delay(REFRESH_INTERVAL_MS, REFRESH_BACKOFF_MS_MAX, self._failures)
 
     def candidates(
         self, known: Iterable[Address], seeds: Iterable[Address], rng: random.Random

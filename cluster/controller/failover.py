@@ -17,6 +17,7 @@ from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRe
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
+from pycluster.runtime.backoff import backoff_delay
 
 REPLICA_OFFSET_TIMEOUT_MS = 50
 """How long to wait for the offsets of the remaining in-sync replicas once one replica is eligible."""
@@ -321,4 +322,4 @@ def _promote_best(shard: ShardRecord, candidates: Candidates, rules: FailoverRul
 
 
 def _backoff_ms(early_crashes: int) -> int:
-    return min(BACKOFF_INITIAL_MS << (early_crashes - 1), BACKOFF_MAX_MS) if early_crashes else 0
+    return backoff_delay(BACKOFF_INITIAL_MS, BACKOFF_MAX_MS, early_crashes - 1) if early_crashes else 0

@@ -22,6 +22,7 @@ from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import NodeDirective, ProbeReport, ReplicationState
 from pycluster.cluster.rules import FailoverRules
+from pycluster.runtime.backoff import ExponentialBackoff
 
 PROBE_INTERVAL_MS = 500
 """The interval between probe rounds, and the delay before the first round: after a failover, replicas need a
@@ -55,7 +56,7 @@ class PartitionFailover:
         self._probe_ms: int | None = None
         self._partitioned_since: tuple[Incarnation | None, int] | None = None
         self._not_before_ms = 0
-        self._backoff_ms = BACKOFF_INITIAL_MS
+        self._backoff = ExponentialBackoff(BACKOFF_INITIAL_MS, BACKOFF_MAX_MS)
 
     def started_at_ms(self, shard: ShardRecord) -> int | None:
         """When the failover in progress began; None if there is none."""
@@ -139,10 +140,9 @@ class PartitionFailover:
 
     def _begin(self, shard: ShardRecord, targets: frozenset[Incarnation], now_ms: int) -> None:
         if now_ms >= self._not_before_ms + BACKOFF_MAX_MS:
-            self._backoff_ms = BACKOFF_INITIAL_MS
+            self._backoff.reset()
         self._attempt = _Attempt(entry_version=shard.entry_version, targets=targets, began_ms=now_ms)
-        self._not_before_ms = now_ms + self._backoff_ms
-        self._backoff_ms = min(2 * self._backoff_ms, BACKOFF_MAX_MS)
+        self._not_before_ms = now_ms + self._backoff.next_delay()
         self._probe_ms = self._partitioned_since = None
 
 

@@ -51,6 +51,7 @@ from pycluster.cluster.messages.requests import (
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.cluster.view import NODE_COUNT_MAX, ClusterView, NodeId, ShardId
 from pycluster.node.commands.cluster_replies import LinkCounters
+from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.frames import FrameError, FrameStream
 
 log = logging.getLogger(__name__)
@@ -156,7 +157,7 @@ class BusLink:
         self._pubsub = pubsub
         self._shard_state = shard_state
         self._rng = rng
-        self._delay_ms = RECONNECT_INITIAL_MS
+        self._backoff = ExponentialBackoff(RECONNECT_INITIAL_MS, RECONNECT_MAX_MS)
         self._sent_hello: NodeHello | None = None
         self._frames: FrameStream | None = None
         self._pending: dict[int, _PendingRequest] = {}
@@ -288,16 +289,14 @@ class BusLink:
                     else "waiting for the bus: %s"
                 )
                 log.log(logging.INFO if self._is_first_failure else logging.DEBUG, text, exc)
-            # Jitter prevents all of a host's nodes from reconnecting at the same moment.
-            await trio.sleep(self._delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
-            self._delay_ms = min(2 * self._delay_ms, RECONNECT_MAX_MS)
+            await trio.sleep(jittered(self._backoff.next_delay(), self._rng) / 1_000)
 
     @property
     def _is_first_failure(self) -> bool:
         """Whether this is the first failure since the last welcome. Repeated failures are logged at debug
         level.
         """
-        return self._delay_ms == RECONNECT_INITIAL_MS
+        return self._backoff.retries == 0
 
     async def _run_connection(self) -> None:
         """Connect to the bus and exchange messages until the connection is lost.
@@ -310,7 +309,7 @@ class BusLink:
                 self._sent_hello = self._member.hello
                 await self._send(frames, self._sent_hello)
                 self._member.apply(await self._receive_welcome(frames))
-                self._delay_ms = RECONNECT_INITIAL_MS
+                self._backoff.reset()
                 await self._exchange_messages(frames)
         except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
             reason = (isinstance(exc, OSError) and exc.strerror) or str(exc) or type(exc).__name__

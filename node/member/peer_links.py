@@ -18,6 +18,7 @@ import trio
 
 from pycluster.cluster.view import NodeId
 from pycluster.node._engine import EngineError
+from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.private_socket import listen_privately
 
 log = logging.getLogger(__name__)
@@ -57,7 +58,9 @@ class _Link:
     connected_at_s: float = 0.0
     retry_at_s: float = 0.0
     """The time of the next connection attempt."""
-    delay_ms: int = RECONNECT_INITIAL_MS
+    backoff: ExponentialBackoff[int] = attrs.Factory(
+        lambda: ExponentialBackoff(RECONNECT_INITIAL_MS, RECONNECT_MAX_MS)
+    )
 
 
 def link_path(directory: Path, port: int) -> Path:
@@ -162,7 +165,7 @@ class PeerLinks:
             log.info("pub/sub link to %s closed: %s", name, reason)
             link.is_connected = False
             if trio.current_time() - link.connected_at_s > STABLE_LINK_MS / 1_000:
-                link.delay_ms = RECONNECT_INITIAL_MS
+                link.backoff.reset()
             self._schedule_retry(link)
             self._changed.set()
 
@@ -204,11 +207,9 @@ class PeerLinks:
                 link.is_connected, link.connected_at_s = True, trio.current_time()
 
     def _handle_connect_error(self, name: str, link: _Link, exc: Exception) -> None:
-        level = logging.WARNING if link.delay_ms == RECONNECT_INITIAL_MS else logging.DEBUG
+        level = logging.WARNING if link.backoff.retries == 0 else logging.DEBUG
         log.log(level, "cannot connect to %s: %s", name, exc)
         self._schedule_retry(link)
 
     def _schedule_retry(self, link: _Link) -> None:
-        # Jitter prevents all nodes from reconnecting at the same moment.
-        link.retry_at_s = trio.current_time() + link.delay_ms * (0.5 + self._rng.random() / 2) / 1_000
-        link.delay_ms = min(2 * link.delay_ms, RECONNECT_MAX_MS)
+        link.retry_at_s = trio.current_time() + jittered(link.backoff.next_delay(), self._rng) / 1_000

@@ -31,6 +31,7 @@ from pycluster.node.replication.link_errors import LinkErrorTracker
 from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.runtime import clock, logs
+from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.member_login import new_login
 
 log = logging.getLogger(__name__)
@@ -267,7 +268,7 @@ class PrimaryLink:
         self._changed = trio.Event()
 
     async def _maintain_link(self, primary: PrimaryAddress) -> None:
-        delay_ms = RETRY_INITIAL_MS
+        backoff = ExponentialBackoff(RETRY_INITIAL_MS, RETRY_MAX_MS)
         may_replicate = self._has_lease if primary.is_remote_member else lambda: True
         report_no_lease = partial(
             self._errors.record_error, f"cannot replicate from {primary}: {NO_LEASE_MESSAGE}", logging.INFO
@@ -304,10 +305,8 @@ class PrimaryLink:
                     self._errors.record_error(REPLICATION_STOPPED_MESSAGE % (primary, reason), logging.ERROR)
                     await trio.sleep_forever()
                 if clock.monotonic_ms() - started_ms >= STABLE_LINK_MS:
-                    delay_ms = RETRY_INITIAL_MS
-            # Jitter prevents all of a primary's replicas from reconnecting at the same moment.
-            await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
-            delay_ms = min(2 * delay_ms, RETRY_MAX_MS)
+                    backoff.reset()
+            await trio.sleep(jittered(backoff.next_delay(), self._rng) / 1_000)
 
     async def _run_link(self, stream: LinkStream, start: SyncStart, primary: PrimaryAddress) -> str:
         """Pass the socket to the engine, wait until the link goes down and return the reason."""

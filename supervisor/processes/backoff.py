@@ -2,6 +2,8 @@
 
 import attrs
 
+from pycluster.runtime.backoff import backoff_delay
+
 # The first crash after a stable period is restarted immediately. Repeated crashes double the delay.
 INITIAL_DELAY_MS = 100
 DELAY_MAX_MS = 10_000
@@ -21,11 +23,7 @@ class Backoff:
         if served_ms >= STABLE_AFTER_MS:
             self.failures = 0
         self.failures += 1
-        if self.failures == 1:
-            return 0
-        # Cap the exponent, because the failure count is unbounded.
-        doublings = min(self.failures - 2, 32)
-        return min(INITIAL_DELAY_MS << doublings, DELAY_MAX_MS)
+        return backoff_delay(INITIAL_DELAY_MS, DELAY_MAX_MS, self.failures - 2) if self.failures > 1 else 0
 
     def reset(self) -> None:
         """Reset the backoff, after a requested restart or when the process is known to be healthy."""

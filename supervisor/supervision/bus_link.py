@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from pycluster.cluster.messages.local import NodeExited, NodeStarted, encode
+from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.frames import FrameError, FrameStream
 
 log = logging.getLogger(__name__)
@@ -47,15 +48,14 @@ class BusLink:
 
     async def run(self) -> None:
         """Maintain the connection until cancelled."""
-        delay_s = RECONNECT_DELAY_INITIAL_S
+        backoff = ExponentialBackoff(RECONNECT_DELAY_INITIAL_S, RECONNECT_DELAY_MAX_S)
         while True:
             try:
                 stream = FrameStream(await trio.open_unix_socket(self._path))
             except OSError:
-                await trio.sleep(delay_s)
-                delay_s = min(2 * delay_s, RECONNECT_DELAY_MAX_S)
+                await trio.sleep(backoff.next_delay())
                 continue
-            delay_s = RECONNECT_DELAY_INITIAL_S
+            backoff.reset()
             self._on_connect()
             self._unsent = dict.fromkeys(self._latest)
             async with stream, trio.open_nursery() as tasks:

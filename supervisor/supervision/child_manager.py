@@ -8,6 +8,7 @@ import trio
 from pycluster.files.history import HistoryFile
 from pycluster.files.restarts import RESTARTS_FILE_NAME, RestartRecord
 from pycluster.runtime import clock
+from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.connections.bus_watchdog import watch_bus
 from pycluster.supervisor.connections.probe import Target, probe_node
@@ -183,7 +184,7 @@ class ChildManager:
 
     async def _probe_until_serving(self, child: Child, plan: NodePlan) -> None:
         target = Target.for_local_node(self.config, plan)
-        delay_s = PROBE_INTERVAL_INITIAL_S
+        backoff = ExponentialBackoff(PROBE_INTERVAL_INITIAL_S, PROBE_INTERVAL_MAX_S, PROBE_BACKOFF_FACTOR)
         while True:
             try:
                 node_reply = await probe_node(target)
@@ -199,8 +200,7 @@ class ChildManager:
                     self.emit(child, ChildEvent.LOADING)
                 if is_node and node_reply.state_ok and not node_reply.is_loading:
                     break
-            await trio.sleep(delay_s)
-            delay_s = min(PROBE_BACKOFF_FACTOR * delay_s, PROBE_INTERVAL_MAX_S)
+            await trio.sleep(backoff.next_delay())
         log.info("%s is serving as %s", child.name, node_reply.roles[plan.node_id].role)
         child.state = State.SERVING
         child.serving_since_ms = clock.monotonic_ms()

@@ -11,6 +11,7 @@ from functools import partial
 
 import trio
 
+from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.member_login import secrets_of
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -76,7 +77,7 @@ class SecretRotation:
 
     async def rotate_weak_secrets(self) -> None:
         """Rotate weak secrets together with the other hosts that share those secrets, retrying until done."""
-        interval_s = INTERVAL_FIRST_S
+        backoff = ExponentialBackoff(INTERVAL_FIRST_S, INTERVAL_MAX_S)
         while len(secrets_of((before := self._tree.config).secret)) > 1:
             try:
                 after = await trio.to_thread.run_sync(next_rotation_step, self._directory, before)
@@ -84,8 +85,7 @@ class SecretRotation:
                     if after is not None and self._tree.config is before:
                         await self.switch_to(after, partial(self._directory.write_config, after))
                         log.info("rotated the cluster secret")
-                        interval_s = INTERVAL_FIRST_S
+                        backoff.reset()
             except SupervisorError as exc:
                 log.debug("cannot rotate the cluster secret yet: %s", exc)
-            await trio.sleep(interval_s)
-            interval_s = min(2 * interval_s, INTERVAL_MAX_S)
+            await trio.sleep(backoff.next_delay())

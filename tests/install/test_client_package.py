@@ -83,6 +83,7 @@ def test_client_wheel_contains_only_the_client_and_its_support_files(wheel: zipf
         "pycluster.py",
         "pycluster_client.pth",
         "__init__.py",
+        "backoff.py",
         "clock.py",
         "member_login.py",
         "py.typed",

@@ -27,6 +27,7 @@ from pycluster.client.patterns.steps.steps import (
 )
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.runtime import clock
+from pycluster.runtime.backoff import ExponentialBackoff
 
 log = logging.getLogger(__name__)
 
@@ -143,7 +144,7 @@ class Journal:
         return now_ms >= self._exit_at_ms
 
     def _flush(self, held: Held) -> Steps[None]:
-        retry_ms = POLL_INTERVAL_MS
+        backoff = ExponentialBackoff(POLL_INTERVAL_MS, RETRY_DELAY_MS_MAX)
         while True:
             yield from self._writer_lock.renew(held)
             entries = yield from self._next_entries()
@@ -165,13 +166,13 @@ class Journal:
                     self.failure = exc
                     if self.closing:
                         return
-                    yield from self._back_off(held, retry_ms)
-                    retry_ms = min(2 * retry_ms, RETRY_DELAY_MS_MAX)
+                    yield from self._back_off(held, backoff.next_delay())
                     continue
                 yield Send(
                     write_request("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True)
                 )
-                self.failure, retry_ms = None, POLL_INTERVAL_MS
+                self.failure = None
+                backoff.reset()
             elif self.closing:
                 return
 
