@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime import clock
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.info import parse_info_fields
 
 if TYPE_CHECKING:
     from pycluster.bench.tls_port import TlsPort
@@ -202,8 +202,7 @@ def send_inline(port: int, *args: bytes) -> bytes:
 
 def info(port: int, section: str) -> dict[str, str]:
     """Return the fields of an INFO section, or an empty dict if the server does not respond."""
-    lines = split_lines(send_inline(port, b"INFO", section.encode()).decode(errors="replace"))
-    return dict(line.split(":", 1) for line in lines if ":" in line)
+    return parse_info_fields(send_inline(port, b"INFO", section.encode()).decode(errors="replace"))
 
 
 def query_server_version(kind: ServerKind) -> str:

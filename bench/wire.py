@@ -24,6 +24,7 @@ class Connection:
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._reader = hiredis.Reader()
+        self._received_bytes = 0
 
     def fileno(self) -> int:
         """Return the socket's file descriptor."""
@@ -39,6 +40,7 @@ class Connection:
 
     def receive(self, replies: int) -> None:
         """Read ``replies`` replies and raise if any is an error."""
+        # This loop is timed, so it avoids a call of `_next_reply` per reply.
         while replies:
             reply = self._reader.gets()
             if reply is False:
@@ -59,15 +61,10 @@ class Connection:
     def sum_replies(self, replies: int) -> int:
         """Read ``replies`` integer replies and return their sum."""
         total = 0
-        while replies:
-            reply = self._reader.gets()
-            if reply is False:
-                self._reader.feed(self._read())
-            elif isinstance(reply, int):
-                total += reply
-                replies -= 1
-            else:
+        for _ in range(replies):
+            if not isinstance(reply := self._next_reply(), int):
                 raise BenchError(f"expected an integer reply, got {reply!r}")
+            total += reply
         return total
 
     def skip(self, count: int) -> int:
@@ -85,25 +82,19 @@ class Connection:
     def call(self, request: bytes) -> object:
         """Send one command and return its reply, which may be a ``hiredis.ReplyError``."""
         self.send(request)
-        while (reply := self._reader.gets()) is False:
-            self._reader.feed(self._read())
-        return reply
+        return self._next_reply()
 
     def measure_reply_bytes(self, request: bytes, replies: int) -> int:
         """Send ``request`` and return the total size in bytes of its ``replies`` replies."""
         self.send(request)
-        total = 0
-        while replies:
-            reply = self._reader.gets()
-            if reply is False:
-                data = self._read()
-                total += len(data)
-                self._reader.feed(data)
-            elif isinstance(reply, hiredis.ReplyError):
-                raise BenchError(f"the server replied with an error: {reply}")
-            else:
-                replies -= 1
-        return total
+        before = self._received_bytes
+        self.receive(replies)
+        return self._received_bytes - before
+
+    def _next_reply(self) -> object:
+        while (reply := self._reader.gets()) is False:
+            self._reader.feed(self._read())
+        return reply
 
     def _read(self) -> bytes:
         try:
@@ -112,6 +103,7 @@ class Connection:
             raise BenchError(f"the server did not reply within {TIMEOUT_S:.0f} s") from exc
         if not data:
             raise BenchError("the server closed the connection")
+        self._received_bytes += len(data)
         return data
 
 

@@ -1,14 +1,18 @@
 """Connections that send each request exactly once to one port: no retries and no redirects."""
 
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
+from typing import TypeVar
 
-import hiredis
-
+from pycluster.supervisor.connections.exchange import (
+    Exchange,
+    request_replies,
+    run_exchange_blocking,
+)
 from pycluster.supervisor.connections.node_login import log_in_blocking
-from pycluster.supervisor.connections.probe import RECEIVE_BYTES, Target
+from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.report.node_replies import pack_command
+
+T = TypeVar("T")
 
 REPLY_BYTES_MAX = 64 * 1024
 
@@ -38,9 +42,8 @@ class Connection:
     def _prepare(self, connection: socket.socket) -> None:
         """Initialise a new connection."""
 
-    @contextmanager
-    def _exchange(self, request: bytes) -> Iterator[Iterator[bytes]]:
-        """Send a request, and provide the chunks of its reply."""
+    def _run(self, exchange: Exchange[T]) -> T:
+        """Run an exchange, connecting first if necessary."""
         try:
             if self._socket is None:
                 self._socket = self._target.connect()
@@ -50,8 +53,7 @@ class Connection:
             self.close()
             raise NotExecutedError(str(exc)) from exc
         try:
-            self._socket.sendall(request)
-            yield _receive(self._socket)
+            return run_exchange_blocking(self._socket, exchange)
         except OSError as exc:
             self.close()
             raise IndeterminateError(str(exc)) from exc
@@ -67,14 +69,8 @@ class RespConnection(Connection):
             NotExecutedError: there is no connection.
             IndeterminateError: the connection broke or timed out.
         """
-        reader = hiredis.Reader(encoding="utf-8", errors="replace")
-        replies: list[object] = []
-        with self._exchange(b"".join(map(pack_command, commands))) as chunks:
-            while len(replies) < len(commands):
-                reader.feed(next(chunks))
-                while (reply := reader.gets()) is not False:
-                    replies.append(reply)
-        return replies
+        request = b"".join(map(pack_command, commands))
+        return self._run(request_replies(request, len(commands), bytes_max=REPLY_BYTES_MAX))
 
     def _prepare(self, connection: socket.socket) -> None:
         log_in_blocking(connection, self._target.secret)
@@ -85,19 +81,15 @@ class MemcachedConnection(Connection):
 
     def execute(self, *lines: str) -> list[str]:
         """Send one request and return the lines of its reply; raises as :meth:`RespConnection.execute`."""
-        reply = b""
-        with self._exchange("".join(f"{line}\r\n" for line in lines).encode()) as chunks:
-            while not reply.endswith(b"\r\nEND\r\n" if reply.startswith(b"VALUE ") else b"\r\n"):
-                reply += next(chunks)
-        return reply.decode(errors="replace").splitlines()
+        return self._run(_request_memcached_reply("".join(f"{line}\r\n" for line in lines).encode()))
 
 
-def _receive(connection: socket.socket) -> Iterator[bytes]:
-    size = 0
-    while size <= REPLY_BYTES_MAX:
-        chunk = connection.recv(RECEIVE_BYTES)
-        if not chunk:
+def _request_memcached_reply(request: bytes) -> Exchange[list[str]]:
+    reply = b""
+    while not reply.endswith(b"\r\nEND\r\n" if reply.startswith(b"VALUE ") else b"\r\n"):
+        if len(reply) > REPLY_BYTES_MAX:
+            raise ConnectionError(f"the reply exceeds {REPLY_BYTES_MAX} bytes")
+        if not (chunk := (yield b"" if reply else request)):
             raise ConnectionError("the server closed the connection")
-        size += len(chunk)
-        yield chunk
-    raise ConnectionError(f"the reply exceeds {REPLY_BYTES_MAX} bytes")
+        reply += chunk
+    return reply.decode(errors="replace").splitlines()

@@ -15,7 +15,8 @@ _REPLICA_LAG_PATTERN = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{
 
 def parse_info_fields(info: str) -> dict[str, str]:
     """Parse INFO into a dict, dropping any fields that a replica injected through its announced address."""
-    return dict(line.partition(":")[::2] for line in _drop_injected_lines(split_lines(info)))
+    lines = _drop_injected_lines(split_lines(info))
+    return dict(line.partition(":")[::2] for line in lines if ":" in line and not line.startswith("#"))
 
 
 def _drop_injected_lines(lines: list[str]) -> list[str]:

@@ -6,7 +6,7 @@ import attrs
 import trio
 
 from pycluster.client import Address, AsyncCluster, ClusterError
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.info import parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, format_slot_bitmap
@@ -125,9 +125,7 @@ async def _count_evicted(target: AsyncCluster[bytes]) -> int:
 async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "default") -> Mapping[str, str]:
     """Return the fields of one section of a node's INFO. Raises ClusterError."""
     reply: bytes | str = await cluster.execute("INFO", section, node=node)
-    text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
-    lines = (line.partition(":") for line in split_lines(text))
-    return {name: value for name, colon, value in lines if colon}
+    return parse_info_fields(reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply)
 
 
 async def count_keys(cluster: AsyncCluster[bytes]) -> int:

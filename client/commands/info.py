@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from pycluster.runtime.info import parse_info_fields
+
 
 def parse(reply: Any) -> dict[str, Any]:
     """Parse an INFO reply into a dict of numbers and strings.
@@ -11,10 +13,7 @@ def parse(reply: Any) -> dict[str, Any]:
     A line such as ``db0:keys=1,expires=0`` becomes a nested dict.
     """
     text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else str(reply)
-    # Avoid splitlines(): it also splits on characters that can occur in error names.
-    raw_lines = text.replace("\r\n", "\n").split("\n")
-    lines = (line.partition(":") for line in raw_lines if line and not line.startswith("#"))
-    return {name: _parse_value(value) for name, _colon, value in lines}
+    return {name: _parse_value(value) for name, value in parse_info_fields(text).items()}
 
 
 def _parse_value(text: str) -> Any:

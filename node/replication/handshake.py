@@ -1,7 +1,7 @@
 """The replica's side of the replication handshake. No I/O.
 
-Replicas and imports use the same handshake. It ends with the reply line to PSYNC. Any bytes after that line
-belong to the replication stream and are passed on unchanged.
+Replicas, imports and backups use the same handshake. It ends with the reply line to PSYNC. Any bytes after
+that line belong to the replication stream and are passed on unchanged.
 """
 
 from collections.abc import Sequence
@@ -49,10 +49,11 @@ class ReplicaInfo:
         listening_port: The client port, which the primary shows in ROLE and INFO; 0 if unknown.
         announced_host: The replica's address if it differs from the address that the primary sees; otherwise
             empty.
-        user, password: Credentials for AUTH, which is only sent if there is a password.
+        user, password: Credentials for AUTH.
         replication_id, offset: The replication id and offset of the replica's data.
         run_id: The replica's run id if it is a cluster node; otherwise empty.
         is_failover: Send ``PSYNC ... FAILOVER``: this node is the other server's primary and is promoting it.
+        is_snapshot_only: Request no commands after the snapshot. Servers before Redis 7 send them anyway.
     """
 
     listening_port: int = 0
@@ -63,6 +64,12 @@ class ReplicaInfo:
     offset: int = -1
     run_id: str = ""
     is_failover: bool = False
+    is_snapshot_only: bool = False
+
+    @property
+    def has_credentials(self) -> bool:
+        """Whether to send AUTH. A backup may use a `nopass` user; a replica ignores it, as in Redis."""
+        return bool(self.password or (self.user and self.is_snapshot_only))
 
 
 @attrs.frozen(kw_only=True)
@@ -203,7 +210,7 @@ class Handshake:
         if command == "PING":
             if line.startswith(_MISCONF_ERROR):
                 return
-            if line.startswith(_AUTH_REQUIRED_ERRORS) and (self._replica_info.password or self._login):
+            if line.startswith(_AUTH_REQUIRED_ERRORS) and (self._replica_info.has_credentials or self._login):
                 return
             kind = AccessRefusedError if line.startswith(_AUTH_REQUIRED_ERRORS) else HandshakeError
             raise kind(f"the server replied to PING with an error: {line[1:]}")
@@ -253,7 +260,7 @@ def _build_command_batches(replica_info: ReplicaInfo, version: str) -> list[list
     previous one.
     """
     commands: list[tuple[str, ...]] = []
-    if replica_info.password:
+    if replica_info.has_credentials:
         user = (replica_info.user,) if replica_info.user else ()
         commands.append(("AUTH", *user, replica_info.password))
     if replica_info.listening_port:
@@ -261,6 +268,8 @@ def _build_command_batches(replica_info: ReplicaInfo, version: str) -> list[list
     if replica_info.announced_host:
         commands.append(("REPLCONF", "ip-address", replica_info.announced_host))
     commands.append(("REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord"))
+    if replica_info.is_snapshot_only:
+        commands.append(("REPLCONF", "rdb-only", "1"))
     if replica_info.run_id:
         commands.append((*REPLCONF_RUN_ID, replica_info.run_id))
         commands.append((*REPLCONF_VERSION_OFFSET, "0"))

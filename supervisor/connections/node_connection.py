@@ -1,16 +1,17 @@
 """A persistent connection to a node, so that frequent polling does not have to authenticate each time."""
 
+from functools import partial
+
 import attrs
-import hiredis
 import trio
 
-from pycluster.runtime.certificates import CertificateError
+from pycluster.supervisor.connections.exchange import (
+    request_replies,
+    run_exchange,
+)
 from pycluster.supervisor.connections.node_login import log_in
-from pycluster.supervisor.connections.probe import RECEIVE_BYTES, Target
+from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.report.node_replies import ProbeError
-
-REPLIES_BYTES_MAX = 16 * 1024 * 1024
-"""Replies larger than this cannot come from a node."""
 
 
 @attrs.define
@@ -46,19 +47,21 @@ class NodeConnection:
             await self._disconnect()
 
     async def _query(self, request: bytes, replies_count: int, text_errors: str) -> list[object]:
+        new_exchange = partial(request_replies, request, replies_count, text_errors=text_errors)
         try:
             if self._stream is not None:
                 try:
-                    return await self._round_trip(self._stream, request, replies_count, text_errors)
-                except (OSError, trio.BrokenResourceError):
+                    return await run_exchange(self._stream, new_exchange())
+                except OSError:
                     # The node has closed the connection, for example because it restarted.
                     await self._disconnect()
-            self._stream = await self._connect()
-            return await self._round_trip(self._stream, request, replies_count, text_errors)
-        except (OSError, trio.BrokenResourceError, hiredis.ProtocolError, CertificateError) as exc:
+            self._stream = await self.target.open_stream()
+            await run_exchange(self._stream, log_in(self.target.secret))
+            return await run_exchange(self._stream, new_exchange())
+        except OSError as exc:
             await self._disconnect()
-            raise ProbeError(str(exc) or "the connection was lost") from exc
-        except trio.Cancelled:
+            raise ProbeError(str(exc)) from exc
+        except BaseException:
             # Otherwise the pending replies would be mistaken for those of the next request.
             await self._disconnect()
             raise
@@ -67,36 +70,3 @@ class NodeConnection:
         stream, self._stream = self._stream, None
         if stream is not None:
             await trio.aclose_forcefully(stream)
-
-    async def _connect(self) -> trio.abc.Stream:
-        stream: trio.abc.Stream = await trio.open_tcp_stream(self.target.host, self.target.port)
-        try:
-            if self.target.tls is not None:
-                stream = trio.SSLStream(stream, self.target.tls.context(server_side=False))
-            if self.target.secret:
-                await log_in(stream, self.target.secret)
-        except BaseException:
-            await trio.aclose_forcefully(stream)
-            raise
-        return stream
-
-    async def _round_trip(
-        self, stream: trio.abc.Stream, request: bytes, replies_count: int, text_errors: str
-    ) -> list[object]:
-        await stream.send_all(request)
-        reader = hiredis.Reader(encoding="utf-8", errors=text_errors)
-        replies: list[object] = []
-        received_bytes = 0
-        while len(replies) < replies_count:
-            reply = reader.gets()
-            if reply is not False:
-                replies.append(reply)
-                continue
-            data = bytes(await stream.receive_some(RECEIVE_BYTES))
-            received_bytes += len(data)
-            if not data or received_bytes > REPLIES_BYTES_MAX:
-                raise ConnectionError(
-                    "the node closed the connection" if not data else "the reply is too long"
-                )
-            reader.feed(data)
-        return replies

@@ -10,20 +10,34 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Self
 
 import attrs
-import hiredis
 
 from pycluster.runtime.member_login import INTERNAL_USER
+from pycluster.supervisor.connections.exchange import (
+    Exchange,
+    request_replies,
+    run_exchange,
+    run_exchange_blocking,
+)
 from pycluster.supervisor.connections.node_login import log_in, log_in_blocking
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.report.node_replies import NodeReply, ProbeError, StatusProbe, pack_command
+from pycluster.supervisor.report.node_replies import (
+    NodeReply,
+    ProbeError,
+    pack_command,
+    parse_probe_replies,
+    probe_commands,
+)
 
 if TYPE_CHECKING:
+    import trio
+
     from pycluster.runtime.certificates import TlsFiles
 
-RECEIVE_BYTES = 64 * 1024
 # A node that does not reply within this time is busy or suspended.
 PROBE_TIMEOUT_S = 0.5
 CONCURRENT_PROBES_MAX = 32
+COMMAND_REPLIES_BYTES_MAX = 512 * 1024 * 1024
+"""The limit for `execute`, whose replies may contain key names."""
 
 
 @attrs.frozen
@@ -70,6 +84,18 @@ class Target:
             connection.close()
             raise ConnectionError(str(exc)) from exc
 
+    async def open_stream(self) -> "trio.abc.Stream":
+        """Async version of `connect`, without a timeout."""
+        import trio
+
+        try:
+            context = None if self.tls is None else self.tls.context(server_side=False)
+        except ValueError as exc:
+            raise ConnectionError(str(exc)) from exc
+        stream = await trio.open_tcp_stream(self.host, self.port)
+        # With `https_compatible`, closing does not wait for the node, and EOF is reported as on a socket.
+        return stream if context is None else trio.SSLStream(stream, context, https_compatible=True)
+
 
 def _tls_between_hosts(config: ClusterConfig) -> "TlsFiles | None":
     if not config.settings.get("tls-cert-file"):
@@ -93,18 +119,11 @@ async def probe_node(target: Target) -> NodeReply:
 
     try:
         with trio.fail_after(PROBE_TIMEOUT_S):
-            stream = await trio.open_tcp_stream(target.host, target.port)
-            async with stream:
-                if target.secret:
-                    await log_in(stream, target.secret)
-                exchange = StatusProbe(is_plain=target.is_plain)
-                await stream.send_all(exchange.request)
-                while (node_reply := exchange.feed(await stream.receive_some(RECEIVE_BYTES))) is None:
-                    pass
-                return node_reply
+            async with await target.open_stream() as stream:
+                return await run_exchange(stream, _probe(target))
     except trio.TooSlowError as exc:
         raise ProbeError("no response") from exc
-    except (OSError, trio.BrokenResourceError) as exc:
+    except OSError as exc:
         raise ProbeError(str(exc)) from exc
 
 
@@ -112,38 +131,29 @@ def probe_node_blocking(target: Target) -> NodeReply:
     """Blocking version of `probe_node`."""
     try:
         with target.connect() as connection:
-            if target.secret:
-                log_in_blocking(connection, target.secret)
-            exchange = StatusProbe(is_plain=target.is_plain)
-            connection.sendall(exchange.request)
-            while (node_reply := exchange.feed(connection.recv(RECEIVE_BYTES))) is None:
-                pass
-            return node_reply
+            return run_exchange_blocking(connection, _probe(target))
     except OSError as exc:
         raise ProbeError(str(exc)) from exc
+
+
+def _probe(target: Target) -> Exchange[NodeReply]:
+    yield from log_in(target.secret)
+    commands = probe_commands(is_plain=target.is_plain)
+    replies = yield from request_replies(b"".join(map(pack_command, commands)), len(commands))
+    return parse_probe_replies(replies, is_plain=target.is_plain)
 
 
 def execute(
     target: Target, commands: Sequence[tuple[str, ...]], *, timeout_s: float = PROBE_TIMEOUT_S
 ) -> list[object]:
     """Send commands to a node and return the replies, with errors as values. Blocks. Raises `OSError`."""
-    reader = hiredis.Reader(encoding="utf-8", errors="replace")
-    replies: list[object] = []
+    exchange = request_replies(
+        b"".join(map(pack_command, commands)), len(commands), bytes_max=COMMAND_REPLIES_BYTES_MAX
+    )
     with target.connect() as connection:
         connection.settimeout(timeout_s)
-        if target.secret:
-            log_in_blocking(connection, target.secret)
-        connection.sendall(b"".join(map(pack_command, commands)))
-        while len(replies) < len(commands):
-            reply = reader.gets()
-            if reply is False:
-                data = connection.recv(RECEIVE_BYTES)
-                if not data:
-                    raise ConnectionError("the node closed the connection")
-                reader.feed(data)
-            else:
-                replies.append(reply)
-    return replies
+        log_in_blocking(connection, target.secret)
+        return run_exchange_blocking(connection, exchange)
 
 
 def reply_to_dict(reply: object) -> dict[str, object]:

@@ -1,6 +1,6 @@
 """The status probe that fetches a node's state and its view of the cluster. No I/O."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import attrs
 import hiredis
@@ -16,9 +16,6 @@ from pycluster.supervisor.report.node_problems import (
     memory_problem,
 )
 
-# Larger than any valid CLUSTER NODES reply, even with a thousand nodes and fragmented slots.
-REPLY_BYTES_MAX = 4 * 1024 * 1024
-PROBE_REPLY_COUNT = 3
 _INFO_COMMAND = (
     "INFO",
     "server",
@@ -112,52 +109,24 @@ class NodeReply:
     maxmemory_policy: str = ""
 
 
-class StatusProbe:
-    """A sans-I/O probe: send `request`, then pass the received bytes to `feed`.
+def probe_commands(*, is_plain: bool = False) -> list[tuple[str, ...]]:
+    """Return the commands of the status probe. A node behind a plain port has no cluster commands."""
+    if is_plain:
+        return [_PLAIN_PORT_INFO_COMMAND]
+    return [("CLUSTER", "INFO"), ("CLUSTER", "NODES"), _INFO_COMMAND]
 
-    The request pipelines CLUSTER INFO, CLUSTER NODES and INFO. A node behind a plain port has no cluster
-    commands, so it is sent only INFO.
-    """
 
-    def __init__(self, *, is_plain: bool = False) -> None:
-        self._is_plain = is_plain
-        self._reader = hiredis.Reader(encoding="utf-8", errors="replace")
-        self._replies: list[str] = []
-        self._received_bytes = 0
-        commands = (
-            [_PLAIN_PORT_INFO_COMMAND]
-            if is_plain
-            else [("CLUSTER", "INFO"), ("CLUSTER", "NODES"), _INFO_COMMAND]
-        )
-        self.request = b"".join(map(pack_command, commands))
-
-    def feed(self, data: bytes) -> NodeReply | None:
-        """Return the parsed reply once it is complete, and None until then. Raise `ProbeError` if it is
-        invalid.
-        """
-        self._received_bytes += len(data)
-        if not data or self._received_bytes > REPLY_BYTES_MAX:
-            raise ProbeError("the node closed the connection" if not data else "the reply is too long")
-        self._reader.feed(data)
-        try:
-            while (reply := self._reader.gets()) is not False:
-                self._add_reply(reply)
-        except hiredis.ProtocolError as exc:
-            raise ProbeError(str(exc)) from exc
-        if len(self._replies) < (1 if self._is_plain else PROBE_REPLY_COUNT):
-            return None
-        try:
-            return parse_plain_port_reply(self._replies[0]) if self._is_plain else parse_reply(*self._replies)
-        except PARSE_ERRORS as exc:
-            raise ProbeError(f"malformed INFO field: {exc!r:.200}") from exc
-
-    def _add_reply(self, reply: object) -> None:
-        if isinstance(reply, hiredis.ReplyError):
-            raise ProbeError(str(reply))
-        elif isinstance(reply, str):
-            self._replies.append(reply)
-        else:
-            raise ProbeError(f"unexpected reply {reply!r}")
+def parse_probe_replies(replies: Sequence[object], *, is_plain: bool = False) -> NodeReply:
+    """Parse the replies to `probe_commands`. Raise `ProbeError` if one is invalid."""
+    for reply in replies:
+        if not isinstance(reply, str):
+            is_error = isinstance(reply, hiredis.ReplyError)
+            raise ProbeError(str(reply) if is_error else f"unexpected reply {reply!r:.200}")
+    texts = map(str, replies)
+    try:
+        return parse_plain_port_reply(*texts) if is_plain else parse_reply(*texts)
+    except PARSE_ERRORS as exc:
+        raise ProbeError(f"malformed INFO field: {exc!r:.200}") from exc
 
 
 def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:

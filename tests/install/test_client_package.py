@@ -85,8 +85,10 @@ def test_client_wheel_contains_only_the_client_and_its_support_files(wheel: zipf
         "__init__.py",
         "backoff.py",
         "clock.py",
+        "info.py",
         "member_login.py",
         "py.typed",
+        "text.py",
     }
 
 

@@ -20,6 +20,7 @@ from pycluster.transfer.backup.manifest import (
     Part,
 )
 from pycluster.transfer.backup.writer import CHECKSUM_FILE_NAME
+from pycluster.transfer.snapshot_framing import EOF_MARK_BYTES
 
 CHUNK_BYTES = 1024 * 1024
 SPOOL_DIR_DEFAULT = "/var/tmp"
@@ -27,8 +28,6 @@ SPOOL_DIR_DEFAULT = "/var/tmp"
 _HEAD_BYTES = 16
 _RDB_DISPLAY_NAME = "the RDB file"
 _DATABASES_MAX = 65_536
-_EOF_MARK_BYTES = 40
-"""`redis-cli --rdb -` leaves the EOF marker of a diskless transfer after the RDB data."""
 _COMPRESSION_BY_MAGIC = {
     b"\x1f\x8b": "gzip",
     b"\x28\xb5\x2f\xfd": "zstd",
@@ -141,7 +140,8 @@ class _BareRdbBackup(Backup):
             databases.add(database)
             if len(databases) > _DATABASES_MAX:
                 raise BackupError(f"it has keys in more than {_DATABASES_MAX} databases")
-        if dump.trailing_bytes not in (0, _EOF_MARK_BYTES):
+        # `redis-cli --rdb -` leaves the EOF marker of a diskless transfer after the RDB data.
+        if dump.trailing_bytes not in (0, EOF_MARK_BYTES):
             raise BackupError(
                 "it has data after the snapshot, like an append-only file: load it into a server "
                 "and run `import` from that server"

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 import pytest
 import trio
 
-from pycluster.client import Cluster
+from pycluster.client import Address, ClientOptions, Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.node.replication.handshake import HandshakeError, ReplicaInfo
 from pycluster.node.replication.primary_link import PrimaryAddress, connect
@@ -22,6 +22,8 @@ from pycluster.supervisor.connections.probe import (
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.report.node_replies import ProbeError
+from pycluster.transfer.backup.snapshot_link import SnapshotLink
+from pycluster.transfer.errors import SourceError
 
 PASSWORD = "the password of all"
 
@@ -84,6 +86,11 @@ def connect_as_client(config: ClusterConfig, target: Target) -> None:
         client.ping()
 
 
+def connect_as_backup(config: ClusterConfig, target: Target) -> None:
+    with SnapshotLink(Address(target.host, target.port), ClientOptions(**client_options(config))) as link:
+        link.begin()
+
+
 @pytest.mark.parametrize(
     "contact",
     [
@@ -92,8 +99,9 @@ def connect_as_client(config: ClusterConfig, target: Target) -> None:
         lambda _config, target: execute(target, [("SHUTDOWN",)]),
         connect_as_replica,
         connect_as_client,
+        connect_as_backup,
     ],
-    ids=["blocking", "async", "command", "replica", "client"],
+    ids=["blocking", "async", "command", "replica", "client", "backup"],
 )
 def test_impostor_on_node_port_receives_neither_secret_nor_password(
     impostor: Impostor, contact: Callable[[ClusterConfig, Target], object]
@@ -106,7 +114,7 @@ def test_impostor_on_node_port_receives_neither_secret_nor_password(
         settings={"requirepass": PASSWORD, "primaryauth": PASSWORD},
         log_format="text",
     )
-    with pytest.raises((ProbeError, OSError, HandshakeError, ClusterError)):
+    with pytest.raises((ProbeError, OSError, HandshakeError, ClusterError, SourceError)):
         contact(config, Target.for_local_node(config, config.nodes[0]))
     assert b"CHALLENGE" in impostor.received
     for sensitive in (config.secret, PASSWORD, "SHUTDOWN", "PSYNC"):

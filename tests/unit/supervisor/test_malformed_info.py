@@ -6,12 +6,13 @@ import json
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from pycluster.client.commands import info as client_info
 from pycluster.runtime.info import parse_info_fields
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.metrics.exposition import MetricsPage
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
-from pycluster.supervisor.report.node_replies import ProbeError, StatusProbe
+from pycluster.supervisor.report.node_replies import ProbeError, parse_probe_replies
 from pycluster.supervisor.stats.collector import NodeResult, Sample
 from pycluster.supervisor.stats.node_stats import NodeStats
 from pycluster.supervisor.stats.overview import build_overview
@@ -66,6 +67,15 @@ def test_replica_address_cannot_inject_fields(replica, address):
     assert injected == {name: value for name, value in FIELDS.items() if not name.startswith(replica)}
 
 
+def test_client_ignores_injected_fields():
+    fields = client_info.parse(text_of({**FIELDS, "slave1": f"ip=x\r\ninjected:1\r\nx:{END}"}))
+    assert "injected" not in fields
+
+
+def test_section_headers_and_blank_lines_are_not_fields():
+    assert parse_info_fields("# Server\r\na:1\r\n\r\n# Keyspace\r\n") == {"a": "1"}
+
+
 def test_forged_field_terminator_cannot_inject_info_fields():
     injected = parse_info_fields(text_of({**FIELDS, "slave1": f"ip=x{END}\r\nloading:1\r\nslave1:ip=x{END}"}))
     assert injected == {**FIELDS, "slave1": f"ip=x{END}"}
@@ -82,7 +92,7 @@ def test_malformed_field_does_not_crash_any_info_parser(field):
     for value in MALFORMED:
         info = text_of({**FIELDS, field: value})
         with contextlib.suppress(ProbeError):
-            StatusProbe(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
+            parse_probe_replies([info], is_plain=True)
 
         stats = NodeStats(info=parse_info_fields(info), cluster={}, histograms={})
         result = NodeResult(plan=CONFIG.nodes[0], host="h", value=stats)

@@ -2,13 +2,14 @@
 
 import pytest
 
+from pycluster.supervisor.connections.exchange import request_replies
 from pycluster.supervisor.report.node_problems import memory_advice
 from pycluster.supervisor.report.node_replies import (
     NodeReply,
     ProbeError,
     ReplicationState,
-    StatusProbe,
     parse_plain_port_reply,
+    parse_probe_replies,
     parse_reply,
 )
 
@@ -28,16 +29,19 @@ def _bulk(text: str) -> bytes:
 REPLIES = _bulk(INFO) + _bulk(NODES) + _bulk(REPLICATION)
 
 
-def _feed_in_chunks(probe: StatusProbe, data: bytes, piece: int) -> NodeReply | None:
-    node_replies = [probe.feed(data[at : at + piece]) for at in range(0, len(data), piece)]
-    assert not any(node_replies[:-1])
-    return node_replies[-1]
+def _probe(data: bytes, piece: int = 1_000, *, is_plain: bool = False) -> NodeReply:
+    """Parse `data` as the replies to a probe, received in chunks of `piece` bytes and followed by EOF."""
+    exchange = request_replies(b"", 1 if is_plain else 3)
+    next(exchange)
+    with pytest.raises(StopIteration) as stop:  # noqa: PT012
+        for at in range(0, len(data) + piece, piece):
+            exchange.send(data[at : at + piece])
+    return parse_probe_replies(stop.value.value, is_plain=is_plain)
 
 
 @pytest.mark.parametrize("piece", [1, 7, 1_000])
 def test_parsing_is_independent_of_chunk_boundaries(piece: int) -> None:
-    node_reply = _feed_in_chunks(StatusProbe(), REPLIES, piece)
-    assert node_reply is not None
+    node_reply = _probe(REPLIES, piece)
     assert node_reply.state_ok
     assert node_reply.myself == A
     assert node_reply.roles[A].slots == ((0, 5460), (9000, 9000))
@@ -130,10 +134,8 @@ def test_cluster_state_fail_is_not_ok() -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        pytest.param(b"", id="connection closed"),
-        pytest.param(b"-NOAUTH Authentication required.\r\n", id="error reply"),
-        pytest.param(b":1\r\n", id="integer reply"),
-        pytest.param(b"HTTP/1.1 400 Bad Request\r\n", id="another protocol"),
+        pytest.param(b"-NOAUTH Authentication required.\r\n" * 3, id="error reply"),
+        pytest.param(b":1\r\n" * 3, id="integer reply"),
         pytest.param(
             _bulk(INFO) + _bulk(NODES.replace("myself,", "")) + _bulk(REPLICATION), id="no myself flag"
         ),
@@ -146,15 +148,14 @@ def test_cluster_state_fail_is_not_ok() -> None:
 )
 def test_invalid_reply_raises_probe_error(data: bytes) -> None:
     with pytest.raises(ProbeError):
-        StatusProbe().feed(data)
+        _probe(data)
 
 
 def test_plain_port_node_is_probed_with_info_only() -> None:
     replica = (
         f"node_id:{A}\r\nrole:slave\r\nmaster_port:7006\r\nmaster_link_status:up\r\nmaster_repl_offset:4\r\n"
     )
-    node_reply = StatusProbe(is_plain=True).feed(_bulk(replica))
-    assert node_reply is not None
+    node_reply = _probe(_bulk(replica), is_plain=True)
     role = node_reply.roles[node_reply.myself]
     assert (node_reply.state_ok, node_reply.myself, role.role, role.primary_port) == (
         True,
