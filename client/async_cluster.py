@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
+from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
 import anyio
 import attrs
@@ -18,6 +18,7 @@ from pycluster.client.connections.async_dedicated import AsyncDedicatedConnectio
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_observed import make_async_executor
 from pycluster.client.identity import PicklableClient
+from pycluster.client.locks.async_plain_lock import AsyncPlainLock
 from pycluster.client.options import Settings
 from pycluster.client.pipelines.async_pipeline import AsyncPipeline
 from pycluster.client.pipelines.async_transaction import AsyncTransaction
@@ -29,9 +30,6 @@ from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_pubsub import AsyncPubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, tolerate_startup_outage
-
-if TYPE_CHECKING:
-    from pycluster.client.patterns.locks.async_plain_lock import AsyncPlainLock
 
 R = TypeVar("R")
 
@@ -352,10 +350,6 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
             thread_local: Allow only the thread that acquired the lock to release it.
             raise_on_release_error: Whether leaving a ``with`` block raises an error if the lock was lost.
         """
-        from pycluster.client.patterns.locks.async_plain_lock import (
-            AsyncPlainLock,  # lazy import: the lock modules import the client
-        )
-
         factory: Any = lock_class or AsyncPlainLock
         lock: AsyncPlainLock = factory(
             self,

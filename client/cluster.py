@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
+from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
 import attrs
 
@@ -19,6 +19,7 @@ from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.observed import make_executor
 from pycluster.client.identity import PicklableClient
+from pycluster.client.locks.plain_lock import PlainLock
 from pycluster.client.options import Settings
 from pycluster.client.pipelines.pipeline import Pipeline
 from pycluster.client.pipelines.queue import merge_replies
@@ -30,9 +31,6 @@ from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.pubsub import PubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, tolerate_startup_outage
-
-if TYPE_CHECKING:
-    from pycluster.client.patterns.locks.plain_lock import PlainLock
 
 R = TypeVar("R")
 
@@ -340,10 +338,6 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             thread_local: Allow only the thread that acquired the lock to release it.
             raise_on_release_error: Whether leaving a ``with`` block raises an error if the lock was lost.
         """
-        from pycluster.client.patterns.locks.plain_lock import (
-            PlainLock,  # lazy import: the lock modules import the client
-        )
-
         factory: Any = lock_class or PlainLock
         lock: PlainLock = factory(
             self,

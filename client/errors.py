@@ -27,6 +27,7 @@
     ├── NoNodeReachableError
     ├── DeadlineExceededError       also a TimeoutError; see ``maybe_executed``
     ├── UnansweredError             ``execute`` was interrupted; the queued command may have been executed
+    ├── PatternError                including LockError; see :mod:`pycluster.client.patterns.errors`
     └── PipelineError               the first error of a pipeline, with all its results
 """
 
@@ -309,6 +310,33 @@ class DeadlineExceededError(ClusterError, TimeoutError):
 
 class UnansweredError(ClusterError):
     """``execute`` was cancelled or interrupted before this command's reply. It may have been executed."""
+
+
+class PatternError(ClusterError):
+    """Base class of all pattern errors."""
+
+
+class LockError(PatternError):
+    """Base class of lock errors.
+
+    Attributes:
+        name: The lock's name.
+    """
+
+    def __init__(self, name: str, text: str) -> None:
+        super().__init__(f"lock {name!r} {text}")
+        self.name = name
+
+
+class LockTimeoutError(LockError, TimeoutError):
+    """Timed out waiting for another caller to release the lock. The lock was not acquired."""
+
+
+class LockLostError(LockError):
+    """The lock expired or its key was lost while it was held, so another caller may have acquired it.
+
+    Work protected by the fencing token is safe. Any other work may have been done twice.
+    """
 
 
 class PipelineError(ClusterError):

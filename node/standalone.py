@@ -9,22 +9,17 @@ tuples instead.
 import logging
 import os
 import signal
-from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from types import MappingProxyType
-from typing import TYPE_CHECKING, NamedTuple
 
 from pycluster.node._engine import DirectoryLockedError, Engine
 from pycluster.node.baseline import current_settings
 from pycluster.node.process import loading
 from pycluster.node.process.listening import listen, listen_memcached, listen_unix
 from pycluster.node.process.startup_loop import StartupLoop
-from pycluster.runtime import clock, service_manager
+from pycluster.node.standalone_spec import ListeningNode, StandaloneSpec
+from pycluster.runtime import clock
 from pycluster.runtime.pid_file import pid_file
-
-if TYPE_CHECKING:
-    from pycluster.node.commands.config import SettingsFile
 
 log = logging.getLogger(__name__)
 
@@ -32,49 +27,6 @@ DEFERRED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """Signals that stay blocked until the node can handle them, because the node may have data to save as soon as
 it has served a client.
 """
-
-
-class StandaloneSpec(NamedTuple):
-    """The options of a standalone node.
-
-    Attributes:
-        settings: Redis-style setting names and values, except for the next three.
-        bind: The addresses to listen on, in the format of ``--bind``.
-        port: The TCP port. 0 picks a free one, and None listens only on a Unix socket.
-        tls_port: An additional TLS-only port, or 0.
-        memcached_port: A port for memcached clients, or 0.
-        primary: The host and port to replicate from at startup, until REPLICAOF changes it.
-        saves_by_default: The save points in ``settings`` are only a default, and are disabled if another node
-            has locked the directory.
-        exit_if_save_fails: Whether a signal stops the node even if it cannot save its data.
-        renamed: Maps command names to new names. An empty name disables the command.
-        config_file: The configuration file that INFO reports; empty if there is none.
-        settings_file: The file that CONFIG REWRITE updates, or None.
-        on_listening: Called when clients can connect.
-        on_ready: Called once the data is loaded.
-    """
-
-    settings: Mapping[str, str]
-    bind: str
-    port: int | None
-    tls_port: int = 0
-    memcached_port: int = 0
-    primary: tuple[str, int] | None = None
-    saves_by_default: bool = False
-    exit_if_save_fails: bool = True
-    renamed: Mapping[str, str] = MappingProxyType({})
-    config_file: str = ""
-    settings_file: "SettingsFile | None" = None
-    on_listening: Callable[[], None] = lambda: None
-    on_ready: Callable[[], None] = service_manager.notify_ready
-
-
-class ListeningNode(NamedTuple):
-    """A node that is listening. ``port`` is 0 if it listens only on a Unix socket."""
-
-    spec: StandaloneSpec
-    engine: Engine
-    port: int
 
 
 def run_standalone(spec: StandaloneSpec) -> bool:

@@ -1,7 +1,6 @@
 """The parts of a standalone node that need trio: replication, CONFIG REWRITE and shutdown."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -14,14 +13,12 @@ from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.failover import Failover
 from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
 from pycluster.node.server import Server
+from pycluster.node.standalone_spec import ListeningNode
 from pycluster.runtime import clock, logs
-
-if TYPE_CHECKING:
-    from pycluster.node.standalone import ListeningNode
 
 
 async def serve_standalone(
-    node: "ListeningNode",
+    node: ListeningNode,
     *,
     startup_loop: StartupLoop | None = None,
     host_loop: HostLoop | None = None,

@@ -11,7 +11,8 @@ from typing import NoReturn
 
 from pycluster.node._engine import REDIS_VERSION, EngineError
 from pycluster.node.process.listening import ListenError
-from pycluster.node.standalone import StandaloneSpec, run_standalone
+from pycluster.node.standalone import run_standalone
+from pycluster.node.standalone_spec import StandaloneSpec
 from pycluster.runtime import logs, service_manager
 from pycluster.runtime.escaping import escape_text
 from pycluster.runtime.output import ignore_hangup

@@ -8,12 +8,13 @@
         ├── UnreadableValueError    the key holds foreign data, or data that this cache may not read
         ├── LoadTimeoutError        another caller's load took too long (a TimeoutError)
         ├── LoadFailedError         another caller's loader failed; the caller's own loader is used
-        ├── StaleCacheError         the database was updated, but the cache update failed ├── LockError │
-        ├── LockTimeoutError    another caller holds the lock (a TimeoutError) │   └── LockLostError       the
-        lock expired while held; another caller may have acquired it ├── RateLimitedError        the rate
-        limit was exceeded; includes the retry delay ├── WriteBehindError        changes could not be written
-        and remain in the journal └── JournalFullError        too many changes are pending; this change was
-        rejected
+        ├── StaleCacheError         the database was updated, but the cache update failed
+        ├── LockError
+        │   ├── LockTimeoutError    another caller holds the lock (a TimeoutError)
+        │   └── LockLostError       the lock expired while held; another caller may have acquired it
+        ├── RateLimitedError        the rate limit was exceeded; includes the retry delay
+        ├── WriteBehindError        changes could not be written and remain in the journal
+        └── JournalFullError        too many changes are pending; this change was rejected
 """
 
 from __future__ import annotations
@@ -21,11 +22,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from pycluster.client.errors import ClusterError
-
-
-class PatternError(ClusterError):
-    """Base class of all pattern errors."""
+from pycluster.client.errors import LockError as LockError
+from pycluster.client.errors import LockLostError as LockLostError
+from pycluster.client.errors import LockTimeoutError as LockTimeoutError
+from pycluster.client.errors import PatternError as PatternError
 
 
 class SerializationError(PatternError):
@@ -94,29 +94,6 @@ class StaleCacheError(PatternError):
             f"the change was saved, but the cache may hold stale values for {', '.join(names)}: {cause}"
         )
         self.names, self.cause = tuple(names), cause
-
-
-class LockError(PatternError):
-    """Base class of lock errors.
-
-    Attributes:
-        name: The lock's name.
-    """
-
-    def __init__(self, name: str, text: str) -> None:
-        super().__init__(f"lock {name!r} {text}")
-        self.name = name
-
-
-class LockTimeoutError(LockError, TimeoutError):
-    """Timed out waiting for another caller to release the lock. The lock was not acquired."""
-
-
-class LockLostError(LockError):
-    """The lock expired or its key was lost while it was held, so another caller may have acquired it.
-
-    Work protected by the fencing token is safe. Any other work may have been done twice.
-    """
 
 
 class RateLimitedError(PatternError):

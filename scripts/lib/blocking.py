@@ -21,13 +21,13 @@ BLOCKING_MODULES: Final = {
     "connections/async_dedicated.py": "connections/dedicated.py",
     "commands/async_iteration.py": "commands/iteration.py",
     "executors/async_observed.py": "executors/observed.py",
+    "locks/async_plain_lock.py": "locks/plain_lock.py",
     "pipelines/async_pipeline.py": "pipelines/pipeline.py",
     "pubsub/async_pubsub.py": "pubsub/pubsub.py",
     "pipelines/async_transaction.py": "pipelines/transaction.py",
     "patterns/cache/async_cache.py": "patterns/cache/cache.py",
     "patterns/writing/async_changes.py": "patterns/writing/changes.py",
     "patterns/limits/async_limits.py": "patterns/limits/limits.py",
-    "patterns/locks/async_plain_lock.py": "patterns/locks/plain_lock.py",
     "patterns/spreading/async_spread_keys.py": "patterns/spreading/spread_keys.py",
     "patterns/writing/async_write_through.py": "patterns/writing/write_through.py",
 }
@@ -53,6 +53,8 @@ REGEX_REPLACEMENTS: Final = {
     r"\bCoroutine\[Any, Any, (\w+)\]": r"\1",
     r"\banyio\.Event\b": "threading.Event",
     r"\banyio\.sleep\b": "time.sleep",
+    # Threads cannot be cancelled. The shielded block must be a single line.
+    r"\bwith anyio\.CancelScope\(shield=True\):\n *": "",
     # Ruff later removes whichever of these imports is unused.
     r"(?m)^import anyio$": "import threading\nimport time",
     # In docstrings and comments.

@@ -145,7 +145,8 @@ def node(
     from pycluster.node._engine import EngineError
     from pycluster.node.process.listening import ListenError
     from pycluster.node.spec import STATUS_UNSAVED
-    from pycluster.node.standalone import StandaloneSpec, run_standalone
+    from pycluster.node.standalone import run_standalone
+    from pycluster.node.standalone_spec import StandaloneSpec
 
     spec = StandaloneSpec(
         settings=settings,

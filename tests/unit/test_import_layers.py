@@ -1,6 +1,7 @@
 """Python import layering: no package imports a higher layer, and `cluster/` does no I/O."""
 
 import ast
+import functools
 import graphlib
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,10 +24,14 @@ MAY_IMPORT = {
     "chaos": ("client", "supervisor", "bus", "files", "cluster", "runtime"),
     "bench": ("client", "supervisor", "bus", "runtime"),
 }
-LAZY_IMPORTS = {("cluster", "patterns"), ("async_cluster", "patterns")}
-"""Allowed cycles. A client's `lock()` creates a pattern, which itself uses clients, so the call imports it
-lazily.
-"""
+TYPE_ONLY_CYCLES = {
+    ("bench.servers", "bench.tls_port"),
+    ("client.protocol.fan_out", "client.protocol.request"),
+    ("client.pubsub.handler_thread", "client.pubsub.pubsub"),
+    ("client.pubsub.subscriber", "client.pubsub.pubsub"),
+    ("cluster.replication_position", "cluster.messages.incarnations"),
+}
+"""Imports under `TYPE_CHECKING` that close a cycle, as (importer, imported) pairs. Do not add any."""
 IO_MODULES = {"asyncio", "mmap", "os", "pathlib", "signal", "socket", "ssl", "subprocess", "time", "trio"}
 
 
@@ -56,10 +61,26 @@ def test_subpackages_have_no_import_cycles(package: str):
         subpackage = subpackage_of(path.relative_to(ROOT).with_suffix("").parts, depth)
         ours = (module.split(".")[1:] for module in imported(path) if is_ours(module, f"{package}."))
         needed = {subpackage_of(tuple(parts), depth) for parts in ours} - {subpackage, "__init__"}
-        dependencies.setdefault(subpackage, set()).update(
-            each for each in needed if (subpackage, each) not in LAZY_IMPORTS
-        )
+        dependencies.setdefault(subpackage, set()).update(needed)
     assert list(graphlib.TopologicalSorter(dependencies).static_order())
+
+
+@pytest.mark.parametrize("with_types", [False, True])
+def test_modules_have_no_import_cycles(with_types: bool):
+    """Imports inside functions count too."""
+    paths = {
+        ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
+        for package in MAY_IMPORT
+        for path in files(package)
+    }
+    sorter: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
+    for module, path in paths.items():
+        for full_name in filter(is_ours, imported(path, with_types=with_types)):
+            name = full_name.removeprefix("pycluster.")
+            needed = name if name in paths else name.rpartition(".")[0]
+            if not (with_types and (module, needed) in TYPE_ONLY_CYCLES):
+                sorter.add(module, needed)
+    sorter.prepare()  # raises CycleError, which names the modules
 
 
 def test_cluster_package_imports_no_io_modules():
@@ -86,19 +107,23 @@ def is_ours(module: str, package: str = "") -> bool:
     return module.startswith(f"pycluster.{package}")
 
 
-def imported(path: Path) -> Iterator[str]:
-    """Yield the modules that a file imports at runtime, excluding `TYPE_CHECKING` blocks."""
-    tree = ast.parse(path.read_text(encoding="utf-8"))
-    type_checking_nodes = {
-        id(inner)
-        for node in ast.walk(tree)
-        if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
-        for inner in ast.walk(node)
-    }
-    for node in ast.walk(tree):
-        if id(node) in type_checking_nodes:
-            continue
+def imported(path: Path, *, with_types: bool = False) -> Iterator[str]:
+    """Return the modules that a file imports. `TYPE_CHECKING` blocks count only `with_types`."""
+    return (name for name, is_type_only in parse_imports(path) if with_types or not is_type_only)
+
+
+@functools.cache
+def parse_imports(path: Path) -> list[tuple[str, bool]]:
+    """Return each name that a file imports, and whether the import is in a `TYPE_CHECKING` block."""
+    imports: list[tuple[str, bool]] = []
+    pending: list[tuple[ast.AST, bool]] = [(ast.parse(path.read_text(encoding="utf-8")), False)]
+    while pending:
+        node, is_type_only = pending.pop()
         if isinstance(node, ast.Import):
-            yield from (name.name for name in node.names)
+            imports += [(name.name, is_type_only) for name in node.names]
         elif isinstance(node, ast.ImportFrom) and node.module:
-            yield from (f"{node.module}.{name.name}" for name in node.names)
+            imports += [(f"{node.module}.{name.name}", is_type_only) for name in node.names]
+        elif not isinstance(node, ast.expr):
+            is_type_only |= isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
+            pending += [(child, is_type_only) for child in ast.iter_child_nodes(node)]
+    return imports

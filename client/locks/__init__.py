@@ -1,0 +1,1 @@
+"""The lock that a client's ``lock`` method returns. It interoperates with redis-py's locks."""

@@ -1,0 +1,111 @@
+"""The lock returned by ``cluster.lock("name", timeout=10)``. It interoperates with redis-py's locks.
+
+For automatic renewal and fencing tokens, use :class:`~pycluster.client.patterns.locks.lock.AsyncLock`.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Any, Literal, Self
+
+import anyio
+
+from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
+from pycluster.client.locks.plain_locking import PlainLocking
+from pycluster.client.protocol.resp import Argument, encode
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET
+from pycluster.runtime import clock
+
+log = logging.getLogger(__name__)
+
+
+class AsyncPlainLock(PlainLocking):
+    """A mutual exclusion lock that is held until it is released or its ``timeout`` expires."""
+
+    _release_budget = NORMAL_BUDGET  # async only
+
+    async def acquire(
+        self,
+        sleep: float | None = None,
+        blocking: bool | None = None,
+        blocking_timeout: float | None = None,
+        token: Argument | None = None,
+    ) -> bool:
+        """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
+        defaults.
+        """
+        own_token = encode(clock.new_token() if token is None else token)
+        sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
+        wait_s = self.blocking_timeout if blocking_timeout is None else blocking_timeout
+        end_ms = None if wait_s is None else clock.monotonic_ms() + round(wait_s * 1_000)
+        while not await self._try_acquire(own_token):
+            if not (self.blocking if blocking is None else blocking):
+                return False
+            if end_ms is not None and clock.monotonic_ms() + sleep_ms > end_ms:
+                return False
+            await anyio.sleep(sleep_ms / 1_000)
+        self.local.token = own_token
+        return True
+
+    async def release(self) -> None:
+        """Release the lock. Raises LockLostError if it was lost, or LockError if it was never acquired."""
+        token = self._require_token("released")
+        was_held = await self._send_release(token)
+        if self._token == token:  # if another caller has since acquired the lock, keep that caller's token
+            self.local.token = None
+        self._check_was_held(was_held)
+
+    async def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
+        """Add ``additional_time`` seconds to the TTL, or replace the TTL if ``replace_ttl`` is set.
+
+        Raises the same errors as :meth:`release`.
+        """
+        return self._check_was_held(
+            await self._client.run(self._extend_request(additional_time, replace_ttl))
+        )
+
+    async def reacquire(self) -> Literal[True]:
+        """Reset the lock's TTL to its full ``timeout``. Raises the same errors as :meth:`release`."""
+        return self._check_was_held(await self._client.run(self._extend_request(None, replace=True)))
+
+    async def locked(self) -> bool:
+        """Return whether any caller holds the lock."""
+        return await self._client.run(self._holder_request()) is not None
+
+    async def owned(self) -> bool:
+        """Return whether this object holds the lock."""
+        return self._token is not None and await self._client.run(self._holder_request()) == self._token
+
+    async def __aenter__(self) -> Self:
+        if not await self.acquire():
+            raise LockTimeoutError(self.name, "is still held by another caller")
+        return self
+
+    async def __aexit__(self, *exc_info: object) -> None:
+        try:
+            await self.release()
+        except LockError as exc:
+            # An exception from the block takes precedence.
+            if self.raise_on_release_error and exc_info[0] is None:
+                raise
+            log.warning("%s", exc)
+
+    async def _try_acquire(self, token: bytes) -> bool:
+        try:
+            return bool(await self._client.run(self._acquire_request(token)))
+        except GeneratorExit:
+            raise
+        except BaseException as error:
+            if not maybe_executed(error):
+                raise
+            try:  # the script may have acquired the lock anyway
+                await self._send_release(token)
+            except ClusterError as exc:
+                log.warning(
+                    "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
+                )
+            raise
+
+    async def _send_release(self, token: bytes) -> Any:
+        with anyio.CancelScope(shield=True):
+            return await self._client.run(self._release_request(token), self._release_budget)
