@@ -102,7 +102,7 @@ async def listen(path: Path, nursery: trio.Nursery, script: BusScript) -> None:
 @pytest.fixture
 def socket_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(bus_link, "RECONNECT_INITIAL_MS", 1)
-    monkeypatch.setattr(bus_link, "RECONNECT_DELAY_MAX_MS", 4)
+    monkeypatch.setattr(bus_link, "RECONNECT_MAX_MS", 4)
     monkeypatch.setattr(bus_link, "STATUS_INTERVAL_MS", 1)
     return tmp_path / "bus.sock"
 
