@@ -49,9 +49,9 @@ class Thing:
 
 def test_blocking_source_is_generated_by_stripping_async_constructs():
     script = runpy.run_path(str(SCRIPT))
-    assert script["format_source"](script["blocking"](ASYNC), "thing.py") == BLOCKING
+    assert script["format_source"](script["to_blocking_source"](ASYNC), "thing.py") == BLOCKING
 
 
 def test_async_only_marker_without_statement_is_rejected():
     with pytest.raises(ValueError, match=r"line 2 .* no statement begins on it"):
-        runpy.run_path(str(SCRIPT))["blocking"]("call(\n    argument,  # async only\n)\n")
+        runpy.run_path(str(SCRIPT))["to_blocking_source"]("call(\n    argument,  # async only\n)\n")
