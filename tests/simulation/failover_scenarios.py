@@ -123,7 +123,7 @@ def primary_dies_while_loading(seed: int) -> None:
     host.start()
     assert host.core is not None
     for number in range(3 * NODE_TIMEOUT_MS // 200):
-        incarnation = Incarnation(node_id=primary.run.node_id, run_id=identifier("d", number))
+        incarnation = Incarnation(node_id=primary.incarnation.node_id, run_id=identifier("d", number))
         host.core.nodes.handle_started(incarnation, 1, unix_ms=0)
         host.run_core()
         world.advance(20)
