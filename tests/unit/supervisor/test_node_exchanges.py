@@ -12,7 +12,7 @@ import pytest
 import trio
 from support.certificates import Authority
 
-from pycluster.chaos.connections import IndeterminateError, RespConnection
+from pycluster.chaos.connections import IndeterminateError, MemcachedConnection, RespConnection
 from pycluster.runtime.certificates import TlsFiles
 from pycluster.supervisor.connections import probe
 from pycluster.supervisor.connections.node_connection import NodeConnection
@@ -104,3 +104,10 @@ def test_reply_size_is_limited(secret: str, monkeypatch: pytest.MonkeyPatch) -> 
 def test_reason_for_a_rejected_connection_is_reported() -> None:
     with server(b"-ERR max number of clients\r\n") as target, pytest.raises(ProbeError, match="max number"):
         probe_node_blocking(attrs.evolve(target, is_plain=False))
+
+
+def test_memcached_reply_is_read_to_its_end() -> None:
+    with server(b"VALUE k 0 1\r\nv\r\nEND\r\n") as target:
+        connection = MemcachedConnection(target, TIMEOUT_S)
+        assert connection.execute("get k") == ["VALUE k 0 1", "v", "END"]
+        connection.close()
