@@ -58,6 +58,7 @@ pub struct HotKeys {
     /// The tracking session started by HOTKEYS START.
     pub session: Option<Box<HotKeysSession>>,
     last_tick_us: u64,
+    last_decay_us: u64,
     /// Time at which a request with many keys was last sampled.
     last_multi_key_sample_us: u64,
 }
@@ -71,6 +72,7 @@ impl Default for HotKeys {
             big_keys: BigKeys::default(),
             session: None,
             last_tick_us: 0,
+            last_decay_us: 0,
             last_multi_key_sample_us: 0,
         }
     }
@@ -86,6 +88,8 @@ impl HotKeys {
         weight: f64,
         now_us: u64,
     ) {
+        // If the next tick is overdue, it must not age this access by the time that passed before it.
+        self.decay_if_due(now_us);
         let summary = if access_type == AccessType::Read { &mut self.reads } else { &mut self.writes };
         summary.add(db, name, weight, now_us);
     }
@@ -102,16 +106,24 @@ impl HotKeys {
 
     /// Decays the counts, at most once per `TICK_US`. Returns false if it was too early and nothing was done.
     pub fn tick(&mut self, now_us: u64) -> bool {
-        let elapsed_us = now_us.saturating_sub(self.last_tick_us);
-        if elapsed_us < TICK_US {
+        if now_us.saturating_sub(self.last_tick_us) < TICK_US {
             return false;
         }
         self.last_tick_us = now_us;
         self.sampler.update_rate(now_us);
+        self.decay_if_due(now_us);
+        true
+    }
+
+    fn decay_if_due(&mut self, now_us: u64) {
+        let elapsed_us = now_us.saturating_sub(self.last_decay_us);
+        if elapsed_us < TICK_US {
+            return;
+        }
+        self.last_decay_us = now_us;
         let share = (-(elapsed_us as f64) / DECAY_TIME_US).exp();
         self.reads.decay(share, DROP_THRESHOLD);
         self.writes.decay(share, DROP_THRESHOLD);
-        true
     }
 
     /// Returns the most read or most written keys that pass the filter `filter`, hottest first.
@@ -189,6 +201,14 @@ mod tests {
                 .map(|item| (String::from_utf8(item.key.name).unwrap(), item.reads_per_s))
                 .collect()
         }
+    }
+
+    #[test]
+    fn accesses_before_the_first_tick_are_not_aged_by_the_system_uptime() {
+        let mut load = SimulatedLoad::new();
+        load.now_us = 3_600_000_000;
+        load.simulate_reads(1, 30_000, |_| "hot".to_owned());
+        assert_eq!(load.hottest_keys().first().map(|(key, _)| key.as_str()), Some("hot"));
     }
 
     #[test]
