@@ -18,7 +18,7 @@ use crate::resp::{Protocol, Reply};
 bitflags! {
     /// The state of a connection.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-    pub struct SessionFlags: u32 {
+    pub struct SessionFlags: u64 {
         /// Close the connection once its replies are sent.
         const CLOSE_AFTER_REPLY = 1 << 0;
         /// CLIENT REPLY OFF.
