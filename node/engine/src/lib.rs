@@ -53,6 +53,7 @@ mod testing;
 mod text;
 pub mod tls;
 pub mod tracking;
+mod value_types;
 mod version;
 
 /// Tracks the number of allocated bytes, against which `maxmemory` is enforced.

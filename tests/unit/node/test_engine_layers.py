@@ -29,8 +29,8 @@ LAYERS = (
     "export",
     # The server state that combines all of these.
     "memory_limit server",
-    # Command implementations.
-    "commands",
+    # Command implementations, and the extension types with their commands.
+    "commands value_types",
     # The checks that a client's command passes before it is executed.
     "dispatch",
     # Replay of commands from files.
@@ -43,6 +43,10 @@ HEIGHTS = {module: height for height, modules in enumerate(LAYERS) for module in
 
 # Files that may import from a higher layer, with the reason.
 EXCEPTIONS = {
+    (
+        "collections/extension.rs",
+        "value_types",
+    ): "one list registers each extension type together with its commands",
     (
         "observe/redaction.rs",
         "commands",
@@ -57,7 +61,7 @@ def imports(file: Path) -> Iterator[str]:
 
 
 def is_test(path: Path) -> bool:
-    return path.stem.endswith("tests") or "tests" in path.parts
+    return any(part.endswith("tests") for part in path.with_suffix("").parts)
 
 
 @pytest.mark.parametrize("module", sorted(HEIGHTS))

@@ -60,7 +60,7 @@ impl Users {
             if !is_valid_name(name) {
                 return Err(declaration_error(&"Spaces not allowed in ACL usernames"));
             }
-            let rules = ignored_rules.filter(rules);
+            let rules = ignored_rules.filter(rules, context.commands);
             let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
             let rules = merge_selectors(&rules)
                 .map_err(|_| declaration_error(&"Unmatched parenthesis in acl selector"))?;
@@ -119,7 +119,7 @@ fn parse_line(
         return;
     }
     let mut user = User::new(name, context.all_channels);
-    let rules = ignored_rules.filter(rules);
+    let rules = ignored_rules.filter(rules, context.commands);
     let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
     let Ok(rules) = merge_selectors(&rules) else {
         errors.extend(format!("{location}: Unmatched parenthesis in selector definition. ").bytes());
@@ -247,5 +247,11 @@ mod tests {
             assert_eq!(parse_and_format(text), Err(format!("{expected}{end}")), "{text}");
         }
         assert!(parse_and_format(&"x\n".repeat(100_000)).unwrap_err().len() < 2 * ERROR_TEXT_BYTES_MAX);
+    }
+
+    #[test]
+    fn rules_for_commands_of_registered_extension_types_are_kept() {
+        let users = parse_and_format("user ada on nopass ~* +@all -example.get -example.nosuch").unwrap();
+        assert!(users[0].ends_with("+@all -example.get"), "{users:?}");
     }
 }

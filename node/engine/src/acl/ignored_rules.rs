@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::command_table::{is_category_unsupported, unsupported_feature};
+use crate::command_table::{Registry, is_category_unsupported, unsupported_feature};
 
 /// Maximum number of distinct ignored rules to record.
 const RULES_MAX: usize = 100;
@@ -19,10 +19,10 @@ impl IgnoredRules {
 
     /// Returns the rules of a user's line, omitting the rules for unsupported commands. A selector may span
     /// one or several arguments.
-    pub(super) fn filter(&mut self, args: &[impl AsRef<[u8]>]) -> Vec<Vec<u8>> {
+    pub(super) fn filter(&mut self, args: &[impl AsRef<[u8]>], commands: &Registry) -> Vec<Vec<u8>> {
         let filtered = |arg: &[u8]| match arg {
             [b'+' | b'-' | b'(', ..] => {
-                let rules = arg.split(|byte| *byte == b' ').map(|rule| self.filter_rule(rule));
+                let rules = arg.split(|byte| *byte == b' ').map(|rule| self.filter_rule(rule, commands));
                 rules.collect::<Vec<_>>().join(&b' ')
             }
             _ => arg.to_vec(),
@@ -32,11 +32,11 @@ impl IgnoredRules {
 
     /// Returns the rule unchanged unless it is ignored. For an ignored rule, returns only the surrounding
     /// selector parentheses.
-    fn filter_rule(&mut self, arg: &[u8]) -> Vec<u8> {
+    fn filter_rule(&mut self, arg: &[u8], commands: &Registry) -> Vec<u8> {
         let rule = arg.strip_prefix(b"(").unwrap_or(arg);
         let begin = arg.len() - rule.len();
         let rule = rule.strip_suffix(b")").unwrap_or(rule);
-        if !is_unsupported_rule(rule) {
+        if !is_unsupported_rule(rule, commands) {
             return arg.to_vec();
         }
         if self.0.len() < RULES_MAX {
@@ -46,10 +46,10 @@ impl IgnoredRules {
     }
 }
 
-fn is_unsupported_rule(rule: &[u8]) -> bool {
+fn is_unsupported_rule(rule: &[u8], commands: &Registry) -> bool {
     match rule {
         [b'+' | b'-', b'@', category @ ..] => is_category_unsupported(category),
-        [b'+' | b'-', name @ ..] => unsupported_feature(name).is_some(),
+        [b'+' | b'-', name @ ..] => unsupported_feature(name).is_some() && commands.find(name).is_none(),
         _ => false,
     }
 }

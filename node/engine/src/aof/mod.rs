@@ -22,7 +22,7 @@ mod state;
 mod stream_commands;
 mod task;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod thread;
 mod timestamps;
 mod value_commands;

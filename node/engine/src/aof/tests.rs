@@ -270,7 +270,7 @@ fn run_persistence_step(node: &mut Node) {
     core.server.flush_aof();
 }
 
-fn rewrite(node: &mut Node) {
+pub fn rewrite(node: &mut Node) {
     run_persistence_step(node);
     while node.core.server.aof.rewrites.is_running() {
         run_persistence_step(node);

@@ -2,11 +2,13 @@
 //! incrementally.
 
 use super::stream_commands::StreamWriter;
+use crate::collections::extension::Rewrite;
 use crate::collections::list::End;
 use crate::collections::list::packed::PackedList;
 use crate::collections::sorted_set::{ScoredMember, packed};
 use crate::collections::{HashView, Object, SetView};
 use crate::keyspace::{Collection, EntryRef, Value, ValueType};
+use crate::rdb::dump_payload;
 use crate::replication::{write_array_header, write_bulk, write_command};
 use crate::resp::push_double;
 
@@ -26,7 +28,7 @@ pub struct KeyWriter {
 /// The next phase to write for the current key.
 #[derive(Debug)]
 enum Phase {
-    /// A string, or the members of a collection starting at this cursor.
+    /// A string, or the members of a collection or parts of an extension value starting at this cursor.
     Members(u64),
     /// The rest of a stream.
     Stream,
@@ -72,6 +74,9 @@ impl KeyWriter {
                 (Phase::Members(_) | Phase::Stream, Collection::Object(Object::Stream(stream))) => {
                     if self.stream.step(out, entry.key(), stream) { Phase::Expiry } else { Phase::Stream }
                 }
+                (Phase::Members(from), _) if entry.value_type() == ValueType::Extension => {
+                    write_extension(out, entry, from).map_or(Phase::Expiry, Phase::Members)
+                }
                 (Phase::Members(from), collection) => {
                     match self.batch.write_members(out, entry, collection, from) {
                         0 => Phase::Expiry,
@@ -115,6 +120,18 @@ fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
         }
     }
     write_memcached_metadata(out, entry);
+}
+
+/// Writes the commands for an extension value from cursor `from`. Returns the next cursor, or `None` at the
+/// end.
+fn write_extension(out: &mut Vec<u8>, entry: EntryRef<'_>, from: u64) -> Option<u64> {
+    let mut emit = |args: &[&[u8]]| append_command(out, args);
+    match entry.collection().with_extension(|value| value.rewrite_step(entry.key(), from, &mut emit)) {
+        Rewrite::Restore => emit(&[b"RESTORE", entry.key(), b"0", &dump_payload(entry, false), b"REPLACE"]),
+        Rewrite::Continue(next) => return Some(next),
+        Rewrite::Done => {}
+    }
+    None
 }
 
 /// Writes a key's memcached metadata, if it has any. The metadata must follow the command that creates the
@@ -176,7 +193,7 @@ impl MemberBatch {
             }
             ValueType::SortedSet => self.write_sorted_set(out, key, collection, from),
             ValueType::Hash => self.write_hash(out, key, collection, from),
-            ValueType::String | ValueType::Stream => 0,
+            ValueType::String | ValueType::Stream | ValueType::Extension => 0,
         }
     }
 

@@ -5,6 +5,7 @@
 //! mostly records indexed by a [`RecordTable`]. The choice of representation is independent of Redis's
 //! encoding thresholds, which only determine what OBJECT ENCODING reports.
 
+pub mod extension;
 mod hash;
 pub mod length;
 pub mod list;
@@ -31,12 +32,16 @@ use crate::keyspace::ValueType;
 /// indexed structure.
 pub const PACKED_BYTES_MAX: usize = 4 << 10;
 
+/// The name that OBJECT ENCODING reports for an extension value, as Redis does for a module value.
+const EXTENSION_ENCODING: &str = "raw";
+
 /// Returns the name that OBJECT ENCODING reports for a packed collection.
 pub fn packed_encoding_name(value_type: ValueType, bytes: &[u8], flag: bool) -> &'static str {
     match value_type {
         ValueType::Set => set::packed_encoding(bytes, flag).name(),
         ValueType::Hash if flag => "hashtable",
         ValueType::Stream => "stream",
+        ValueType::Extension => EXTENSION_ENCODING,
         _ => "listpack",
     }
 }

@@ -1,9 +1,10 @@
 //! A large collection of any type.
 
+use super::extension::ExtensionValue;
 use super::list::List;
 use super::sorted_set::SortedSet;
 use super::stream::Stream;
-use super::{HashObject, SetObject};
+use super::{EXTENSION_ENCODING, HashObject, SetObject};
 use crate::keyspace::{KeyHasher, ValueType};
 use crate::memory::SlabAllocator;
 
@@ -20,6 +21,7 @@ pub enum Object {
     Hash(HashObject),
     Set(SetObject),
     SortedSet(SortedSet),
+    Extension(Box<dyn ExtensionValue>),
 }
 
 /// A mutable object, with the allocator and the hasher needed to modify it.
@@ -31,7 +33,7 @@ pub struct ObjectMut<'a> {
 }
 
 impl Object {
-    /// Returns the type that TYPE reports.
+    /// Returns the type tag.
     pub fn value_type(&self) -> ValueType {
         match self {
             Self::List(_) => ValueType::List,
@@ -39,10 +41,12 @@ impl Object {
             Self::Hash(_) => ValueType::Hash,
             Self::Set(_) => ValueType::Set,
             Self::SortedSet(_) => ValueType::SortedSet,
+            Self::Extension(_) => ValueType::Extension,
         }
     }
 
     /// Returns the number of members. For a stream, this includes the pending entries of its consumer groups.
+    /// For an extension value, it is the number of parts.
     pub fn len(&self) -> usize {
         match self {
             Self::List(list) => list.len(),
@@ -50,10 +54,11 @@ impl Object {
             Self::Hash(hash) => hash.len(),
             Self::Set(set) => set.len(),
             Self::SortedSet(set) => set.len(),
+            Self::Extension(value) => value.part_count(),
         }
     }
 
-    /// Returns true if there are no members. Only a stream can stay in the keyspace while empty.
+    /// Returns true if there are no members. Only streams and extension values can be stored while empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -69,6 +74,7 @@ impl Object {
             Self::Set(set) => set.encoding().name(),
             Self::SortedSet(set) if set.skiplist => "skiplist",
             Self::SortedSet(_) => "listpack",
+            Self::Extension(_) => EXTENSION_ENCODING,
         }
     }
 
@@ -96,6 +102,7 @@ impl Object {
             Self::Hash(hash) => hash.memory_bytes() - size_of_val(hash),
             Self::Set(set) => set.memory_bytes() - size_of_val(set),
             Self::SortedSet(set) => set.memory_bytes() - size_of_val(set),
+            Self::Extension(value) => value.memory_bytes(),
         }
     }
 
@@ -113,6 +120,7 @@ impl Object {
             Self::Hash(hash) => Self::Hash(hash.duplicate(slabs)),
             Self::Set(set) => Self::Set(set.duplicate(slabs)),
             Self::SortedSet(set) => Self::SortedSet(set.duplicate(slabs)),
+            Self::Extension(value) => Self::Extension(value.duplicate()),
         }
     }
 
@@ -124,6 +132,7 @@ impl Object {
             Self::Hash(hash) => hash.free_step(slabs, budget),
             Self::Set(set) => set.free_step(slabs, budget),
             Self::SortedSet(set) => set.free_step(slabs, budget),
+            Self::Extension(value) => value.free_step(budget),
         }
     }
 
@@ -181,5 +190,23 @@ impl<'a> ObjectMut<'a> {
             Object::Set(set) => (set, self.slabs),
             other => panic!("expected a set, found {other:?}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extension_variant_does_not_enlarge_objects() {
+        #[expect(dead_code, reason = "only the size is used")]
+        enum BuiltIn {
+            List(List),
+            Stream(Box<Stream>),
+            Hash(HashObject),
+            Set(SetObject),
+            SortedSet(SortedSet),
+        }
+        assert_eq!(size_of::<Object>(), size_of::<BuiltIn>());
     }
 }

@@ -8,7 +8,8 @@ impl Object {
     /// Moves a batch of blocks out of slabs that are being drained, starting at the cursor `cursor` (0 for
     /// the first call). Returns the next cursor, or `None` when done.
     ///
-    /// The contents and order of the collection do not change. Stream blocks use a separate slab allocator.
+    /// The contents and order of the collection do not change. Streams and extension values use a separate
+    /// slab allocator.
     pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u128) -> Option<u128> {
         let next = match self {
             Self::Stream(stream) => {
@@ -19,6 +20,7 @@ impl Object {
             Self::Hash(hash) => hash.relocate(slabs, cursor as u64),
             Self::Set(set) => set.relocate(slabs, cursor as u64),
             Self::SortedSet(set) => set.relocate(slabs, cursor as u64),
+            Self::Extension(value) => value.relocate_step(cursor as u64),
         };
         next.map(u128::from)
     }

@@ -23,6 +23,8 @@ pub enum Group {
     Transactions,
     Scripting,
     Sentinel,
+    /// The commands of extension types.
+    Module,
 }
 
 impl Group {
@@ -46,6 +48,7 @@ impl Group {
             Self::Transactions => "transactions",
             Self::Scripting => "scripting",
             Self::Sentinel => "sentinel",
+            Self::Module => "module",
         }
     }
 }
@@ -86,7 +89,7 @@ impl CommandSpec {
             // Sentinel discovery is in `@connection`, so that a user who may connect may also look up the
             // primary.
             Group::Connection | Group::Sentinel => Category::CONNECTION,
-            Group::Server | Group::Cluster => Category::empty(),
+            Group::Server | Group::Cluster | Group::Module => Category::empty(),
             Group::Hash => Category::HASH,
             Group::List => Category::LIST,
             Group::Set => Category::SET,

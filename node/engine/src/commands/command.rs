@@ -1,7 +1,7 @@
 //! A row of the command table: a command's specification and its handler.
 
-use super::TABLES;
 use super::call::{Call, CommandResult};
+use super::folder_tables;
 use crate::command_table::{Category, CommandError, CommandSpec, Flags, Group, KeyFinder, KeySpec};
 
 /// The function that runs a command.
@@ -90,10 +90,10 @@ static HANDLERS: [Handler; ROWS_MAX] = {
     let mut handlers: [Handler; ROWS_MAX] = [reject_missing_subcommand; ROWS_MAX];
     let mut rows = 0;
     let mut folder = 0;
-    while folder < TABLES.len() {
+    while let Some(tables) = folder_tables(folder) {
         let mut table = 0;
-        while table < TABLES[folder].len() {
-            rows = add_handlers(&mut handlers, rows, TABLES[folder][table]);
+        while table < tables.len() {
+            rows = add_handlers(&mut handlers, rows, tables[table]);
             table += 1;
         }
         folder += 1;

@@ -51,8 +51,9 @@ use std::sync::OnceLock;
 
 use crate::command_table::{Entry, Registry};
 use crate::resp::Args;
+use crate::value_types::REGISTERED;
 
-/// The command tables of all folders.
+/// The command tables of all subfolders.
 const TABLES: &[&[&[Command]]] = &[
     #[cfg(test)]
     &[blocking::tests::TABLE],
@@ -78,9 +79,19 @@ const TABLES: &[&[&[Command]]] = &[
     transaction::TABLES,
 ];
 
+/// Returns the tables of the folder at `index`. The folders of the extension types follow those of
+/// [`TABLES`].
+const fn folder_tables(index: usize) -> Option<&'static [&'static [Command]]> {
+    match index.checked_sub(TABLES.len()) {
+        None => Some(TABLES[index]),
+        Some(index) if index < REGISTERED.len() => Some(REGISTERED[index].tables),
+        Some(_) => None,
+    }
+}
+
 /// Returns all rows in id order, each container followed by its subcommands.
 fn rows() -> impl Iterator<Item = &'static Command> {
-    let rows = TABLES.iter().copied().flatten().copied().flatten();
+    let rows = (0..).map_while(folder_tables).flatten().copied().flatten();
     rows.flat_map(|row| std::iter::once(row).chain(row.subcommands))
 }
 

@@ -104,7 +104,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::super::registry;
-    use crate::command_table::{CommandSpec, Flags};
+    use crate::command_table::{CommandSpec, Flags, Group};
 
     /// Write commands that are replicated verbatim, because replaying them on the same data always gives the
     /// same result.
@@ -128,8 +128,10 @@ mod tests {
         let words = |text: &'static str| text.split_whitespace().collect::<BTreeSet<_>>();
         let (verbatim, rewritten) = (words(VERBATIM_COMMANDS), words(REWRITTEN_COMMANDS));
         assert_eq!(verbatim.intersection(&rewritten).next(), None);
-        let writes =
-            |spec: &&CommandSpec| spec.flags.contains(Flags::WRITE) && !spec.name.starts_with("wait");
+        // The conformance tests check the replication of extension types.
+        let writes = |spec: &&CommandSpec| {
+            spec.flags.contains(Flags::WRITE) && !spec.name.starts_with("wait") && spec.group != Group::Module
+        };
         let written: BTreeSet<&str> = registry().all().filter(writes).map(|spec| spec.name).collect();
         assert_eq!(written, &verbatim | &rewritten);
     }

@@ -3,21 +3,12 @@
 use super::call::Call;
 use crate::command_table::CommandError;
 use crate::glob;
-use crate::keyspace::ValueType;
+use crate::keyspace::type_names;
 use crate::resp::{Args, parse_i64, truncate_at_nul};
 use crate::slot::SlotIndex;
 
 /// The default COUNT.
 const COUNT_DEFAULT: usize = 10;
-
-const TYPES: [ValueType; 6] = [
-    ValueType::String,
-    ValueType::List,
-    ValueType::Set,
-    ValueType::SortedSet,
-    ValueType::Hash,
-    ValueType::Stream,
-];
 
 /// The target of a scan. Some options are valid for only one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +26,7 @@ pub(super) struct ScanOptions<'a> {
     pub count: usize,
     /// The MATCH pattern. `None` matches all elements.
     pub pattern: Option<&'a [u8]>,
-    pub value_type: Option<ValueType>,
+    pub type_name: Option<&'static str>,
     /// The SLOT option of CLUSTERSCAN, which restricts the scan to one slot.
     pub slot: Option<SlotIndex>,
     /// NOVALUES of HSCAN or NOSCORES of ZSCAN.
@@ -49,7 +40,7 @@ impl<'a> ScanOptions<'a> {
     /// An option is unknown, lacks its argument or belongs to another command, or the count is not positive.
     pub fn parse(args: Args<'a>, first: usize, target: ScanTarget) -> Result<Self, CommandError> {
         let mut options =
-            Self { count: COUNT_DEFAULT, pattern: None, value_type: None, slot: None, names_only: false };
+            Self { count: COUNT_DEFAULT, pattern: None, type_name: None, slot: None, names_only: false };
         let mut index = first;
         while index < args.len() {
             let has_next = index + 1 < args.len();
@@ -61,7 +52,7 @@ impl<'a> ScanOptions<'a> {
             } else if is(b"MATCH") && has_next {
                 options.pattern = Some(args.get(index + 1)).filter(|pattern| *pattern != b"*");
             } else if is(b"TYPE") && has_next && matches!(target, ScanTarget::Keys | ScanTarget::Slots) {
-                options.value_type = Some(parse_type(args.get(index + 1))?);
+                options.type_name = Some(parse_type(args.get(index + 1))?);
             } else if is(b"SLOT") && has_next && target == ScanTarget::Slots {
                 let slot = parse_i64(args.get(index + 1)).and_then(|slot| u16::try_from(slot).ok());
                 options.slot = Some(slot.and_then(SlotIndex::new).ok_or(CommandError::INVALID_SLOT)?);
@@ -102,11 +93,9 @@ pub(super) fn parse_cursor_arg(call: &Call<'_>, index: usize) -> Result<u64, Com
     parse_cursor(call.args.get(index)).ok_or(CommandError::INVALID_CURSOR)
 }
 
-fn parse_type(name: &[u8]) -> Result<ValueType, CommandError> {
-    let is_named = |value_type: &ValueType| value_type.name().as_bytes().eq_ignore_ascii_case(name);
-    TYPES
-        .into_iter()
-        .find(is_named)
+fn parse_type(name: &[u8]) -> Result<&'static str, CommandError> {
+    type_names()
+        .find(|known| known.as_bytes().eq_ignore_ascii_case(name))
         .ok_or_else(|| CommandError::new([b"ERR unknown type name '", truncate_at_nul(name), b"'"].concat()))
 }
 

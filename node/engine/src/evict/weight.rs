@@ -35,7 +35,10 @@ pub fn weight_of_new_value(key: &[u8], value: &NewValue<'_>) -> u64 {
 #[inline(never)]
 fn object_bytes(object: &Object) -> u64 {
     match object.len() {
-        ..=MEASURED_MEMBERS_MAX => object.memory_bytes() as u64,
-        members => members as u64 * MEMBER_BYTES,
+        // An extension value reports its size in constant time.
+        members if members > MEASURED_MEMBERS_MAX && !matches!(object, Object::Extension(_)) => {
+            members as u64 * MEMBER_BYTES
+        }
+        _ => object.memory_bytes() as u64,
     }
 }

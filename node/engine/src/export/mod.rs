@@ -10,7 +10,7 @@ mod access_stats;
 mod link;
 mod sending;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod walk;
 
 pub use link::Link;

@@ -10,9 +10,9 @@ use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet, key_slot};
 use crate::testing::{TestClient, TestServer};
 
 /// Two nodes. The source owns the lower half of the slots and migrates the slot of `{moved}` to the target.
-struct NodePair {
-    source: TestServer,
-    target: TestServer,
+pub struct NodePair {
+    pub source: TestServer,
+    pub target: TestServer,
 }
 
 fn moved_slot() -> SlotIndex {
@@ -31,7 +31,7 @@ fn topology(own_shard: usize, is_moved: bool, is_importing: bool) -> Topology {
 }
 
 impl NodePair {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let (mut source, mut target) = (TestServer::cluster_member(0), TestServer::cluster_member(0));
         source.set_topology(topology(0, false, false));
         target.set_topology(topology(1, false, true));
@@ -48,7 +48,7 @@ impl NodePair {
         wire
     }
 
-    fn begin_export(&mut self) {
+    pub fn begin_export(&mut self) {
         let socket = self.open_import_link(1).into_socket();
         let waker = self.source.waker();
         let Core { keyspace, server, .. } = &mut self.source.core;
@@ -59,7 +59,7 @@ impl NodePair {
     }
 
     /// Runs both nodes until the export's state satisfies `is_reached`.
-    fn run_until(&mut self, is_reached: impl Fn(&ExportState) -> bool) -> ExportState {
+    pub fn run_until(&mut self, is_reached: impl Fn(&ExportState) -> bool) -> ExportState {
         for _ in 0..1_000_000 {
             self.source.run_until_idle();
             self.target.run_until_idle();
@@ -72,7 +72,7 @@ impl NodePair {
         panic!("the export is stuck at {:?}", self.source.core.server.export_state());
     }
 
-    fn pause_slots(&mut self) {
+    pub fn pause_slots(&mut self) {
         let Core { keyspace, server, .. } = &mut self.source.core;
         server.pause_exported_slots(keyspace);
     }
@@ -84,7 +84,7 @@ impl NodePair {
     }
 
     /// Applies a cluster map in which the target owns the slot.
-    fn transfer_ownership(&mut self) {
+    pub fn transfer_ownership(&mut self) {
         self.target.set_topology(topology(1, true, false));
         self.source.set_topology(topology(0, true, false));
     }

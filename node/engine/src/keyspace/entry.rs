@@ -128,10 +128,15 @@ impl<'a> EntryRef<'a> {
         unsafe { std::slice::from_raw_parts(self.pointer.as_ptr().add(key_start), key_bytes) }
     }
 
-    /// Returns the type that TYPE reports.
+    /// Returns the type tag.
     #[inline]
     pub fn value_type(self) -> ValueType {
         self.header().value_type()
+    }
+
+    /// Returns the name that TYPE reports.
+    pub fn type_name(self) -> &'static str {
+        self.value_type().name(|| self.collection())
     }
 
     /// Returns the expiry as a Unix time in milliseconds, if the key has a TTL.

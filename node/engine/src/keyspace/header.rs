@@ -120,7 +120,13 @@ impl Header {
             2 => ValueType::Set,
             3 => ValueType::SortedSet,
             4 => ValueType::Hash,
-            _ => ValueType::Stream,
+            5 => ValueType::Stream,
+            // `Header::new` writes only the tags of `ValueType`. A release build omits the check, because
+            // every GET decodes the type.
+            tag => {
+                debug_assert_eq!(tag, ValueType::Extension as u64, "unknown type tag");
+                ValueType::Extension
+            }
         }
     }
 

@@ -22,6 +22,7 @@ mod expire;
 mod expire_fields;
 mod expire_local;
 mod expiry_lag;
+mod extension;
 mod hasher;
 mod header;
 mod item;
@@ -51,6 +52,7 @@ pub use entry::EntryRef;
 pub use entry_builder::EMBEDDED_VALUE_BYTES_MAX;
 pub use entry_mut::EntryMut;
 pub use expiry_lag::LagHistogram;
+pub use extension::ExtensionRef;
 pub use hasher::KeyHasher;
 pub use item::{CasGenerator, ITEM_AUX_FIELD, Item, ItemState};
 pub use keys::Keys;
@@ -58,4 +60,6 @@ pub use memcached_state::encode_flush_record;
 pub use prefetch::prefetch;
 pub use snapshot_walk::SnapshotProgress;
 pub use space::{ExpiryMode, Keyspace, KeyspaceStats};
-pub use value::{Collection, HashedKey, NewExpiry, NewValue, Splice, Value, ValueType, WrongType};
+pub use value::{
+    Collection, HashedKey, NewExpiry, NewValue, Splice, Value, ValueType, WrongType, type_names,
+};

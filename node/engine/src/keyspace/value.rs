@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::space::Keyspace;
 use crate::collections::Object;
+use crate::collections::extension::ExtensionType;
 use crate::slot::SlotIndex;
 
 /// A key with its slot and table hash, computed once per command.
@@ -14,7 +15,7 @@ pub struct HashedKey<'a> {
     pub hash: u64,
 }
 
-/// The type of a value, as reported by TYPE.
+/// The type tag of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ValueType {
@@ -24,18 +25,27 @@ pub enum ValueType {
     SortedSet = 3,
     Hash = 4,
     Stream = 5,
+    /// Any [`ExtensionType`].
+    Extension = 6,
+}
+
+/// The names of the built-in types, indexed by [`ValueType`].
+const BUILT_IN_TYPE_NAMES: [&str; ValueType::Extension as usize] =
+    ["string", "list", "set", "zset", "hash", "stream"];
+
+/// Returns every name that TYPE can report for an existing key.
+pub fn type_names() -> impl Iterator<Item = &'static str> {
+    BUILT_IN_TYPE_NAMES.into_iter().chain(ExtensionType::all().map(|value_type| value_type.name))
 }
 
 impl ValueType {
-    /// Returns the name that TYPE and SCAN use.
-    pub fn name(self) -> &'static str {
+    /// Returns the name that TYPE and SCAN use for a value with this tag. `value` is called only for an
+    /// extension type, whose name depends on the value.
+    #[inline]
+    pub(super) fn name<'a>(self, value: impl FnOnce() -> Collection<'a>) -> &'static str {
         match self {
-            Self::String => "string",
-            Self::List => "list",
-            Self::Set => "set",
-            Self::SortedSet => "zset",
-            Self::Hash => "hash",
-            Self::Stream => "stream",
+            Self::Extension => value().expect_extension().0.name,
+            built_in => BUILT_IN_TYPE_NAMES[built_in as usize],
         }
     }
 }
@@ -84,6 +94,20 @@ pub enum NewValue<'a> {
 }
 
 impl NewValue<'_> {
+    /// Returns the name that TYPE reports.
+    #[inline]
+    pub fn type_name(&self) -> &'static str {
+        match self {
+            &Self::Packed { value_type, bytes, flag } => {
+                value_type.name(|| Collection::Packed { bytes, flag })
+            }
+            Self::Object(object) => object.value_type().name(|| Collection::Object(object)),
+            Self::Int(_) | Self::Bytes(_) | Self::Raw(_) | Self::Large(_) => {
+                BUILT_IN_TYPE_NAMES[ValueType::String as usize]
+            }
+        }
+    }
+
     /// Returns the approximate size of the value in bytes.
     pub fn len_bytes(&self) -> usize {
         match self {

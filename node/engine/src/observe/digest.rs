@@ -7,6 +7,7 @@
 
 use sha1::{Digest as _, Sha1};
 
+use crate::collections::extension::{FieldSink, ModuleField};
 use crate::collections::list::packed::PackedList;
 use crate::collections::list::{End, Iter};
 use crate::collections::sorted_set::{ScoredMember, packed};
@@ -93,6 +94,11 @@ impl Digest {
                     self.add_stream(stream);
                 }
             }
+            ValueType::Extension => entry.collection().with_extension(|value| {
+                let mut fields = FieldHasher(Sha1::new_with_prefix(value.value_type().name));
+                value.digest(&mut fields);
+                self.mix(&fields.0.finalize());
+            }),
         }
         if entry.expiry_ms().is_some() {
             self.xor(EXPIRY_MARKER);
@@ -162,6 +168,32 @@ impl Digest {
     }
 }
 
+/// Hashes the fields of an extension value. The result is comparable only between pycluster nodes, because
+/// each Redis module defines its own digest.
+struct FieldHasher(Sha1);
+
+impl FieldSink for FieldHasher {
+    fn write(&mut self, field: ModuleField<'_>) {
+        match field {
+            ModuleField::Integer(value) => self.0.update(value.to_le_bytes()),
+            ModuleField::Float(value) => self.0.update(value.to_le_bytes()),
+            ModuleField::Double(value) => self.0.update(value.to_le_bytes()),
+            ModuleField::String(bytes) => {
+                self.begin_string(bytes.len());
+                self.write_string_part(bytes);
+            }
+        }
+    }
+
+    fn begin_string(&mut self, length: usize) {
+        self.write(ModuleField::Integer(length as u64));
+    }
+
+    fn write_string_part(&mut self, part: &[u8]) {
+        self.0.update(part);
+    }
+}
+
 /// Returns Valkey's numeric code for a type.
 fn type_number(value_type: ValueType) -> u32 {
     match value_type {
@@ -170,6 +202,7 @@ fn type_number(value_type: ValueType) -> u32 {
         ValueType::Set => 2,
         ValueType::SortedSet => 3,
         ValueType::Hash => 4,
+        ValueType::Extension => 5,
         ValueType::Stream => 6,
     }
 }

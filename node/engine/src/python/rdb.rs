@@ -8,6 +8,7 @@ use pyo3::types::{PyBytes, PyDict};
 
 use crate::clock::Now;
 use crate::config::Config;
+use crate::keyspace::type_names;
 use crate::rdb::read::{self, LoadOptions};
 use crate::rdb::split::Splitter;
 use crate::scripts::Library;
@@ -95,8 +96,8 @@ pub(super) fn check_rdb(py: Python<'_>, path: PathBuf) -> PyResult<Bound<'_, PyD
     fields.set_item("aux", aux)?;
     fields.set_item("databases", report.databases)?;
     let types = PyDict::new(py);
-    for (value_type, count) in read::TYPES.into_iter().zip(report.types) {
-        types.set_item(value_type.name(), count)?;
+    for (name, count) in type_names().zip(report.types) {
+        types.set_item(name, count)?;
     }
     fields.set_item("types", types)?;
     fields.set_item("expired", report.expired)?;

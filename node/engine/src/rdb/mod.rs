@@ -10,7 +10,7 @@ mod finisher;
 mod libraries;
 mod lz4;
 pub mod lzf;
-mod modules;
+pub(crate) mod modules;
 pub mod opcode;
 mod payload;
 pub mod read;

@@ -1,12 +1,14 @@
-//! Descriptions of module data in RDB files. Such data can be loaded only by the module that wrote it.
+//! Module type IDs, and descriptions of the module data in RDB files that no extension type can load.
 
 use std::collections::BTreeSet;
 
 use super::opcode;
 use super::versions::describe_unsupported_type;
+use crate::collections::extension::ExtensionType;
 
 /// A module type ID consists of nine characters of this alphabet, followed by ten bits of encoding version.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+const VERSION_BITS: u32 = 10;
 /// The module types of RediSearch and valkey-search whose auxiliary data defines indexes.
 const SEARCH_TYPES: [&str; 2] = ["ft_index0", "Vk-Search"];
 /// Maximum number of distinct module types reported per file.
@@ -58,6 +60,9 @@ pub fn is_module_value(type_code: u8) -> bool {
 /// Describes a key whose value has an unsupported type: `key 'k' is a value of a module (type ReJSON-RL)`.
 pub fn describe_unsupported(key: &[u8], type_code: u8, valkey: bool, module_id: Option<u64>) -> String {
     let description = match module_id {
+        Some(id) if type_code == opcode::TYPE_MODULE && registered_type(id).is_some() => {
+            format!("a value of type {} in the unsupported encoding version {}", type_name(id), version(id))
+        }
         Some(id) => format!("a value of a module (type {})", type_name(id)),
         None => describe_unsupported_type(type_code, valkey).unwrap_or("of an unknown type").to_owned(),
     };
@@ -66,6 +71,46 @@ pub fn describe_unsupported(key: &[u8], type_code: u8, valkey: bool, module_id: 
     format!("key '{}{ellipsis}' is {description}", shown.escape_ascii())
 }
 
+/// Returns the module type ID for a valid type name and an encoding version.
+pub fn module_id(name: &str, version: u16) -> u64 {
+    let digit = |letter| ALPHABET.iter().position(|other| *other == letter).expect("the type name is valid");
+    name.bytes().fold(0, |id, letter| id << 6 | digit(letter) as u64) << VERSION_BITS | u64::from(version)
+}
+
+/// Returns the extension type that can load values with the module type ID `id`, and their encoding version.
+pub fn loadable_type(id: u64) -> Option<(&'static ExtensionType, u16)> {
+    let value_type = registered_type(id)?;
+    value_type.loaded_versions.contains(&version(id)).then_some((value_type, version(id)))
+}
+
+fn registered_type(id: u64) -> Option<&'static ExtensionType> {
+    ExtensionType::all().find(|value_type| value_type.name.bytes().eq(name_letters(id)))
+}
+
+fn version(id: u64) -> u16 {
+    (id & ((1 << VERSION_BITS) - 1)) as u16
+}
+
+fn name_letters(id: u64) -> impl Iterator<Item = u8> {
+    (0..9).map(move |index| ALPHABET[((id >> (58 - 6 * index)) & 63) as usize])
+}
+
 fn type_name(id: u64) -> String {
-    (0..9).map(|index| char::from(ALPHABET[((id >> (58 - 6 * index)) & 63) as usize])).collect()
+    name_letters(id).map(char::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn module_ids_match_those_that_redis_writes() {
+        // From an RDB file of Redis 8.8.
+        for (name, encoding_version, id) in
+            [("CMSk-TYPE", 0, 0x8c4_a4f9_360f_1000), ("MBbloom--", 4, 0x3016_e5a2_89be_f804)]
+        {
+            assert_eq!(module_id(name, encoding_version), id);
+            assert_eq!((type_name(id).as_str(), version(id)), (name, encoding_version));
+        }
+    }
 }

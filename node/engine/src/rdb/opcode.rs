@@ -111,6 +111,14 @@ pub const TEMPLATE_FIELDS_PLAIN: u64 = 1;
 /// The expiry value for a field that never expires, in [`TYPE_HASH_FIELD_EXPIRY`].
 pub const NO_EXPIRY: i64 = -1;
 
+/// The opcodes within module data: the end marker, and the tag before each field.
+pub const MODULE_OP_EOF: u64 = 0;
+pub const MODULE_OP_SIGNED: u64 = 1;
+pub const MODULE_OP_UNSIGNED: u64 = 2;
+pub const MODULE_OP_FLOAT: u64 = 3;
+pub const MODULE_OP_DOUBLE: u64 = 4;
+pub const MODULE_OP_STRING: u64 = 5;
+
 /// A quicklist node that holds one raw element.
 pub const NODE_PLAIN: u64 = 1;
 /// A quicklist node that holds a listpack.

@@ -48,6 +48,7 @@ fn dump_value(peer: &mut Peer, db: usize, key: &[u8], value_type: ValueType) -> 
         ValueType::SortedSet => &[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"],
         ValueType::Hash => &[b"HGETALL", key],
         ValueType::Stream => return "a packed stream".to_owned(),
+        ValueType::Extension => &[b"DUMP", key],
     };
     let mut elements = peer.query(db, command);
     match value_type {

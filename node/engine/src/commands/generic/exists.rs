@@ -35,7 +35,7 @@ fn touch(call: &mut Call<'_>) -> CommandResult {
 fn type_of(call: &mut Call<'_>) -> CommandResult {
     call.keys.touch = false;
     let key = call.key(1);
-    let name = call.keys.read(&key).map_or("none", |entry| entry.value_type().name());
+    let name = call.keys.read(&key).map_or("none", |entry| entry.type_name());
     call.reply.simple(name);
     Ok(())
 }

@@ -69,8 +69,7 @@ pub fn reply_scan_batch(
 }
 
 fn matches_filters(entry: EntryRef<'_>, options: &ScanOptions<'_>) -> bool {
-    options.value_type.is_none_or(|value_type| entry.value_type() == value_type)
-        && options.matches(entry.key())
+    options.type_name.is_none_or(|name| entry.type_name() == name) && options.matches(entry.key())
 }
 
 /// In cluster mode, if all keys that match `pattern` must be in one slot, returns that slot.

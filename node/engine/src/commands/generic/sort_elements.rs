@@ -60,7 +60,9 @@ pub(super) fn read_elements(
             ZsetEdit::open(&mut call.keys, &call.server.config, &key)?.convert_to_skiplist();
             Ok(window)
         }
-        ValueType::String | ValueType::Hash | ValueType::Stream => Err(CommandError::WRONG_TYPE),
+        ValueType::String | ValueType::Hash | ValueType::Stream | ValueType::Extension => {
+            Err(CommandError::WRONG_TYPE)
+        }
     }
 }
 

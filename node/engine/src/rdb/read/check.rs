@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use super::error::RdbError;
 use super::loader::Loader;
 use super::records::{LoadCounts, LoadOptions, LoadTarget, LoadedKey};
-use crate::keyspace::{Keyspace, ValueType};
+use crate::keyspace::{Keyspace, type_names};
 
 /// The size of each read.
 const READ_BYTES: usize = 1 << 20;
@@ -21,8 +21,8 @@ pub struct Report {
     pub aux: Vec<(Vec<u8>, Vec<u8>)>,
     /// For each database, the number of keys and the number of keys with an expiry.
     pub databases: BTreeMap<u64, (u64, u64)>,
-    /// The number of keys of each type.
-    pub types: [u64; TYPES.len()],
+    /// The number of keys of each type, in the order of [`type_names`].
+    pub types: Vec<u64>,
     pub counts: LoadCounts,
     /// The number of keys that have already expired.
     pub expired: u64,
@@ -36,16 +36,6 @@ pub struct Report {
     /// AOF's RDB preamble.
     pub has_trailing_data: bool,
 }
-
-/// The types in the order of [`Report::types`].
-pub const TYPES: [ValueType; 6] = [
-    ValueType::String,
-    ValueType::List,
-    ValueType::Set,
-    ValueType::SortedSet,
-    ValueType::Hash,
-    ValueType::Stream,
-];
 
 /// A load target that counts each key and then removes it.
 struct KeyCounter {
@@ -70,7 +60,7 @@ impl LoadTarget for KeyCounter {
         *keys += 1;
         *volatile += u64::from(key.expiry_ms.is_some());
         self.report.expired += u64::from(key.expiry_ms.is_some_and(|expiry_ms| expiry_ms < self.now_ms));
-        if let Some(index) = TYPES.iter().position(|value_type| *value_type == key.value_type) {
+        if let Some(index) = type_names().position(|name| name == key.type_name) {
             self.report.types[index] += 1;
         }
         let hashed = self.keyspace.hash_key(key.key);
@@ -86,7 +76,8 @@ impl LoadTarget for KeyCounter {
 pub fn check(mut file: impl Read, mut options: LoadOptions, now_ms: i64) -> io::Result<Report> {
     options.expired_before_ms = i64::MIN;
     let keyspace = Keyspace::new(crate::clock::random_seeds(), 1);
-    let mut counter = KeyCounter { keyspace, database: 0, now_ms, report: Report::default() };
+    let report = Report { types: vec![0; type_names().count()], ..Report::default() };
+    let mut counter = KeyCounter { keyspace, database: 0, now_ms, report };
     let mut loader = Loader::new(options);
     let mut buffer = Vec::with_capacity(READ_BYTES);
     let mut error = None;

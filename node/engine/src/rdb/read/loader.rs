@@ -353,8 +353,12 @@ impl Loader {
                 self.key.extend_from_slice(key.bytes(&mut digits));
                 if !is_supported {
                     let module_id = is_module_value(type_code).then(|| cursor.read_length()).transpose()?;
-                    let description = describe_unsupported(&self.key, type_code, self.valkey, module_id);
-                    return Err(RdbErrorKind::UnsupportedKey(description.into()).into());
+                    if !module_id
+                        .is_some_and(|id| type_code == opcode::TYPE_MODULE && self.reader.start_module(id))
+                    {
+                        let description = describe_unsupported(&self.key, type_code, self.valkey, module_id);
+                        return Err(RdbErrorKind::UnsupportedKey(description.into()).into());
+                    }
                 }
                 self.state = State::Value(type_code);
             }

@@ -25,7 +25,7 @@ mod string;
 mod value;
 mod ziplist;
 
-pub use check::{Report, TYPES, check};
+pub use check::{Report, check};
 pub use context::{BuiltValue, LoadLimits};
 pub use error::{RdbError, RdbErrorKind};
 pub use listpack::Listpack;

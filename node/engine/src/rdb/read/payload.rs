@@ -49,7 +49,9 @@ pub fn read_payload<R>(
     let (mut reader, mut extras) = (ValueReader::default(), Vec::new());
     let built: Step<()> =
         BuildContext::with_keyspace(keyspace, &options.limits, options.expired_before_ms, |context| {
-            reader.start(type_code, valkey)?;
+            if type_code != opcode::TYPE_MODULE || !reader.start_module(cursor.read_length()?) {
+                reader.start(type_code, valkey)?;
+            }
             while !reader.step(&mut cursor, context)? {}
             extras = read_stream_extras(&mut cursor, &mut buffer)?;
             Ok(())

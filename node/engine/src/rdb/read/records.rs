@@ -2,7 +2,7 @@
 
 use super::context::{BuiltValue, LoadLimits};
 use super::error::RdbErrorKind;
-use crate::keyspace::{Item, Keyspace, NewExpiry, NewValue, ValueType};
+use crate::keyspace::{Item, Keyspace, NewExpiry};
 
 /// Options for loading a snapshot.
 #[derive(Clone, Debug)]
@@ -41,7 +41,8 @@ impl LoadTarget for Keyspace {
 pub struct LoadedKey<'a> {
     pub db: usize,
     pub key: &'a [u8],
-    pub value_type: ValueType,
+    /// The name that `TYPE` reports.
+    pub type_name: &'static str,
     /// The RDB type code of the value.
     pub type_code: u8,
     /// Unix time in milliseconds.
@@ -117,7 +118,7 @@ impl KeySink {
             value.dispose(keyspace);
             return Ok(());
         }
-        let value_type = type_of(&value);
+        let type_name = value.type_name();
         let hashed = keyspace.hash_key(key);
         let expiry = expiry_ms.map_or(NewExpiry::None, NewExpiry::At);
         let mut database = keyspace.database_mut(self.db);
@@ -134,16 +135,7 @@ impl KeySink {
         }
         self.counts.keys += 1;
         self.counts.volatile += u64::from(expiry_ms.is_some());
-        target.on_key_loaded(&LoadedKey { db: self.db, key, value_type, type_code, expiry_ms });
+        target.on_key_loaded(&LoadedKey { db: self.db, key, type_name, type_code, expiry_ms });
         Ok(())
-    }
-}
-
-/// Returns the type that `TYPE` reports for a value.
-fn type_of(value: &NewValue<'_>) -> ValueType {
-    match value {
-        NewValue::Packed { value_type, .. } => *value_type,
-        NewValue::Object(object) => object.value_type(),
-        NewValue::Int(_) | NewValue::Bytes(_) | NewValue::Raw(_) | NewValue::Large(_) => ValueType::String,
     }
 }

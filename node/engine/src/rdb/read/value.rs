@@ -8,6 +8,7 @@ use super::error::RdbErrorKind;
 use super::hash::HashLoader;
 use super::list::ListLoader;
 use super::listpack::Listpack;
+use super::module::ModuleValueLoader;
 use super::set::SetLoader;
 use super::sorted_set::{SortedSetLoader, parse_score};
 use super::stream::{StreamLoader, StreamVersion};
@@ -65,6 +66,8 @@ enum Layout {
         inline: bool,
     },
     Stream(StreamVersion),
+    /// The fields of an extension value, up to an end marker.
+    Module,
 }
 
 impl Layout {
@@ -134,6 +137,7 @@ enum State {
     Elements {
         remaining: u64,
     },
+    ModuleFields,
     Done,
 }
 
@@ -153,6 +157,7 @@ pub struct ValueReader {
     sorted_set: SortedSetLoader,
     hash: HashLoader,
     stream: StreamLoader,
+    module: ModuleValueLoader,
 }
 
 impl Default for ValueReader {
@@ -169,6 +174,7 @@ impl Default for ValueReader {
             sorted_set: SortedSetLoader::default(),
             hash: HashLoader::default(),
             stream: StreamLoader::default(),
+            module: ModuleValueLoader::default(),
         }
     }
 }
@@ -185,6 +191,13 @@ impl ValueReader {
         Ok(())
     }
 
+    /// Starts a value of type `TYPE_MODULE`, whose module type ID `id` has been read. Returns false if no
+    /// registered type can load it.
+    pub fn start_module(&mut self, id: u64) -> bool {
+        (self.layout, self.state) = (Layout::Module, State::ModuleFields);
+        self.module.start(id)
+    }
+
     /// Reads the next item. Returns true when the value is complete. A step that needs more input has no
     /// effect.
     pub fn step(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<bool> {
@@ -199,6 +212,11 @@ impl ValueReader {
                 self.read_element(cursor, context, remaining)?;
                 self.state =
                     if remaining > 1 { State::Elements { remaining: remaining - 1 } } else { State::Done };
+            }
+            State::ModuleFields => {
+                if self.module.step(cursor, &mut self.buffers[0])? {
+                    self.state = State::Done;
+                }
             }
             State::Done => {}
         }
@@ -374,6 +392,7 @@ impl ValueReader {
             | Layout::SortedSetZiplist
             | Layout::SortedSetListpack => Ok(self.sorted_set.finish(context)),
             Layout::Stream(_) => Ok(self.stream.finish()),
+            Layout::Module => self.module.finish(),
             _ => Ok(self.hash.finish(&context.limits.hash)),
         }
     }
@@ -391,6 +410,7 @@ impl ValueReader {
         self.sorted_set.abandon(slabs);
         self.hash.abandon(slabs);
         self.stream = StreamLoader::default();
+        self.module = ModuleValueLoader::default();
     }
 }
 

@@ -25,7 +25,8 @@ pub enum LayoutItem {
 use LayoutItem::{Bytes, Counted, Length, ModuleParts, ScoreText, Sequence, Text};
 
 pub static AUX: &[LayoutItem] = &[Text, Text];
-pub static MODULE_AUX: &[LayoutItem] = &[Length, ModuleParts];
+/// A module value or a module's auxiliary data: the module type ID and the fields.
+pub static MODULE_DATA: &[LayoutItem] = &[Length, ModuleParts];
 pub static RESIZE_DB: &[LayoutItem] = &[Length, Length];
 pub static SLOT_INFO: &[LayoutItem] = &[Length, Length, Length];
 pub static SLOT_IMPORT: &[LayoutItem] = &[Text, Text, Counted(&[Length, Length])];

@@ -12,7 +12,7 @@ mod template;
 pub use error::SplitError;
 
 use super::crc64::Crc64;
-use super::modules::{SkippedModuleData, describe_unsupported, is_module_value};
+use super::modules::{SkippedModuleData, describe_unsupported, is_module_value, loadable_type};
 use super::{lzf, opcode, versions};
 use crate::keyspace::ITEM_AUX_FIELD;
 use layout::{Layout, layout_of};
@@ -239,7 +239,7 @@ impl Splitter {
                     return Ok(false);
                 };
                 self.skipped.add_aux(id);
-                layout::MODULE_AUX
+                layout::MODULE_DATA
             }
             opcode::OP_IDLE => layout::IDLE,
             opcode::OP_FREQUENCY => layout::FREQUENCY,
@@ -321,6 +321,9 @@ impl Splitter {
         self.at += head + length;
         match layout_of(number, self.valkey) {
             Some(Layout::Items(items)) => self.skipper.start(items),
+            _ if number == opcode::TYPE_MODULE && module_id.and_then(loadable_type).is_some() => {
+                self.skipper.start(layout::MODULE_DATA);
+            }
             Some(Layout::Unsupported) => {
                 return Err(SplitError::Unsupported(describe_unsupported(
                     &self.key,

@@ -8,14 +8,6 @@ use crate::rdb::opcode;
 /// digits follow.
 const SPECIAL_SCORE_MARKER_MIN: u8 = 253;
 
-/// The opcodes within module data.
-const MODULE_OP_EOF: u64 = 0;
-const MODULE_OP_SIGNED: u64 = 1;
-const MODULE_OP_UNSIGNED: u64 = 2;
-const MODULE_OP_FLOAT: u64 = 3;
-const MODULE_OP_DOUBLE: u64 = 4;
-const MODULE_OP_STRING: u64 = 5;
-
 /// A stack frame: a sequence of items, the index of the next one, and the number of remaining repetitions.
 #[derive(Debug)]
 struct Frame {
@@ -112,11 +104,11 @@ impl ValueSkipper {
 
 fn module_opcode_layout(kind: u64) -> Result<Option<&'static [LayoutItem]>, SplitError> {
     Ok(Some(match kind {
-        MODULE_OP_EOF => return Ok(None),
-        MODULE_OP_SIGNED | MODULE_OP_UNSIGNED => &[LayoutItem::Length],
-        MODULE_OP_FLOAT => &[LayoutItem::Bytes(4)],
-        MODULE_OP_DOUBLE => &[LayoutItem::Bytes(8)],
-        MODULE_OP_STRING => &[LayoutItem::Text],
+        opcode::MODULE_OP_EOF => return Ok(None),
+        opcode::MODULE_OP_SIGNED | opcode::MODULE_OP_UNSIGNED => &[LayoutItem::Length],
+        opcode::MODULE_OP_FLOAT => &[LayoutItem::Bytes(4)],
+        opcode::MODULE_OP_DOUBLE => &[LayoutItem::Bytes(8)],
+        opcode::MODULE_OP_STRING => &[LayoutItem::Text],
         _ => return Err(SplitError::Malformed("unknown opcode in module data")),
     }))
 }

@@ -3,6 +3,7 @@
 //! A small value is written at once. A large one is written in steps and must not change between them, so a
 //! [`ValueWriter`] only needs to keep a position.
 
+mod extension;
 mod file;
 mod hash;
 mod list;
@@ -22,7 +23,7 @@ pub use file::{
 };
 
 use super::encoder::{Encoder, Format};
-use super::opcode::TYPE_STRING;
+use super::opcode::{TYPE_MODULE, TYPE_STRING};
 use crate::collections::Object;
 use crate::keyspace::{Collection, EntryRef, Value, ValueType};
 
@@ -71,6 +72,7 @@ enum TypeWriter {
     Hash(hash::HashWriter),
     SortedSet(sorted_set::SortedSetWriter),
     Stream(Box<stream::StreamWriter>),
+    Extension(extension::ExtensionWriter),
     Finished,
 }
 
@@ -99,6 +101,7 @@ impl ValueWriter {
                 let writer = stream::StreamWriter::new(format);
                 (writer.type_code(), TypeWriter::Stream(Box::new(writer)))
             }
+            ValueType::Extension => (TYPE_MODULE, TypeWriter::Extension(Default::default())),
         };
         Self { type_code, type_writer }
     }
@@ -122,6 +125,7 @@ impl ValueWriter {
             (TypeWriter::Hash(writer), Content::Collection(_, hash)) => writer.step(hash, out, until),
             (TypeWriter::SortedSet(writer), Content::Collection(_, set)) => writer.step(set, out, until),
             (TypeWriter::Stream(writer), Content::Collection(_, stream)) => writer.step(stream, out, until),
+            (TypeWriter::Extension(writer), Content::Collection(_, value)) => writer.step(value, out, until),
             (TypeWriter::Finished, _) => true,
             _ => panic!("the value changed type while it was being written"),
         };

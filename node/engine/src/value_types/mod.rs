@@ -1,0 +1,26 @@
+//! The extension value types, each in its own folder with its commands. See "Adding a value type" in
+//! docs/internals/engine.md.
+
+#[cfg(test)]
+mod conformance_tests;
+#[cfg(test)]
+mod example;
+
+use crate::collections::extension::ExtensionType;
+use crate::commands::Command;
+
+/// The registered types. The keyspace, the RDB code, the command registry and the conformance tests all use
+/// this list.
+pub static REGISTERED: &[&Registration] = &[
+    #[cfg(test)]
+    &example::REGISTRATION,
+];
+
+/// An extension type with its commands.
+pub struct Registration {
+    pub value_type: &'static ExtensionType,
+    /// The type's command tables.
+    pub tables: &'static [&'static [Command]],
+    #[cfg(test)]
+    sample: conformance_tests::Sample,
+}
