@@ -22,7 +22,7 @@ def test_table_matches_the_engine(generator: dict[str, Any]) -> None:
 
 
 def test_every_setting_has_a_description(generator: dict[str, Any]) -> None:
-    assert generator["undescribed"](PAGE) == []
+    assert generator["undocumented_settings"](PAGE) == []
 
 
 def test_regenerating_a_row_preserves_its_description(generator: dict[str, Any], tmp_path: Path) -> None:

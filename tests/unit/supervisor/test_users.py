@@ -62,6 +62,6 @@ def test_password_check_uses_the_default_user() -> None:
 
 def test_newline_in_a_rule_cannot_inject_another_user(monkeypatch):
     replies = {"7000": ["user ada off +select|0\nuser forged on nopass +@all"]}
-    monkeypatch.setattr(cluster_settings, "_query_all", lambda *_args: replies)
+    monkeypatch.setattr(cluster_settings, "_query_all", lambda *_args: (replies, []))
     cluster_map = Mock(settings=Mock(entries=()))
     assert [each.name for each in cluster_settings.query_users(Mock(), cluster_map)[0]] == ["ada"]
