@@ -115,8 +115,13 @@ def test_down_stops_a_cluster_in_another_pid_namespace(up: Up, command_line: Com
 def test_a_cluster_whose_directory_was_deleted_can_be_stopped(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     pids = command_line.pids().values()
-    # Rename it first, because the cluster could create a file while the directory is being emptied.
-    shutil.rmtree(command_line.path.rename(command_line.path.with_name("deleted")))
+
+    def delete_directory() -> bool:
+        # The cluster can create a file while the directory is being emptied.
+        shutil.rmtree(command_line.path, ignore_errors=True)
+        return not command_line.path.exists()
+
+    wait_until(delete_directory, "the directory to be deleted")
     refused = command_line.run("up", "--nodes", "2", "--replicas", "0", "--port", str(port))
     assert "in use by a cluster whose files were deleted" in refused.stderr
     stopped = command_line.run("down")
