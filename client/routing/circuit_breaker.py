@@ -24,6 +24,7 @@ from pycluster.client.errors import (
     NodeError,
     NoNodeReachableError,
     ProtocolError,
+    RedirectError,
     SlotNotCoveredError,
     TlsError,
 )
@@ -145,6 +146,7 @@ class CircuitBreaker:
 
 
 _OUTAGE_ERRORS: Final = (
+    RedirectError,  # raised only if the timeout expires before the redirect can be followed
     NodeError,
     NoNodeReachableError,
     SlotNotCoveredError,

@@ -14,6 +14,7 @@ from pycluster.client.errors import (
     TlsError,
     UsageError,
     WrongTypeError,
+    error_from_reply,
 )
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.steps.outages import record_failure
@@ -112,3 +113,8 @@ def test_only_transient_errors_count_as_an_outage() -> None:
     tolerate_startup_outage(NoNodeReachableError([(ONE, refused)]))
     with pytest.raises(NoNodeReachableError):
         tolerate_startup_outage(NoNodeReachableError([(ONE, refused), (TWO, TlsError(TWO, "another name"))]))
+
+
+@pytest.mark.parametrize("reply", ["MOVED 10070 127.0.0.1:7003", "ASK 10070 127.0.0.1:7003"])
+def test_redirect_that_arrives_after_the_timeout_is_an_outage(reply: str) -> None:
+    assert is_outage(error_from_reply(reply))
