@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime import clock
-from pycluster.runtime.info import parse_info_fields
+from pycluster.runtime.parsing.info import parse_info_fields
 
 if TYPE_CHECKING:
     from pycluster.bench.tls_port import TlsPort

@@ -50,7 +50,7 @@ from pycluster.files.history import HISTORY_FILE_NAME, HistoryFile
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 log = logging.getLogger(__name__)
 

@@ -31,9 +31,9 @@ from pycluster.cluster.messages.peers import (
 )
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.runtime.limited_log import LimitedLog
-from pycluster.runtime.release import VERSION
-from pycluster.runtime.trio_listeners import listen_at
+from pycluster.runtime.sockets.trio_listeners import listen_at
 
 log = logging.getLogger(__name__)
 

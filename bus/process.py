@@ -29,9 +29,10 @@ from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage, remove_page
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import StateFileError, to_persistent_state
-from pycluster.runtime import clock, logs
-from pycluster.runtime.private_socket import listen_privately
-from pycluster.runtime.shared_sockets import offer_socket_path, offer_sockets
+from pycluster.runtime import clock
+from pycluster.runtime.reporting import logs
+from pycluster.runtime.sockets.private_socket import listen_privately
+from pycluster.runtime.sockets.shared_sockets import offer_socket_path, offer_sockets
 
 log = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ import attrs
 from attrs.validators import in_, instance_of
 
 from pycluster.cluster.view import NODE_COUNT_MAX, is_counter, is_hex_id, is_host, is_port
-from pycluster.runtime.logs import LOG_FORMATS, LogFormat
+from pycluster.runtime.reporting.logs import LOG_FORMATS, LogFormat
 
 NODE_TIMEOUT_MS = 2_000
 NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN = 1_000

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.client import Cluster, ClusterError
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig

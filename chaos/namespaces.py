@@ -20,7 +20,7 @@ import attrs
 import psutil
 
 from pycluster.chaos.slow_link import SlowLink
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.processes.process import wait_for_exit
 
 T = TypeVar("T")

@@ -22,7 +22,7 @@ from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.chaos.faults import ProcessFaults
 from pycluster.client import Cluster, ClusterError
 from pycluster.cluster.slots import key_slot
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory

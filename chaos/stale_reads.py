@@ -22,7 +22,7 @@ from pycluster.chaos.timeline import FaultInjector, poll_until_timeout
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.slots import key_slot
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 FAILOVER_ROUNDS, SLOT_MOVE_ROUNDS = 16, 5
 """The old primary may process the new cluster map before the read, so a scenario repeats its probe."""

@@ -13,7 +13,7 @@ from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.parsing.text import split_lines
 
 log = logging.getLogger(__name__)
 

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from pycluster.node._engine import EngineError
 from pycluster.runtime.files import replace_file
-from pycluster.runtime.text_files import TextEncodingError, decode_text
+from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
 
 log = logging.getLogger(__name__)
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pycluster.node._engine import read_setting
-from pycluster.node.baseline import SettingsBaseline
 from pycluster.node.setting_facts import facts_by_name
+from pycluster.node.settings.baseline import SettingsBaseline
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.redis_conf import KEPT_NAME, Directive, decode, parse, rewrite, settings_of
 from pycluster.runtime.user_lines import USERS, each_line, with_password, with_rules

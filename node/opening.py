@@ -8,8 +8,8 @@ from functools import partial
 
 from pycluster.node._engine import Engine
 from pycluster.node.acl_file import load_acl_file, log_ignored_rules
-from pycluster.node.baseline import SettingsBaseline, current_settings
 from pycluster.node.kept_settings import read_kept
+from pycluster.node.settings.baseline import SettingsBaseline, current_settings
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.redis_conf import KEPT_NAME
 

@@ -18,14 +18,14 @@ from pycluster.node._engine import (
 from pycluster.node.commands.admin import AdminCommands
 from pycluster.node.commands.control import CommandDispatcher
 from pycluster.node.commands.handling import HandlerTable
-from pycluster.node.noop_settings import NoOpSettingsWarner
 from pycluster.node.process import loading
 from pycluster.node.process.engine_log import flush_engine_log
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.shutdown import Cluster, Shutdown, ShutdownRequest
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.primary_link import PrimaryLink
-from pycluster.runtime import logs
+from pycluster.node.settings.noop_settings import NoOpSettingsWarner
+from pycluster.runtime.reporting import logs
 
 log = logging.getLogger(__name__)
 

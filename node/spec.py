@@ -7,7 +7,7 @@ import attrs
 from attrs.validators import ge, in_, instance_of, optional
 
 from pycluster.cluster.view import is_hex_id, is_host, is_port
-from pycluster.runtime.logs import LOG_FORMATS, LogFormat
+from pycluster.runtime.reporting.logs import LOG_FORMATS, LogFormat
 
 STATUS_UNSAVED = 74
 """Exit status of a node that could not save its data at shutdown (EX_IOERR in sysexits.h)."""

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
-from pycluster.runtime.text_files import TextEncodingError, decode_text
+from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS, add_user, each_line, user_line
 
 KEPT_NAME = "node.conf"

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from pycluster.runtime.text_files import TextEncodingError, decode_text
+from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS
 
 SECRET_SETTINGS = (

@@ -4,7 +4,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
-from pycluster.runtime.text_files import decode_text
+from pycluster.runtime.parsing.text_files import decode_text
 
 USERS = "user"
 """The name of the setting."""

@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 
-from pycluster.node.standalone import DEFERRED_SIGNALS
+from pycluster.node.standalone.main import DEFERRED_SIGNALS
 from pycluster.server.main import main
 
 

@@ -5,8 +5,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from pycluster.node._engine import read_setting
-from pycluster.node.baseline import SettingsBaseline
 from pycluster.node.setting_facts import facts_by_name
+from pycluster.node.settings.baseline import SettingsBaseline
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.redis_conf import decode, parse, rewrite
 from pycluster.server.configuration import Configuration

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pycluster.node._engine import command_names, read_setting
 from pycluster.node.setting_facts import facts_by_name
-from pycluster.node.setting_units import to_engine_units
+from pycluster.node.settings.units import to_engine_units
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, MULTI_VALUE_SETTINGS, Directive, decode, parse
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_option

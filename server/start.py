@@ -11,12 +11,13 @@ from typing import NoReturn
 
 from pycluster.node._engine import REDIS_VERSION, EngineError
 from pycluster.node.process.listening import ListenError
-from pycluster.node.standalone import run_standalone
-from pycluster.node.standalone_spec import StandaloneSpec
-from pycluster.runtime import logs, service_manager
-from pycluster.runtime.escaping import escape_text
-from pycluster.runtime.output import ignore_hangup
+from pycluster.node.standalone.main import run_standalone
+from pycluster.node.standalone.spec import StandaloneSpec
+from pycluster.runtime.lifecycle import service_manager
 from pycluster.runtime.redis_conf import ConfigFileError, decode, format_line
+from pycluster.runtime.reporting import logs
+from pycluster.runtime.reporting.escaping import escape_text
+from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.server.arguments import Arguments, parse_arguments
 from pycluster.server.config_rewrite import ConfigFile
@@ -149,7 +150,7 @@ def _start_logging(settings: dict[str, str], *, is_daemon: bool) -> Callable[[],
     except OSError as exc:
         _exit_with_config_error(f"Can't open the log file: {exc.strerror}")
     if is_daemon:
-        from pycluster.runtime.daemon import daemonize
+        from pycluster.runtime.lifecycle.daemon import daemonize
 
         return daemonize(Path(), Path(os.devnull))
     return lambda: None

@@ -1,4 +1,4 @@
-"""The `pycluster` command line and the supervisor, which manages the processes of one host."""
+"""The supervisor, which manages the processes of one host, and the state of a host that commands inspect."""
 
 from typing import TYPE_CHECKING
 

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from pycluster.bus.requests.host_restart import RestartRecord
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections.control import require_supervisor
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError

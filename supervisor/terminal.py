@@ -8,7 +8,7 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 from rich.text import Text
 
-from pycluster.runtime.escaping import escape_text, unwrap_stream
+from pycluster.runtime.reporting.escaping import escape_text, unwrap_stream
 
 
 class Terminal(Console):

@@ -1,7 +1,7 @@
 """``pycluster import``: live migration from a running Redis or Valkey into a cluster, while both serve
 clients.
 
-``backup`` and ``restore`` are in the subpackage ``backup``, and ``pycluster cli`` is in ``shell``. The
+``backup`` and ``restore`` are in the subpackage ``backup``. The
 modules ``stream``, ``translate`` and ``command_catalog`` are in ``translation``.
 
 ``stream`` parses the replication stream that a source sends after the handshake. The engine's ``RdbSplitter``

@@ -6,7 +6,7 @@ import attrs
 import trio
 
 from pycluster.client import Address, AsyncCluster, ClusterError
-from pycluster.runtime.info import parse_info_fields
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, format_slot_bitmap

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.client import Address
 from pycluster.cluster.slots import SlotRange, from_bitset, to_bitset
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.parsing.text import split_lines
 from pycluster.transfer.errors import SourceError
 
 OPEN_SLOTS_HINT = (

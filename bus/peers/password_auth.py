@@ -6,7 +6,7 @@ import trio
 
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.password_exchange import PasswordExchange
-from pycluster.runtime.supervisor_request import RefusedError, request_supervisor
+from pycluster.runtime.sockets.supervisor_request import RefusedError, request_supervisor
 
 ATTEMPT_INTERVAL_S = 0.1
 """Minimum interval between password attempts, across all peers. This rate-limits guessing."""

@@ -13,7 +13,7 @@ from types import MappingProxyType
 import trio
 
 from pycluster.cluster.view import ClusterView, Role
-from pycluster.runtime.client_sockets import port_of
+from pycluster.runtime.sockets.client_sockets import port_of
 
 GRACE_PERIOD_S = 2.0
 """How long a shard must be without a primary before clients get a LOADING error."""

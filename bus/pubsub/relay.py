@@ -15,7 +15,7 @@ from pycluster.bus.pubsub.queue import MessageQueue
 from pycluster.cluster.pubsub.frames import BatchReader, LinkError, encode_hello
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.frames import RECEIVE_BYTES
-from pycluster.runtime.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listen_privately
 
 log = logging.getLogger(__name__)
 

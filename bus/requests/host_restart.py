@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from pycluster.cluster.messages.host_requests import RestartStatus
-from pycluster.runtime.processes import ProcessIdentity
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.parsing.text import split_lines
 
 RECORD_FILE_NAME = "restart.json"
 LOG_FILE_NAME = "restart.log"

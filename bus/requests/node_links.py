@@ -31,7 +31,7 @@ from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.files.lease_page import PAGE_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 log = logging.getLogger(__name__)
 

@@ -20,7 +20,7 @@ from pycluster.cluster.messages.settings import (
     ValidateSettings,
 )
 from pycluster.runtime.frames import FrameStream
-from pycluster.runtime.supervisor_request import RefusedError, request_supervisor
+from pycluster.runtime.sockets.supervisor_request import RefusedError, request_supervisor
 
 OLDER_SUPERVISOR_ERROR = (
     "its supervisor runs an older version; run `pycluster restart --rolling` to upgrade it"

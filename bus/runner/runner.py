@@ -32,7 +32,7 @@ from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.files.history import HistoryFile, failover_record
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 log = logging.getLogger(__name__)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pycluster.runtime.info import parse_info_fields
+from pycluster.runtime.parsing.info import parse_info_fields
 
 
 def parse(reply: Any) -> dict[str, Any]:

@@ -7,9 +7,9 @@ from typing import Any, Protocol
 
 import trio
 
-from pycluster.node.baseline import current_settings
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
+from pycluster.node.settings.baseline import current_settings
 from pycluster.runtime.redis_conf import ConfigFileError
 
 log = logging.getLogger(__name__)

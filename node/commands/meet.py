@@ -6,7 +6,7 @@ from pathlib import Path
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.supervisor_request import RefusedError, request_supervisor
+from pycluster.runtime.sockets.supervisor_request import RefusedError, request_supervisor
 
 BUS_PORT_OFFSET = 10_000
 """The default offset from a node's client port to its bus port."""

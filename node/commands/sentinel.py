@@ -14,7 +14,7 @@ from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeReco
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import CommandError, CommandReply, PlainValue, SimpleString
-from pycluster.runtime.text import split_on_spaces
+from pycluster.runtime.parsing.text import split_on_spaces
 
 MASTER_NAMES_SETTING = "sentinel-master-names"
 _IDLE_LINK_FIELDS = {

@@ -28,7 +28,7 @@ from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.node.spec import NodeSpec
-from pycluster.runtime.client_sockets import socket_path
+from pycluster.runtime.sockets.client_sockets import socket_path
 
 log = logging.getLogger(__name__)
 

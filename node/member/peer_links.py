@@ -19,7 +19,7 @@ import trio
 from pycluster.cluster.view import NodeId
 from pycluster.node._engine import EngineError
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
-from pycluster.runtime.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listen_privately
 
 log = logging.getLogger(__name__)
 

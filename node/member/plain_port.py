@@ -11,7 +11,7 @@ from typing import Protocol
 import trio
 
 from pycluster.node.process.turns import TurnNotifier
-from pycluster.runtime.client_sockets import port_of
+from pycluster.runtime.sockets.client_sockets import port_of
 
 ACTIVE_CLIENT_GRACE_S = 0.02
 """An active client sends its next command within this time, and is disconnected after the reply."""

@@ -11,7 +11,6 @@ import trio
 from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.files.view_file import saved_shard_id
 from pycluster.node._engine import EngineError
-from pycluster.node.baseline import current_settings
 from pycluster.node.commands.acl import AclFileCommands
 from pycluster.node.commands.cluster import ClusterCommands, ClusterState
 from pycluster.node.commands.config import ConfigCommands
@@ -44,10 +43,12 @@ from pycluster.node.replication.primary_link import PrimaryLink
 from pycluster.node.replication.shard_state import ShardState
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.server import Server, prepare_process
+from pycluster.node.settings.baseline import current_settings
 from pycluster.node.spec import STATUS_UNSAVED, NodeSpec
-from pycluster.runtime import clock, logs
+from pycluster.runtime import clock
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
-from pycluster.runtime.shared_sockets import offer_socket_path, offer_sockets
+from pycluster.runtime.reporting import logs
+from pycluster.runtime.sockets.shared_sockets import offer_socket_path, offer_sockets
 
 log = logging.getLogger(__name__)
 

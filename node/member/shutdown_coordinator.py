@@ -14,7 +14,7 @@ from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.messages.incarnations import CleanShutdown
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
-from pycluster.runtime.shutdown_marker import is_cluster_shutdown
+from pycluster.runtime.lifecycle.shutdown_marker import is_cluster_shutdown
 
 log = logging.getLogger(__name__)
 

@@ -7,8 +7,13 @@ from pathlib import Path
 
 from pycluster.node._engine import Engine
 from pycluster.runtime.bind import ADDRESS_UNAVAILABLE_ERRNOS, resolve_bind
-from pycluster.runtime.client_sockets import SOCKET_MODE, ensure_socket_directory, group_id, socket_path
-from pycluster.runtime.listeners import open_listeners
+from pycluster.runtime.sockets.client_sockets import (
+    SOCKET_MODE,
+    ensure_socket_directory,
+    group_id,
+    socket_path,
+)
+from pycluster.runtime.sockets.listeners import open_listeners
 
 log = logging.getLogger(__name__)
 

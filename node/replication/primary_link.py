@@ -30,9 +30,10 @@ from pycluster.node.replication.lease_wait import NO_LEASE_MESSAGE, wait_for_lea
 from pycluster.node.replication.link_errors import LinkErrorTracker
 from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
 from pycluster.node.replication.unix_link import LocalPeer
-from pycluster.runtime import clock, logs
+from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.member_login import new_login
+from pycluster.runtime.reporting import logs
 
 log = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ import attrs
 import trio
 
 from pycluster.cluster.view import NodeId
-from pycluster.runtime.client_sockets import listening_pid
+from pycluster.runtime.sockets.client_sockets import listening_pid
 
 SEND_BUFFER_BYTES = 4 << 20
 """Matches what TCP buffers for a slow reader. A killed primary loses whatever its socket has not accepted, so

@@ -48,7 +48,7 @@ ensure_venv() {
 # CLI cannot be imported, for example because the Python code needs a new dependency.
 ensure_any_engine() {
     is_current "" "$(build_state)" ||
-        "$python" -c "from pycluster.supervisor import cli; from pycluster.supervisor.commands import down, logs, restart, status" 2>/dev/null ||
+        "$python" -c "from pycluster.cli import main; from pycluster.cli.commands import down, logs, restart, status" 2>/dev/null ||
         ensure_venv
 }
 

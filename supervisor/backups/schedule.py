@@ -8,7 +8,7 @@ from typing import Any, Self
 import attrs
 
 from pycluster.runtime import clock
-from pycluster.runtime.units import SECOND_US, parse_duration_us
+from pycluster.runtime.parsing.units import SECOND_US, parse_duration_us
 from pycluster.supervisor.directory.records import write_atomically
 from pycluster.supervisor.errors import InputError
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import trio
 
 from pycluster.runtime import clock
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.parsing.text import split_lines
 from pycluster.supervisor.backups.folders import ForeignDirectoryError, LockedDirectory, is_owned_directory
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
 from pycluster.supervisor.errors import InputError

@@ -13,7 +13,7 @@ from pycluster.cluster.messages.local import BusStatus, BusStatusRequest, Messag
 from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
 

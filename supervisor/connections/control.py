@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.frames import FrameDecoder, FrameError, FrameStream, encode_frame
-from pycluster.runtime.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listen_privately
 from pycluster.supervisor.errors import (
     InputError,
     LostSupervisorError,

@@ -9,8 +9,8 @@ import attrs
 import trio
 
 from pycluster.runtime import clock
-from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.runtime.limited_log import LimitedLog
+from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.console.keyspaces import keyspaces
 from pycluster.supervisor.console.lists import TopListsQuery, big_keys, hot_keys, slowlog_entries
 from pycluster.supervisor.console.problems import describe_problems

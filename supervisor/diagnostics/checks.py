@@ -15,9 +15,9 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.view_file import VIEW_FILE_NAME, load_view
-from pycluster.runtime.client_sockets import socket_directory, socket_path
+from pycluster.runtime.parsing.text import split_lines
 from pycluster.runtime.redis_conf import ConfigFileError
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.sockets.client_sockets import socket_directory, socket_path
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.connections.bus_watchdog import (
     try_query_bus,

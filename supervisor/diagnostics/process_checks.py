@@ -1,6 +1,6 @@
 """Checks the supervisor, and chooses the remedies for the processes of this host, for `doctor`."""
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.diagnostics.cluster_checks import BUS_NAME, ClusterProbe

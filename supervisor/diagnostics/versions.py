@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pycluster.runtime.release import VERSION
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.directory.bus_state import (
     multi_host_state,
     state_file_problem,

@@ -10,7 +10,7 @@ from typing import Any
 import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record

@@ -10,8 +10,8 @@ import attrs
 from pycluster.cluster.plan import assign_roles
 from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host, parse_bind
-from pycluster.runtime.logs import LogFormat
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
+from pycluster.runtime.reporting.logs import LogFormat
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort

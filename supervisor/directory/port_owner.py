@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 

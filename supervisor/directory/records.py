@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 # After this many failed attempts, the lock is really held and not just being probed.
 LOCK_ATTEMPTS_MAX = 20

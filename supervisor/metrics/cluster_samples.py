@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
-from pycluster.runtime.release import VERSION
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import lru_cache, partial
 
 from pycluster.runtime import clock
-from pycluster.runtime.info import PARSE_ERRORS
+from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.exposition import MetricsPage, escape, format_labels, is_number
 from pycluster.supervisor.stats.node_stats import Histogram, NodeStats

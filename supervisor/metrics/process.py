@@ -10,9 +10,10 @@ from pathlib import Path
 import attrs
 import trio
 
-from pycluster.runtime import clock, logs
+from pycluster.runtime import clock
 from pycluster.runtime.limited_log import LimitedLog
-from pycluster.runtime.trio_listeners import listen_at
+from pycluster.runtime.reporting import logs
+from pycluster.runtime.sockets.trio_listeners import listen_at
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError

@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pycluster.runtime.private_socket import bind_privately
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.sockets.private_socket import bind_privately
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.processes.cpu_affinity import pin_to_core
 

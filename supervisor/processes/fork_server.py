@@ -11,9 +11,9 @@ import traceback
 from typing import Any, NoReturn
 
 from pycluster.runtime.frames import FrameDecoder, encode_frame
-from pycluster.runtime.logs import indent_traceback
-from pycluster.runtime.processes import ProcessIdentity
-from pycluster.runtime.shared_sockets import DESCRIPTORS_MAX
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.reporting.logs import indent_traceback
+from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX
 from pycluster.supervisor.processes.child_setup import EntryPoints, run_child
 
 RECEIVE_BYTES = 64 * 1024

@@ -14,7 +14,7 @@ from typing import Any
 import trio
 
 from pycluster.runtime.frames import FrameError, FrameStream, encode_frame
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.orphans import reap_orphans
 

@@ -9,8 +9,8 @@ from typing import Any
 import trio
 
 from pycluster.runtime import clock
-from pycluster.runtime.processes import ProcessIdentity
-from pycluster.runtime.release import VERSION
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.records import read_record

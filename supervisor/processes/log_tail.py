@@ -4,7 +4,7 @@ import os
 import re
 from pathlib import Path
 
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.parsing.text import split_lines
 
 READ_BYTES = 64 * 1024
 _OS_ERROR_PATTERN = re.compile(r"([^:]+) \(os error \d+\)")

@@ -11,9 +11,9 @@ import socket
 from collections.abc import Collection
 from pathlib import Path
 
-from pycluster.runtime.client_sockets import listen_unix, port_of, set_socket_permissions
-from pycluster.runtime.listeners import open_listeners
-from pycluster.runtime.shared_sockets import fetch_sockets
+from pycluster.runtime.sockets.client_sockets import listen_unix, port_of, set_socket_permissions
+from pycluster.runtime.sockets.listeners import open_listeners
+from pycluster.runtime.sockets.shared_sockets import fetch_sockets
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, port_error

@@ -7,8 +7,9 @@ import signal
 import time
 from collections.abc import Iterable, Sequence
 
-from pycluster.runtime import clock, processes
-from pycluster.runtime.processes import POLL_INTERVAL_S, ProcessIdentity
+from pycluster.runtime import clock
+from pycluster.runtime.lifecycle import processes
+from pycluster.runtime.lifecycle.processes import POLL_INTERVAL_S, ProcessIdentity
 
 # Grace period between SIGTERM and SIGKILL. A node waits up to `shutdown-timeout` (10 s) for its replicas, and
 # then needs some time to exit.

@@ -12,7 +12,7 @@ import hiredis
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.spec import STATUS_UNSAVED
 from pycluster.runtime import clock
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections.probe import Target, execute, probe_nodes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.view import WILDCARD_HOSTS
-from pycluster.runtime.info import PARSE_ERRORS, parse_info_fields
+from pycluster.runtime.parsing.info import PARSE_ERRORS, parse_info_fields
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
 from pycluster.supervisor.directory import adoption

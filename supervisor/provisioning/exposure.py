@@ -3,8 +3,8 @@
 from contextlib import suppress
 
 from pycluster.runtime.member_login import secrets_of
+from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.redis_conf import ConfigFileError
-from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory import adoption

@@ -6,7 +6,7 @@ import resource
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pycluster.runtime.client_sockets import check_group
+from pycluster.runtime.sockets.client_sockets import check_group
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError

@@ -7,8 +7,8 @@ import attrs
 
 from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
-from pycluster.runtime import logs
 from pycluster.runtime.bind import PORT_MAX, main_host
+from pycluster.runtime.reporting import logs
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share

@@ -5,9 +5,9 @@ from collections.abc import Mapping, Sequence
 import attrs
 import hiredis
 
-from pycluster.runtime.info import PARSE_ERRORS
-from pycluster.runtime.info import parse_info_fields as parse_info_fields
-from pycluster.runtime.text import split_lines
+from pycluster.runtime.parsing.info import PARSE_ERRORS
+from pycluster.runtime.parsing.info import parse_info_fields as parse_info_fields
+from pycluster.runtime.parsing.text import split_lines
 from pycluster.supervisor.report.databases import DatabaseState, parse_databases
 from pycluster.supervisor.report.node_problems import (
     disk_problem,

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from pycluster.runtime.release import VERSION
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.diagnostics.versions import check_upgrade
 from pycluster.supervisor.directory import adoption

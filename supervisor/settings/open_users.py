@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from pycluster.runtime.bind import is_loopback, parse_bind
-from pycluster.runtime.text import split_on_spaces
-from pycluster.runtime.text_files import TextEncodingError
+from pycluster.runtime.parsing.text import split_on_spaces
+from pycluster.runtime.parsing.text_files import TextEncodingError
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, lines_of_file, user_name
 from pycluster.supervisor.wording import join_truncated
 

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING
 
+from pycluster.runtime.parsing.units import QUANTITY_PATTERN
 from pycluster.runtime.redis_conf import split_args
-from pycluster.runtime.units import QUANTITY_PATTERN
 from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.users import removed_users
@@ -98,7 +98,7 @@ def _normalize_value(name: str, value: str) -> str:
     if QUANTITY_PATTERN.search(value) is None:
         return value
     # Imported lazily, because most commands do not need the engine.
-    from pycluster.node.setting_units import to_engine_units
+    from pycluster.node.settings.units import to_engine_units
 
     try:
         return to_engine_units(name, value)

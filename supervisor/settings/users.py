@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from pycluster.runtime.text_files import TextEncodingError
+from pycluster.runtime.parsing.text_files import TextEncodingError
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USERS,

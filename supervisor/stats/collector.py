@@ -10,7 +10,7 @@ import trio
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.view import NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
-from pycluster.runtime.info import PARSE_ERRORS
+from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
 from pycluster.supervisor.connections.node_connection import NodeConnection
 from pycluster.supervisor.connections.probe import Target

@@ -6,7 +6,7 @@ from typing import Self
 
 import attrs
 
-from pycluster.runtime.info import parse_info_fields
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 

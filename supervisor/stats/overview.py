@@ -7,8 +7,8 @@ import attrs
 
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health
-from pycluster.runtime.escaping import escape_line
-from pycluster.runtime.info import PARSE_ERRORS
+from pycluster.runtime.parsing.info import PARSE_ERRORS
+from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.report.node_problems import disk_problem, link_problem, memory_problem
 from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.report.table import Column, table_lines

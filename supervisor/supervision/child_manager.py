@@ -9,7 +9,7 @@ from pycluster.files.history import HistoryFile
 from pycluster.files.restarts import RESTARTS_FILE_NAME, RestartRecord
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections.bus_watchdog import watch_bus
 from pycluster.supervisor.connections.probe import Target, probe_node
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan

@@ -7,7 +7,7 @@ import attrs
 import trio
 
 from pycluster.runtime import clock
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.processes.backoff import Backoff
 from pycluster.supervisor.report.node_replies import NodeReply

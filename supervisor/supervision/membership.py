@@ -21,7 +21,7 @@ from pycluster.cluster.messages.membership import (
     MoveReplica,
     RemoveNodesRequest,
 )
-from pycluster.runtime.client_sockets import remove_stale_sockets
+from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus, query_bus_status
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory import adoption

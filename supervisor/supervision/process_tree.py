@@ -8,8 +8,8 @@ import trio
 
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime import clock
-from pycluster.runtime.processes import ProcessIdentity
-from pycluster.runtime.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
 from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import trio
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import add_members
 from pycluster.supervisor.directory.cluster_config import ClusterConfig

@@ -23,7 +23,7 @@ from support.real_server import server
 from support.waiting import wait_until
 
 from pycluster.node._engine import check_rdb
-from pycluster.runtime.key_patterns import compile_matcher
+from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.reader import Backup, open_backup
 from pycluster.transfer.backup.restore_run import RestorePlan, RestoreRun

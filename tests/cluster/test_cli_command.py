@@ -10,11 +10,11 @@ from redis import Redis, RedisCluster, ResponseError
 from support.command_line import CommandLine, pycluster
 from support.waiting import wait_until
 
+from pycluster.cli.shell.command import cli as cli_command
+from pycluster.cli.shell.input import split_line
+from pycluster.cli.shell.output import decode_text_reply, format_readable
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.transfer.shell.command import cli as cli_command
-from pycluster.transfer.shell.input import split_line
-from pycluster.transfer.shell.output import decode_text_reply, format_readable
 
 PASSWORD = "s3cret"
 

@@ -10,7 +10,7 @@ import redis
 from support.command_line import COMMAND_TIMEOUT_S
 from support.processes import running
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor import LocalCluster
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory

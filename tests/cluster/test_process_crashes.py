@@ -9,7 +9,7 @@ from pathlib import Path
 import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import wait_for_exit

@@ -11,9 +11,9 @@ import pytest
 from support.command_line import CommandLine
 from support.processes import running
 
-from pycluster.supervisor.commands.down import stop_cluster
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.host_shutdown import stop_cluster
 
 Up = Callable[..., int]
 
@@ -22,7 +22,7 @@ import os, signal, socket, sys
 from pathlib import Path
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
 directory = ClusterDirectory(Path(sys.argv[1]))

@@ -14,7 +14,7 @@ from support.waiting import wait_until
 
 from pycluster.client import Address, AsyncCluster, Cluster
 from pycluster.node.replication.unix_link import SEND_BUFFER_BYTES
-from pycluster.runtime.client_sockets import socket_directory, socket_path
+from pycluster.runtime.sockets.client_sockets import socket_directory, socket_path
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 PASSWORD = "secret"

@@ -12,7 +12,7 @@ from support.next_version import NEXT_VERSION, make_next_version
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
-from pycluster.runtime.release import VERSION
+from pycluster.runtime.lifecycle.release import VERSION
 
 ROLLING_TIMEOUT_S = 240
 

@@ -14,7 +14,7 @@ from support.programs import require_program
 from support.server_program import COMMAND, EXIT_TIMEOUT_S, READY, executable, running_server
 from support.waiting import wait_until
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 pytest_plugins = ["pytester"]

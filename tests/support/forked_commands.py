@@ -12,13 +12,13 @@ from multiprocessing.connection import wait
 from pathlib import Path
 
 from pycluster.chaos.namespaces import enter_network
-from pycluster.supervisor.cli import COMMANDS, main
+from pycluster.cli.main import COMMANDS, main
 
 # The fork server preloads all command modules, and these modules that `up` and `node` import lazily.
 LAZY_IMPORTS = (
     "pycluster.supervisor.supervision.run",
     "pycluster.supervisor.supervision.display",
-    "pycluster.node.standalone",
+    "pycluster.node.standalone.main",
 )
 _fork_server = multiprocessing.get_context("forkserver")
 _fork_server.set_forkserver_preload([*(module for module, _ in COMMANDS.values()), *LAZY_IMPORTS])

@@ -3,10 +3,10 @@
 import shutil
 from pathlib import Path
 
-from pycluster.runtime import release
+from pycluster.runtime.lifecycle import release
 
 NEXT_VERSION = "99.0"
-PACKAGES = ("bus", "cluster", "files", "node", "runtime", "supervisor")
+PACKAGES = ("bus", "cli", "cluster", "files", "node", "runtime", "supervisor")
 
 MESSAGE = """
 
@@ -21,7 +21,7 @@ class Greeting:
 
 def make_next_version(folder: Path) -> None:
     """Copy this version to `folder`, adding a field to the host record and a new host-to-host message."""
-    sources = Path(release.__file__).parents[1]
+    sources = Path(release.__file__).parents[2]
     package = folder / "pycluster"
     for name in PACKAGES:
         ignored = shutil.ignore_patterns("__pycache__", "engine", "*.so")

@@ -19,11 +19,25 @@ MAY_IMPORT = {
     "server": ("node", "runtime"),
     "client": ("runtime",),
     "supervisor": ("node", "bus", "files", "cluster", "runtime"),
-    "package": ("supervisor",),
     "transfer": ("client", "supervisor", "node", "cluster", "runtime"),
     "chaos": ("client", "supervisor", "bus", "files", "cluster", "runtime"),
     "bench": ("client", "supervisor", "bus", "runtime"),
+    "cli": (
+        "bench",
+        "chaos",
+        "transfer",
+        "client",
+        "supervisor",
+        "bus",
+        "node",
+        "files",
+        "cluster",
+        "runtime",
+    ),
+    "package": ("cli",),
 }
+ENTRY_POINT = ("supervisor/__main__.py", "pycluster.cli.main.main")
+"""Earlier releases and their systemd units start the command line as `python -m pycluster.supervisor`."""
 TYPE_ONLY_CYCLES = {
     ("bench.servers", "bench.tls_port"),
     ("client.protocol.fan_out", "client.protocol.request"),
@@ -43,14 +57,16 @@ def test_no_package_imports_one_above_it():
         for module in imported(path)
         if is_ours(module) and module.split(".")[1] not in (package, *allowed)
     }
-    assert violations == set()
+    assert violations == {ENTRY_POINT}
 
 
 def test_every_package_has_a_layer():
     assert {path.parent.name for path in ROOT.glob("*/__init__.py")} == set(MAY_IMPORT)
 
 
-@pytest.mark.parametrize("package", ["cluster", "bus", "node", "supervisor", "client", "client.patterns"])
+@pytest.mark.parametrize(
+    "package", ["runtime", "cluster", "bus", "node", "supervisor", "client", "client.patterns"]
+)
 def test_subpackages_have_no_import_cycles(package: str):
     """A top-level module counts as a subpackage of its own: it is either below the others or combines
     them.

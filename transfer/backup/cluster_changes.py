@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.runtime.text import split_on_spaces
+from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.cluster_config import ClusterConfig

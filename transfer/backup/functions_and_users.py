@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from pycluster.client import Cluster, ClusterError, ResponseError
-from pycluster.runtime.text import split_on_spaces
+from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, user_name
 from pycluster.transfer.backup.sources import fetch_functions
 from pycluster.transfer.errors import TargetError

@@ -10,8 +10,8 @@ import attrs
 
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
-from pycluster.runtime.key_patterns import compile_matcher
-from pycluster.runtime.text import split_on_spaces
+from pycluster.runtime.parsing.key_patterns import compile_matcher
+from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError

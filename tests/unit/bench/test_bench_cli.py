@@ -5,9 +5,9 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from pycluster.bench.cli import Address, bench, parse_address
 from pycluster.bench.compare import main
 from pycluster.bench.servers import Server, running_server, server_kind
+from pycluster.cli.commands.bench import Address, bench, parse_address
 
 
 @pytest.fixture(scope="module")

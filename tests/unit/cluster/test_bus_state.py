@@ -20,7 +20,7 @@ from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import StateFile, load
-from pycluster.runtime.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listen_privately
 
 pytestmark = pytest.mark.usefixtures("fake_node_process")
 

@@ -8,6 +8,7 @@ from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import run_id
 
 from pycluster.bus.runner.runner import primary_change_reason
+from pycluster.cli.commands.history import format_failover
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.files.history import (
     HISTORY_FILE_NAME,
@@ -18,7 +19,6 @@ from pycluster.files.history import (
     read_history,
     read_recent_history_lines,
 )
-from pycluster.supervisor.commands.history import format_failover
 
 OBSERVED: dict[str, Any] = {
     "unix_ms": 0,

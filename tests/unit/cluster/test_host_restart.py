@@ -8,7 +8,7 @@ from support.waiting import wait_until
 
 from pycluster.bus.requests.host_restart import HostRestarter, RestartRecord, read_restart_progress
 from pycluster.cluster.messages.host_requests import RestartStatus
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 
 def test_concurrent_restart_request_joins_the_running_restart(tmp_path: Path) -> None:

@@ -23,7 +23,7 @@ from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import to_persistent_state
-from pycluster.runtime.release import VERSION
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.connections.bus_watchdog import query_bus
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 

@@ -11,7 +11,7 @@ from unit.cluster.test_pubsub_frames import batch
 
 from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME, PubSubRelay
 from pycluster.cluster.pubsub.frames import encode_hello
-from pycluster.runtime.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listen_privately
 
 LOCAL_NODE, REMOTE_NODE = "a" * 40, "b" * 40
 HELLO = encode_hello("host")

@@ -11,7 +11,7 @@ from support.waiting import wait_until
 
 from pycluster.bus.runner.watched_process import WatchedProcess
 from pycluster.files.heartbeat_page import HeartbeatPage
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 COMMAND_NAMES = b"get\nset\ndebug\n"
 

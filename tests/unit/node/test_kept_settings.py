@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pycluster.node._engine import Engine
-from pycluster.node.baseline import SettingsBaseline
 from pycluster.node.kept_settings import drop_kept, follow_password, read_kept, save
+from pycluster.node.settings.baseline import SettingsBaseline
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 
 

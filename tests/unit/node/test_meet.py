@@ -6,7 +6,7 @@ from pathlib import Path
 import trio.testing
 
 from pycluster.node.commands.meet import send_supervisor_request
-from pycluster.runtime.supervisor_request import SUPERVISOR_SOCKET
+from pycluster.runtime.sockets.supervisor_request import SUPERVISOR_SOCKET
 
 
 async def test_request_to_a_hung_or_missing_supervisor_returns_an_error(

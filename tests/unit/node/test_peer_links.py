@@ -12,7 +12,7 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.node.member import peer_links
 from pycluster.node.member.peer_links import PeerLinks, link_path
-from pycluster.runtime.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listen_privately
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 OTHER = "b" * 40

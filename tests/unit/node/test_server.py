@@ -23,10 +23,10 @@ from pycluster.node._engine import EngineError, key_slot
 from pycluster.node.member import process as member_server
 from pycluster.node.member.process import serve_member
 from pycluster.node.spec import NodeSpec
-from pycluster.node.standalone import open_standalone
-from pycluster.node.standalone_server import serve_standalone
-from pycluster.node.standalone_spec import ListeningNode, StandaloneSpec
-from pycluster.runtime.client_sockets import remove_stale_sockets
+from pycluster.node.standalone.main import open_standalone
+from pycluster.node.standalone.server import serve_standalone
+from pycluster.node.standalone.spec import ListeningNode, StandaloneSpec
+from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 
 HOST = "127.0.0.1"
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pycluster.node._engine import settings
-from pycluster.node.noop_settings import NoOpSettingsWarner
+from pycluster.node.settings.noop_settings import NoOpSettingsWarner
 
 COMPATIBILITY = Path(__file__).parents[3] / "docs/reference/compatibility.md"
 

@@ -15,7 +15,7 @@ from pycluster.node.member.shutdown_coordinator import (
     REPLICA_SYNC_TIMEOUT_S,
     ShutdownCoordinator,
 )
-from pycluster.runtime.shutdown_marker import create_shutdown_marker
+from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker
 
 LOADING, NO_REPLICA = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime import client_sockets
-from pycluster.runtime.client_sockets import (
+from pycluster.runtime.sockets import client_sockets
+from pycluster.runtime.sockets.client_sockets import (
     ensure_socket_directory,
     listen_unix,
     port_of,

@@ -10,7 +10,7 @@ import pytest
 from rich.table import Table
 from rich.text import Text
 
-from pycluster.runtime.escaping import escape_line, escape_standard_streams, escape_text
+from pycluster.runtime.reporting.escaping import escape_line, escape_standard_streams, escape_text
 from pycluster.supervisor.terminal import Terminal
 
 EVERY_CHARACTER = " ".join(map(chr, range(0x1_0000)))

@@ -3,7 +3,7 @@
 import fnmatch
 import random
 
-from pycluster.runtime.key_patterns import compile_matcher
+from pycluster.runtime.parsing.key_patterns import compile_matcher
 
 
 def test_many_stars_do_not_backtrack() -> None:

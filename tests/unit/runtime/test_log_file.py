@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime.log_file import LogFileHandler
+from pycluster.runtime.reporting.log_file import LogFileHandler
 
 
 @pytest.fixture

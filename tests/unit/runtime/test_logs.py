@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pycluster.runtime import logs
+from pycluster.runtime.reporting import logs
 
 
 @pytest.fixture(autouse=True)

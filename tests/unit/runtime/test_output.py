@@ -3,7 +3,7 @@
 import os
 import pty
 
-from pycluster.runtime.output import DroppingFile
+from pycluster.runtime.reporting.output import DroppingFile
 
 TEXT = b"x" * 1_000_000
 

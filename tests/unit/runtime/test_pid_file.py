@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime.pid_file import pid_file
+from pycluster.runtime.lifecycle.pid_file import pid_file
 
 
 def test_pid_file_exists_only_inside_context(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listen_privately
 
 
 def test_socket_has_mode_0600_and_replaces_existing_socket(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime import release
+from pycluster.runtime.lifecycle import release
 
 
 def _install(folder: Path, file: str, name: str, version: str) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime.service_manager import notify_ready
+from pycluster.runtime.lifecycle.service_manager import notify_ready
 
 
 def test_notify_ready_sends_ready_message(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

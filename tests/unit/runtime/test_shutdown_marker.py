@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pycluster.runtime.shutdown_marker import (
+from pycluster.runtime.lifecycle.shutdown_marker import (
     create_shutdown_marker,
     is_cluster_shutdown,
     remove_shutdown_marker,

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from pycluster.client.commands import info
+from pycluster.runtime.parsing.text import split_lines, split_on_spaces
 from pycluster.runtime.secret_settings import read_password
-from pycluster.runtime.text import split_lines, split_on_spaces
 from pycluster.supervisor.report.node_replies import parse_info_fields
 
 UNICODE_SEPARATORS = "a\x0b\x0c\x1c\x85\xa0\u2028\u2029b"

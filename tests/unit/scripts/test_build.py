@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.cli import COMMANDS
+from pycluster.cli.main import COMMANDS
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 

@@ -62,9 +62,9 @@ def test_old_or_broken_rustc_is_reported_before_build(
 
 
 def test_help_and_unknown_command_need_no_build(checkout: Path, run: Run) -> None:
-    commands = checkout / "supervisor" / "cli.py"
+    commands = checkout / "cli" / "main.py"
     commands.parent.mkdir()
-    commands.write_text((Path(__file__).parents[3] / "supervisor" / "cli.py").read_text())
+    commands.write_text((Path(__file__).parents[3] / "cli" / "main.py").read_text())
     help_result = run("pycluster", "--help")
     assert help_result.returncode == 0
     assert "add-node" in help_result.stdout

@@ -15,7 +15,7 @@ from support.waiting import WAIT_TIMEOUT_S
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.runtime.frames import FrameStream
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import bus_watchdog
 from pycluster.supervisor.connections.bus_watchdog import (
     CHECK_INTERVAL_MS,

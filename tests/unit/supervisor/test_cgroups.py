@@ -8,7 +8,7 @@ import attrs
 import pytest
 from unit.supervisor.test_memory_shares import make_config
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import maxmemory_share
 from pycluster.supervisor.directory.records import FileLock

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from pycluster.supervisor.commands.check import check
+from pycluster.cli.commands.check import check
 from pycluster.supervisor.errors import InputError
 
 # An RDB file with one AUX field, one key with a TTL, one key without, and no checksum.

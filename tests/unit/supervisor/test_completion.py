@@ -8,8 +8,8 @@ from pathlib import Path
 import click
 import pytest
 
-from pycluster.supervisor.cli import COMMANDS, cli, main
-from pycluster.supervisor.completion import COMPLETION_ENV_VAR, SHELLS
+from pycluster.cli.completion import COMPLETION_ENV_VAR, SHELLS
+from pycluster.cli.main import COMMANDS, cli, main
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 

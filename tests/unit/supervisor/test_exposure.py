@@ -5,7 +5,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.supervisor.commands.node import node
+from pycluster.cli.commands.node import node
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.exposure import (
     exposure_warnings,
@@ -105,8 +105,8 @@ def test_passwordless_users_are_found_in_acl_file(tmp_path: Path, text: str, use
 def test_standalone_node_also_warns_about_public_bind(
     bind: str, warns: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("pycluster.runtime.logs.setup", lambda *_, **__: None)
-    monkeypatch.setattr("pycluster.node.standalone.run_standalone", lambda _spec: True)
+    monkeypatch.setattr("pycluster.runtime.reporting.logs.setup", lambda *_, **__: None)
+    monkeypatch.setattr("pycluster.node.standalone.main.run_standalone", lambda _spec: True)
     node.main(["--bind", bind], standalone_mode=False)
     assert ("without a password; set one with --requirepass-file FILE" in caplog.text) is warns
 

@@ -8,9 +8,9 @@ import sys
 import click
 import pytest
 
-from pycluster.supervisor.cli import COMMAND_GROUPS, COMMANDS, cli
-from pycluster.supervisor.commands.up import OPTION_GROUPS, up
-from pycluster.supervisor.help_format import GroupedOptionsCommand, summary_of
+from pycluster.cli.commands.up import OPTION_GROUPS, up
+from pycluster.cli.help_format import GroupedOptionsCommand, summary_of
+from pycluster.cli.main import COMMAND_GROUPS, COMMANDS, cli
 
 SUMMARY_LENGTH_MAX = 65
 
@@ -79,7 +79,7 @@ def test_command_help_ends_with_one_to_three_examples(name: str) -> None:
 
 def test_main_help_imports_no_command_module() -> None:
     script = (
-        "import sys; from pycluster.supervisor.cli import COMMANDS, cli;"
+        "import sys; from pycluster.cli.main import COMMANDS, cli;"
         "cli.main(['--help'], standalone_mode=False);"
         "print([module for module, _ in COMMANDS.values() if module in sys.modules])"
     )

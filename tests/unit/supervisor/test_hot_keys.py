@@ -5,7 +5,7 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.supervisor.commands.hotkeys import format_table
+from pycluster.cli.commands.hotkeys import format_table
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.report.key_names import format_key
 from pycluster.supervisor.report.node_replies import ProbeError

@@ -7,7 +7,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.supervisor.commands.options import ClusterPath
+from pycluster.cli.options.common import ClusterPath
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning import machine

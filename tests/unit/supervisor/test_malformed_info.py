@@ -7,7 +7,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from pycluster.client.commands import info as client_info
-from pycluster.runtime.info import parse_info_fields
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.metrics.exposition import MetricsPage

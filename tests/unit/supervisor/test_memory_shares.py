@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pycluster.cli.options.parser import parse_options
 from pycluster.runtime import redis_conf
-from pycluster.supervisor.commands.option_parser import parse_options
 from pycluster.supervisor.directory import adoption, node_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.directory.layout import ClusterDirectory

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from pycluster.cli.slots import migration
+from pycluster.cli.slots.migration import BATCH_SLOTS, MigrationResult, migrate, split_into_batches
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.requests import (
@@ -22,8 +24,6 @@ from pycluster.cluster.slots import SlotRange
 from pycluster.runtime.frames import FrameDecoder, encode_frame
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.progress import Progress
-from pycluster.supervisor.slots import migration
-from pycluster.supervisor.slots.migration import BATCH_SLOTS, MigrationResult, migrate, split_into_batches
 
 A, B, C = (letter * 40 for letter in "abc")
 NAMES = {A: "7000", B: "7001", C: "7002"}

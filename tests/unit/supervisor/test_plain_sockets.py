@@ -9,7 +9,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.runtime.client_sockets import remove_stale_sockets, socket_path
+from pycluster.runtime.sockets.client_sockets import remove_stale_sockets, socket_path
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.processes.plain_sockets import PlainSockets

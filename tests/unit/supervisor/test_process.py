@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.processes.process import (
     describe_exit_status,
     stop_all,
@@ -27,7 +27,7 @@ IGNORES_SIGTERM = (
 def processes(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[list[subprocess.Popen[bytes]]]:
-    monkeypatch.setattr("pycluster.runtime.processes.HAS_PIDFDS", request.param)
+    monkeypatch.setattr("pycluster.runtime.lifecycle.processes.HAS_PIDFDS", request.param)
     started: list[subprocess.Popen[bytes]] = []
     yield started
     for process in started:

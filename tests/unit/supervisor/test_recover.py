@@ -2,10 +2,10 @@
 
 import pytest
 
+from pycluster.cli.commands import recover
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS, RENEW_INTERVAL_MS
 from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.runtime import clock
-from pycluster.supervisor.commands import recover
 
 
 class FakeTime:

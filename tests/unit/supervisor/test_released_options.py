@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 import pytest
 
-from pycluster.supervisor.cli import cli
+from pycluster.cli.main import cli
 
 RELEASED = json.loads((Path(__file__).parents[2] / "data/released_options.json").read_text())
 """Maps each command to the union of its options and argument names across all releases."""

@@ -8,7 +8,7 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.supervisor.commands.status import (
+from pycluster.cli.commands.status import (
     missing_replica_warnings,
     status_text,
     unassigned_slot_warnings,

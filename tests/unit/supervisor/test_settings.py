@@ -2,7 +2,7 @@
 
 import pytest
 
-from pycluster.supervisor.commands.option_parser import parse_options
+from pycluster.cli.options.parser import parse_options
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import describe_changes, merge_partial_settings, normalize_units
 

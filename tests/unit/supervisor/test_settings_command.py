@@ -5,9 +5,9 @@ from pathlib import Path
 import click
 import pytest
 
+from pycluster.cli.options.parser import parse_options
+from pycluster.cli.options.settings_command import SettingsCommand
 from pycluster.runtime.secret_settings import SecretFileError
-from pycluster.supervisor.commands.option_parser import parse_options
-from pycluster.supervisor.commands.settings_command import SettingsCommand
 from pycluster.supervisor.errors import InputError
 
 

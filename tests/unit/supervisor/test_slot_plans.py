@@ -3,15 +3,15 @@
 import attrs
 import pytest
 
+from pycluster.cli.commands.move_slots import plan_transfers
+from pycluster.cli.commands.rebalance import plan_switchovers
+from pycluster.cli.slots.slot_costs import MemoryUsage, costs_by_key_count, memory_excess
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
-from pycluster.supervisor.commands.move_slots import plan_transfers
-from pycluster.supervisor.commands.rebalance import plan_switchovers
 from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, shard_of
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.slots.slot_costs import MemoryUsage, costs_by_key_count, memory_excess
 
 A, B, C = (letter * 40 for letter in "abc")
 

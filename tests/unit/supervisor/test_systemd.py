@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.cli import main
+from pycluster.cli.main import main
 
 
 @pytest.fixture

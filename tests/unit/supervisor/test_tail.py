@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pycluster.supervisor.commands.logs import merge_by_time
+from pycluster.cli.commands.logs import merge_by_time
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
 

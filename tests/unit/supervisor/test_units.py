@@ -5,11 +5,11 @@ from pathlib import Path
 import click
 import pytest
 
+from pycluster.cli.options.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.node._engine import read_setting
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.server.configuration import Configuration
 from pycluster.supervisor.backups.schedule import Schedule
-from pycluster.supervisor.commands.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports
 from pycluster.supervisor.settings.settings import normalize_units

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime.release import VERSION
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.diagnostics.versions import check_upgrade, mixed_version_notes, running_versions
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig

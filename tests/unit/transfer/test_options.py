@@ -6,10 +6,10 @@ import click
 import pytest
 from support.ports import free_port
 
+from pycluster.cli.commands.backup import backup
+from pycluster.cli.commands.import_data import import_command
+from pycluster.cli.commands.restore import restore
 from pycluster.supervisor.errors import InputError
-from pycluster.transfer.backup.backup_command import backup
-from pycluster.transfer.backup.restore_command import restore
-from pycluster.transfer.cli import import_command
 
 
 @pytest.mark.parametrize(

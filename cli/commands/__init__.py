@@ -1,0 +1,1 @@
+"""The `pycluster` commands, one per module."""

@@ -1,0 +1,173 @@
+"""``pycluster backup``: writes an online backup of a cluster to a folder or a stream."""
+
+import os
+import signal
+import sys
+from collections.abc import Mapping
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import attrs
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.cli.options.endpoints import SingleEndpointCommand, reject_url
+from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.runtime.secret_settings import client_password
+from pycluster.supervisor.directory.opening import open_running_cluster
+from pycluster.supervisor.errors import InputError, SupervisorError, file_error
+from pycluster.supervisor.progress import create_progress
+from pycluster.supervisor.wording import pluralize
+from pycluster.transfer.endpoints import (
+    TLS_URL_EXAMPLE,
+    Endpoint,
+    all_endpoints,
+    connect_endpoint,
+    endpoint_from_url,
+    endpoint_name,
+)
+
+if TYPE_CHECKING:
+    from pycluster.transfer.backup.manifest import Manifest
+    from pycluster.transfer.backup.writer import BackupWriter
+
+STDOUT_ARG = "-"
+TIMEOUT_S = 10.0
+"""A server may be slow to reply while it starts a snapshot."""
+
+
+@click.command(cls=SingleEndpointCommand)
+@click.argument("place", metavar="FOLDER|-", type=click.Path(allow_dash=True))
+@directory_option
+@click.option(
+    "--from",
+    "source",
+    metavar="URL",
+    help=f"Back up the cluster or server at this URL: redis://HOST:PORT, or {TLS_URL_EXAMPLE} for TLS.",
+)
+@click.option(
+    "--password-file",
+    type=click.Path(dir_okay=False),
+    help="Read the password for --from from this file.  [default: $REDISCLI_AUTH]",
+)
+def backup(*, place: str, path: Path, source: str | None, password_file: str | None) -> None:
+    """Back up a running cluster.
+
+    Clients are served throughout. FOLDER is created, and appears under that name only when the backup is
+    complete. Use - to write the backup to standard output instead. Keys are stored in RDB files that Redis
+    and Valkey can also read. Users, functions and settings are included.
+
+    \b
+    Examples:
+      pycluster backup /backups/monday
+      pycluster backup - | gzip > backup.zip.gz
+      pycluster backup /backups/old-server --from redis://10.0.0.5:6379
+    """
+    from pycluster.client import ClusterError
+    from pycluster.client.errors import UsageError
+    from pycluster.transfer.backup.writer import DirectoryWriter, StreamWriter
+    from pycluster.transfer.errors import TransferError
+
+    started_ms = clock.monotonic_ms()
+    reject_url(place, "--from")
+    if place == STDOUT_ARG and sys.stdout.isatty():
+        raise InputError("cannot write a backup to a terminal: redirect standard output to a file or pipe")
+    try:
+        port_fields: Mapping[int, Mapping[str, Any]] = {}
+        if source is None:
+            endpoints, cluster_fields, port_fields = _cluster_sources(path)
+        else:
+            endpoints, cluster_fields = {0: endpoint_from_url(source, client_password(password_file))}, {}
+        # Treat SIGTERM from a service manager like Ctrl-C, so that the partial backup is removed.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        with StreamWriter(1) if place == STDOUT_ARG else DirectoryWriter(Path(place)) as writer:
+            manifest = _write_backup(
+                endpoints, cluster_fields, port_fields, writer, endpoint_name(endpoints[0]) if source else ""
+            )
+            size_bytes = writer.bytes_count
+    except UsageError as exc:
+        raise InputError(str(exc)) from exc
+    except (TransferError, ClusterError) as exc:
+        raise SupervisorError(f"backup failed: {exc}") from exc
+    except OSError as exc:
+        where = "standard output" if place == STDOUT_ARG else place
+        raise file_error(f"backup failed: cannot write to {where}", exc) from exc
+    except KeyboardInterrupt:
+        click.echo("interrupted: no backup was created", err=True)
+        if place == STDOUT_ARG:
+            # A thread may be blocked writing to the stream, and a normal exit would wait for that thread.
+            os._exit(130)
+        raise
+    keys = sum(data.keys for data in manifest.data)
+    seconds = (clock.monotonic_ms() - started_ms) / 1_000
+    summary = f"{pluralize(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
+    done = f"wrote {summary} to standard output" if place == STDOUT_ARG else f"wrote {summary} to {place}"
+    click.echo(f"{done}, took {seconds:.1f} s", err=place == STDOUT_ARG)
+
+
+def _cluster_sources(
+    path: Path,
+) -> tuple[dict[int, Endpoint], dict[str, Any], Mapping[int, Mapping[str, Any]]]:
+    """Return the endpoints to back up, the cluster's manifest fields, and each plain port's manifest fields.
+
+    Endpoints are keyed by plain port. Port 0 stands for the sharded keyspace.
+    """
+    from pycluster.transfer.backup.saved_settings import portable_settings
+
+    _directory, config = open_running_cluster(path)
+    cluster_fields = {
+        "settings": portable_settings(config),
+        "cache": config.cache,
+        "source": f"cluster {config.cluster_id:.8}",
+    }
+    port_fields = {
+        port: {
+            "settings": config.port_settings.get(port, {}),
+            "is_memcached": port in config.memcached_only_ports,
+        }
+        for port in config.plain_ports
+    }
+    return all_endpoints(path), cluster_fields, port_fields
+
+
+def _write_backup(
+    endpoints: Mapping[int, Endpoint],
+    cluster_fields: Mapping[str, Any],
+    port_fields: Mapping[int, Mapping[str, Any]],
+    writer: "BackupWriter",
+    source: str,
+) -> "Manifest":
+    """Write the backup and return its manifest."""
+    from pycluster.transfer.backup.manifest import Manifest
+    from pycluster.transfer.backup.snapshotter import Snapshotter
+    from pycluster.transfer.backup.sources import fetch_settings, fetch_users
+
+    started_ms = clock.unix_ms()
+    with ExitStack() as stack, create_progress("copying") as progress:
+        clients = {
+            port: stack.enter_context(connect_endpoint("source", endpoint, timeout_s=TIMEOUT_S))
+            for port, endpoint in endpoints.items()
+        }
+        first = next(iter(clients.values()))
+        manifest_fields = {
+            "source": source,
+            "settings": cluster_fields.get("settings") or fetch_settings(first),
+            **cluster_fields,
+        }
+
+        def show_progress(done_bytes: int, total_bytes: int) -> None:
+            # The RDB size is not known in advance, so the data's memory usage serves as the estimate.
+            progress.show(done_bytes >> 20, max(done_bytes, total_bytes) >> 20, "MiB, estimated")
+
+        snapshotter = Snapshotter(writer, show_progress)
+        data = tuple(
+            attrs.evolve(snapshotter.take_snapshots(client, port), **port_fields.get(port, {}))
+            for port, client in clients.items()
+        )
+        manifest = Manifest(
+            release=VERSION, unix_ms=started_ms, data=data, users=fetch_users(first), **manifest_fields
+        )
+        writer.finish(manifest)
+    return manifest

@@ -1,0 +1,23 @@
+"""`pycluster completion`: prints a shell completion script."""
+
+import click
+
+from pycluster.cli.completion import SHELLS, completion_script
+
+
+@click.command()
+@click.argument("shell", type=click.Choice(SHELLS))
+@click.pass_context
+def completion(ctx: click.Context, *, shell: str) -> None:
+    """Print a tab completion script for your shell.
+
+    For bash, add the first example to ~/.bashrc. For zsh, add the second to ~/.zshrc, after compinit. For
+    fish, run the third once.
+
+    \b
+    Examples:
+      eval "$(pycluster completion bash)"
+      eval "$(pycluster completion zsh)"
+      pycluster completion fish > ~/.config/fish/completions/pycluster.fish
+    """
+    click.echo(completion_script(ctx.find_root().command, shell), nl=False)

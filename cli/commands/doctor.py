@@ -1,0 +1,173 @@
+"""`pycluster doctor`: cross-checks hosts, nodes and files, and applies the repairs that are safe."""
+
+import json
+import sys
+import time
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+
+import click
+import trio
+
+from pycluster.cli.options.common import directory_option
+from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
+from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.diagnostics.checks import run_checks
+from pycluster.supervisor.diagnostics.findings import Finding, persistent_findings
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import prepare_state
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.provisioning.exposure import LEGACY_SECRET_WARNING, exposure_warnings
+
+RECHECK_DELAY_S = 2.0
+"""Delay before the second check. Only findings that persist are reported, as a change in progress causes
+transient inconsistencies.
+"""
+CHANGE_TIMEOUT_S = 10.0
+"""Timeout for a change request to the bus; longer than the bus needs to complete one."""
+
+
+@click.command()
+@click.option(
+    "--fix",
+    is_flag=True,
+    help="Close slots left MIGRATING or IMPORTING on one side only, and rebuild a lost bus.state.",
+)
+@directory_option
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
+    """Diagnose problems and suggest a fix for each.
+
+    Cross-checks the state of all hosts, nodes and files. If the cluster is down, only its files are checked.
+    Nothing is modified without --fix.
+
+    A setting overridden on one node with CONFIG SET is reported, but does not count as a problem.
+
+    Exit status: 0 if no problems are found, 1 otherwise.
+
+    \b
+    Examples:
+      pycluster doctor
+      pycluster doctor --fix
+    """
+    directory, config = open_cluster(path)
+    findings = _diagnose(directory, config)
+    repairs = repair(directory, config, findings) if fix else []
+    if repairs:
+        findings = _diagnose(directory, config)
+    notes = [each for each in findings if each.is_note]
+    findings = [each for each in findings if not each.is_note]
+    exposure = [
+        _exposure_finding(each, partial(_format_command, directory.path))
+        for each in exposure_warnings(directory, config)
+    ]
+    if as_json:
+        lists = {"findings": _to_json(findings), "fixed": repairs, "notes": _to_json([*notes, *exposure])}
+        click.echo(json.dumps(lists, indent=2))
+    else:
+        is_up = adoption.is_up(directory, config) or adoption.processes_in_other_namespace(directory, config)
+        ok_message = "no problems found" if is_up else "the cluster is down; no problems found in its files"
+        problems = [*repairs, *map(str, findings)] or [ok_message]
+        for line in [*problems, *map(str, notes)]:
+            click.echo(escape_line(line))
+        for note in exposure:
+            # Most of these warnings already include a command.
+            click.echo(escape_line(note.problem if "`" in note.problem else str(note)), err=True)
+    sys.exit(1 if findings else 0)
+
+
+def _exposure_finding(warning: str, format_cmd: CommandFormatter) -> Finding:
+    """Convert a warning of `exposure_warnings` to a finding."""
+    if warning == LEGACY_SECRET_WARNING:
+        command = format_cmd("restart --rolling --all-hosts")
+        remedy = Remedy(f"install this release on all hosts, then run `{command}`")
+    else:
+        command = format_cmd("acl set USER resetpass '>PASSWORD'")
+        remedy = Remedy(f"set a password for every user with `{command}`, or in the ACL file if you use one")
+    return Finding(kind="exposure", where="network", problem=warning, remedy=remedy, is_note=True)
+
+
+def _to_json(findings: Sequence[Finding]) -> list[dict[str, str]]:
+    return [
+        {
+            "kind": each.kind,
+            "where": each.where,
+            "problem": each.problem,
+            "remedy": str(each.remedy),
+            "command": each.command,
+        }
+        for each in findings
+    ]
+
+
+def _diagnose(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
+    """Run the checks and return the findings that persist in a second run."""
+    format_cmd = partial(_format_command, directory.path)
+    findings = run_checks(directory, config, format_cmd)
+    if not findings:
+        return []
+    time.sleep(RECHECK_DELAY_S)
+    return persistent_findings(findings, run_checks(directory, config, format_cmd))
+
+
+def _format_command(path: Path, command: str) -> str:
+    return format_command(command, path)
+
+
+def repair(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[Finding]) -> list[str]:
+    """Apply the safe repairs and return a description of each."""
+    repairs = [
+        f"{each.where}: closed" for each in findings if each.auto_fix and _close_open_slots(directory, each)
+    ]
+    if any(each.kind == "state" for each in findings) and _rebuild_state(directory, config):
+        repairs.append("bus.state: rebuilt from the nodes' files")
+    return repairs
+
+
+def _close_open_slots(directory: ClusterDirectory, finding: Finding) -> bool:
+    """Request that the bus close a finding's open slots. On failure, print the reason and return False."""
+    assert finding.auto_fix is not None, "the finding has no slots to close"
+    request = ChangeSlots(request_id=1, close=(finding.auto_fix,))
+    try:
+        answer = trio.run(
+            partial(query_bus, directory.bus_socket, request, RequestDone, timeout_s=CHANGE_TIMEOUT_S)
+        )
+        problem = answer.problem
+    except BusUnresponsiveError as exc:
+        problem = f"the bus is not responding: {exc}"
+    if problem:
+        click.echo(f"{finding.where}: cannot close the slots: {problem}", err=True)
+    return not problem
+
+
+def _rebuild_state(directory: ClusterDirectory, config: ClusterConfig) -> bool:
+    """Rebuild a lost `bus.state` like `up --rebuild-state`. On failure, print the reason and return False."""
+    if config.bus_port:
+        # The rebuilt state would contain only this host, which could cause a split brain.
+        click.echo("bus.state: not rebuilt, because other hosts may be running without this one", err=True)
+        return False
+    lock = FileLock(directory.supervisor_lock_path)
+    if not lock.acquire():
+        click.echo("bus.state: not rebuilt, because the cluster is running; stop it first", err=True)
+        return False
+    try:
+        if adoption.running_bus(directory) is not None or adoption.processes_in_other_namespace(
+            directory, config
+        ):
+            click.echo("bus.state: not rebuilt, because the bus is running; stop the cluster first", err=True)
+            return False
+        prepare_state(directory, config, rebuild=True)
+    except SupervisorError as exc:
+        click.echo(str(exc), err=True)
+        return False
+    finally:
+        lock.release()
+    return True

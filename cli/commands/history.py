@@ -1,0 +1,115 @@
+"""`pycluster history`: lists failovers with their causes and timings."""
+
+import json
+import sys
+from collections.abc import Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import attrs
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord
+from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.backups.schedule import Schedule
+from pycluster.supervisor.diagnostics.history import collect_history
+from pycluster.supervisor.directory.opening import open_cluster
+
+if TYPE_CHECKING:
+    from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
+    from pycluster.supervisor.diagnostics.events import ClusterEvent
+
+FOLLOW_INTERVAL_S = 0.2
+
+
+@click.command()
+@directory_option
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+@click.option("-f", "--follow", is_flag=True, help="Keep printing cluster events until Ctrl-C.")
+def history(*, path: Path, as_json: bool, follow: bool) -> None:
+    """Show past failovers with their cause, data loss and timing.
+
+    Lists every change of a shard's primary, and failed scheduled backups. With --json, failed backups appear
+    only with --follow.
+
+    --follow also reports slot migrations, nodes that join, leave or restart, changes of the voting hosts, and
+    unreachable hosts.
+
+    \b
+    Examples:
+      pycluster history
+      pycluster history --follow --json
+    """
+    directory, _config = open_cluster(path)
+    if follow:
+        import trio
+
+        from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
+
+        watcher = EventWatcher(directory)
+        # The first poll sets the baseline; later polls return only new events.
+        trio.run(watcher.poll)
+    records = collect_history(directory, bytes_max=HISTORY_BYTES_MAX)
+    if as_json:
+        for each in records.failovers:
+            click.echo(json.dumps(attrs.asdict(each), ensure_ascii=False))
+    else:
+        lines = [(each.unix_ms, format_failover(each)) for each in records.failovers]
+        lines += [(each.unix_ms, str(each)) for each in Schedule.load(directory.path).failures]
+        for _unix_ms, line in sorted(lines):
+            click.echo(escape_line(line))
+        if not records.failovers and not follow:
+            click.echo("no failovers recorded")
+    for line in records.missing:
+        click.echo(escape_line(line), err=True)
+    if follow:
+        trio.run(_follow, watcher, records.failovers, as_json)
+
+
+async def _follow(watcher: "EventWatcher", shown: Sequence[FailoverRecord], as_json: bool) -> None:
+    """Print new events until a signal arrives."""
+    import trio
+
+    from pycluster.cli.commands.until_signal import run_until_signal
+
+    async def print_events() -> None:
+        while True:
+            sys.stdout.flush()
+            await trio.sleep(FOLLOW_INTERVAL_S)
+            for each in await watcher.poll():
+                if each.failover is None or each.failover not in shown:
+                    click.echo(_format_json(each) if as_json else escape_line(_format_text(each)))
+
+    await run_until_signal(print_events)
+
+
+def _format_json(event: "ClusterEvent") -> str:
+    """Format an event as JSON. A failover has the same format as without `--follow`."""
+    if event.failover is not None:
+        return json.dumps(attrs.asdict(event.failover), ensure_ascii=False)
+    return json.dumps(event.to_plain(), ensure_ascii=False)
+
+
+def _format_text(event: "ClusterEvent") -> str:
+    if event.failover is not None:
+        return format_failover(event.failover)
+    return f"{_format_time(event.unix_ms)}  {event}"
+
+
+def _format_time(unix_ms: int) -> str:
+    return datetime.fromtimestamp(unix_ms / 1_000).astimezone().isoformat(" ", "milliseconds")
+
+
+def format_failover(failover: FailoverRecord) -> str:
+    """Format a failover record as one line."""
+    when = _format_time(failover.unix_ms)
+    before, after = failover.before_at or failover.before, failover.after_at or failover.after
+    transition = f"{before} -> {after}" if before and failover.reason != "started" else after
+    reason = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
+    lost = f", {failover.lost_bytes} B lost" if failover.lost_bytes is not None and failover.before else ""
+    steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
+    if failover.first_write_ms is not None:
+        steps.append(f"first write after {failover.first_write_ms} ms")
+    return f"{when}  {failover.slots}  {transition}: {reason}{lost}; {', '.join(steps)}"

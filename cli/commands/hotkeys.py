@@ -1,0 +1,113 @@
+"""`pycluster hotkeys`: lists the most frequently used keys or the largest keys."""
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.directory.opening import open_running_cluster
+from pycluster.supervisor.errors import SupervisorError
+
+if TYPE_CHECKING:
+    from pycluster.supervisor.stats.hot_keys import ClusterKey
+
+NODE_TIMEOUT_S = 2.0
+COUNT_DEFAULT = 10
+COUNT_MAX = 100
+KEY_WIDTH_MIN = 16
+KEY_WIDTH_PADDED_MAX = 60
+"""Maximum padding of the key column when names are not truncated, so that one long key does not widen every
+row.
+"""
+COLUMN_TITLES = ("key", "reads/s", "writes/s", "size", "slot", "owner")
+
+
+@click.command()
+@directory_option
+@click.option("--big", is_flag=True, help="Show the largest keys instead.")
+@click.option(
+    "-n",
+    "--count",
+    type=click.IntRange(1, COUNT_MAX),
+    default=COUNT_DEFAULT,
+    show_default=True,
+    help="Number of keys to show.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
+    """Show the most frequently used keys, or the largest keys.
+
+    Covers all nodes of all hosts. Nodes sample requests continuously. A key is listed once it receives a
+    significant share of the requests, and drops out within 30 seconds after that traffic stops.
+
+    \b
+    Examples:
+      pycluster hotkeys
+      pycluster hotkeys --big --count 20
+    """
+    import trio
+
+    from pycluster.supervisor.stats.collector import Collector
+    from pycluster.supervisor.stats.hot_keys import HotKeysQuery, merge_hot_keys
+
+    directory, _config = open_running_cluster(path)
+    query = HotKeysQuery.for_top_lists(["MEMORY"] if big else ["READS", "WRITES"], count)
+    collector = Collector(directory, lambda *, is_plain: query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
+    sample = trio.run(collector.collect)
+    errors = [f"{answer.plan.name}: {answer.problem}" for answer in sample.results if answer.value is None]
+    if len(errors) == len(sample.results):
+        raise SupervisorError(f"no node reported its hot keys: {', '.join(errors[:1])}")
+    keys = merge_hot_keys(sample, by_size=big)[:count]
+    if as_json:
+        for each in keys:
+            click.echo(json.dumps(each.to_plain()))
+    elif keys:
+        from pycluster.supervisor.report.table import terminal_width
+
+        click.echo("\n".join(format_table(keys, width=terminal_width())))
+    else:
+        click.echo("no keys found" if big else "no hot keys: no key is accessed often enough to be listed")
+    for line in errors:
+        click.echo(escape_line(line), err=True)
+
+
+def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str]:
+    """Format the keys as a table, truncating names to fit `width` if it is given."""
+    from rich.cells import cell_len, set_cell_size
+
+    from pycluster.supervisor.report.key_names import format_key
+    from pycluster.supervisor.stats.overview import format_number
+
+    rows = [
+        (
+            format_number(each.key.reads_per_s),
+            format_number(each.key.writes_per_s),
+            format_number(each.key.size_bytes, 1024) if each.key.size_bytes else "-",
+            _format_key_location(each),
+            each.owner,
+        )
+        for each in keys
+    ]
+    widths = [max(map(len, column)) for column in zip(COLUMN_TITLES[1:], *rows, strict=True)]
+    name_width_max = None if width is None else max(width - sum(widths) - 2 * len(widths), KEY_WIDTH_MIN)
+    names = [format_key(each.key.name, width=name_width_max) for each in keys]
+    name_width = max(map(cell_len, (COLUMN_TITLES[0], *names)))
+    if width is None:
+        name_width = min(name_width, KEY_WIDTH_PADDED_MAX)
+    return [
+        "  ".join(
+            [set_cell_size(name, max(name_width, cell_len(name))), *map(str.ljust, cells, widths)]
+        ).rstrip()
+        for name, cells in zip((COLUMN_TITLES[0], *names), (COLUMN_TITLES[1:], *rows), strict=True)
+    ]
+
+
+def _format_key_location(each: "ClusterKey") -> str:
+    """Format a key's slot, or its plain port and database."""
+    if not each.plain_port:
+        return str(each.key.slot)
+    return f"port {each.plain_port}" + (f", db {each.key.db}" if each.key.db else "")

@@ -1,0 +1,279 @@
+"""``pycluster import``: parses the command line and connects to the source and the target."""
+
+import signal
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any, NoReturn
+
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.cli.options.endpoints import SingleEndpointCommand
+from pycluster.cli.options.quantities import Seconds
+from pycluster.runtime.reporting.output import enable_output_dropping
+from pycluster.runtime.secret_settings import client_password, read_password
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.wording import pluralize
+from pycluster.transfer.endpoints import (
+    Endpoint,
+    cluster_endpoint,
+    endpoint_from_url,
+    translate_tls_file_errors,
+    unreachable_message,
+)
+
+PAUSE_S_DEFAULT = 10.0
+PAUSE_S_MAX = 600.0
+
+
+@click.command("import", cls=SingleEndpointCommand)
+@click.argument("source", metavar="redis://[USER:PASSWORD@]HOST:PORT")
+@click.option(
+    "--password-file",
+    type=click.Path(dir_okay=False),
+    help="Read the source's password from this file.  [default: $REDISCLI_AUTH]",
+)
+@click.option(
+    "--to",
+    "target",
+    metavar="HOST:PORT",
+    help="Any node of the target, or its redis:// URL.  [default: the cluster in --dir]",
+)
+@click.option(
+    "--to-password-file", type=click.Path(dir_okay=False), help="Read the password for --to from this file."
+)
+@directory_option
+@click.option(
+    "--plain-port",
+    type=int,
+    help="Import a standalone server, with all its databases, into this plain port of the cluster in --dir.",
+)
+@click.option(
+    "--replace",
+    is_flag=True,
+    help="Allow a target that already has data. Keys with the same name are overwritten.",
+)
+@click.option("--follow", is_flag=True, help="Keep replicating until Ctrl-C, then verify and exit.")
+@click.option(
+    "--cut-over",
+    is_flag=True,
+    help="Leave writes on the source paused after verification, until --pause expires.",
+)
+@click.option(
+    "--pause",
+    "pause_s",
+    type=Seconds(0.1, PAUSE_S_MAX),
+    default=PAUSE_S_DEFAULT,
+    show_default=True,
+    help="Maximum time to pause writes on the source, in seconds.",
+)
+def import_command(
+    *,
+    source: str,
+    password_file: str | None,
+    target: str | None,
+    to_password_file: str | None,
+    path: Path,
+    plain_port: int | None,
+    replace: bool,
+    follow: bool,
+    cut_over: bool,
+    pause_s: float,
+) -> None:
+    """Copy a running Redis or Valkey into a cluster.
+
+    The source can be a standalone server or a cluster. The import acts as a replica: it copies all data, then
+    streams every change. Finally, it briefly pauses writes on the source and verifies that both sides match.
+
+    Exit status: 0 if both sides match, 1 if not, 2 for invalid input.
+
+    \b
+    Examples:
+      pycluster import redis://10.0.0.5:6379
+      pycluster import redis://10.0.0.5:6379 --follow --cut-over
+      pycluster import redis://10.0.0.5:6379 --plain-port 6379
+    """
+    # Keep importing even if the progress output is no longer being read.
+    enable_output_dropping()
+    import trio
+
+    from pycluster.client.errors import UsageError
+    from pycluster.transfer.run import ImportPlan
+
+    if plain_port is not None:
+        password = client_password(password_file)
+        pause_ms = round(1_000 * pause_s)
+        _import_to_plain_port(source, password, target, path, plain_port, replace, follow, cut_over, pause_ms)
+        return
+    try:
+        source_seeds, source_settings = endpoint_from_url(source, client_password(password_file))
+        target_password = read_password(to_password_file) if to_password_file else None
+        target_seeds, target_settings = (
+            endpoint_from_url(target, target_password) if target else cluster_endpoint(path)
+        )
+        tls = _replica_tls_settings(source_settings)
+    except (UsageError, ValueError) as exc:
+        raise InputError(str(exc)) from exc
+    plan = ImportPlan(
+        user=source_settings.get("username") or "",
+        password=source_settings.get("password") or "",
+        tls=tls,
+        replace=replace,
+        follow=follow,
+        cut_over=cut_over,
+        pause_ms=round(1_000 * pause_s),
+    )
+    endpoints = ((source_seeds, source_settings), (target_seeds, target_settings))
+    trio.run(_run, endpoints, plan, restrict_keyboard_interrupt_to_checkpoints=True)
+
+
+def _import_to_plain_port(
+    source: str,
+    password: str | None,
+    target: str | None,
+    path: Path,
+    plain_port: int,
+    replace: bool,
+    follow: bool,
+    cut_over: bool,
+    pause_ms: int,
+) -> None:
+    """Import an entire standalone server into a plain port."""
+    from pycluster.client.errors import UsageError
+    from pycluster.supervisor.connections.probe import Target
+    from pycluster.transfer.errors import TransferError
+    from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
+
+    if target is not None:
+        raise InputError("--plain-port cannot be used with --to: it refers to the cluster in --dir")
+    _directory, config = open_cluster(path)
+    plain_ports = [port for port in config.plain_ports if port not in config.memcached_only_ports]
+    if plain_port not in plain_ports:
+        ports = ", ".join(map(str, plain_ports)) or "none"
+        raise InputError(f"the cluster has no plain port {plain_port}; it has {ports}")
+    try:
+        [(host, port), *_others], settings = endpoint_from_url(source, password)
+    except (UsageError, ValueError) as exc:
+        raise InputError(str(exc)) from exc
+    if settings.get("ssl"):
+        raise InputError("--plain-port does not support a TLS source: enable a plaintext port on the source")
+    local_address = Target.from_bind(config.host, plain_port)
+    login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
+    plan = PlainPortImportPlan(
+        replace=replace, cut_over=cut_over, pause_ms=pause_ms, follow=_wait_for_interrupt if follow else None
+    )
+    local_server = Server(host=local_address.host, port=local_address.port, secret=config.secret)
+    try:
+        keys = import_into_plain_port(
+            Server(host=host, port=port, login=login), local_server, plan, click.echo
+        )
+    except TransferError as exc:
+        raise SupervisorError(str(exc)) from exc
+    summary = ", ".join(f"{count} in database {number}" for number, count in sorted(keys.items()))
+    click.echo(f"port {plain_port} has all data: {summary or 'no keys'}")
+
+
+def _wait_for_interrupt() -> None:
+    """Block until SIGINT or SIGTERM."""
+    signal.sigwait({signal.SIGINT, signal.SIGTERM})
+
+
+_TLS_SETTING_BY_URL_PARAM = {
+    "ssl_ca_certs": "tls-ca-cert-file",
+    "ssl_certfile": "tls-cert-file",
+    "ssl_keyfile": "tls-key-file",
+}
+
+
+def _replica_tls_settings(settings: Mapping[str, Any]) -> dict[str, str]:
+    """Convert a URL's TLS settings to a replica's ``tls-*`` settings. Raises ValueError if one is missing."""
+    if not settings.get("ssl"):
+        return {}
+    if missing := [name for name in _TLS_SETTING_BY_URL_PARAM if name not in settings]:
+        raise ValueError(f"a TLS source requires certificate files: add ?{'=FILE&'.join(missing)}=FILE")
+    return {
+        setting: str(Path(settings[name]).absolute()) for name, setting in _TLS_SETTING_BY_URL_PARAM.items()
+    }
+
+
+async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
+    import trio
+
+    from pycluster.client import ClusterError
+    from pycluster.transfer.errors import TransferError
+    from pycluster.transfer.progress import create_progress
+    from pycluster.transfer.run import Import
+
+    stop_requested = trio.Event()
+    progress = create_progress()
+    try:
+        async with trio.open_nursery() as tasks:
+            if plan.follow:
+                await tasks.start(_watch_interrupts, stop_requested)
+            async with (
+                _connect("source", *endpoints[0]) as source,
+                _connect("cluster", *endpoints[1]) as target,
+            ):
+                result = await Import(source, target, plan, progress, stop_requested).run()
+            tasks.cancel_scope.cancel()
+    except BaseExceptionGroup as group:
+        _raise_first_error(group, (TransferError, ClusterError))
+    finally:
+        progress.close()
+    print(
+        f"both sides are equal: {pluralize(result.keys, 'key')}, "
+        f"{pluralize(result.compared_values, 'value')} compared"
+        + (f", {pluralize(result.recopied_keys, 'key')} copied again" if result.recopied_keys else "")
+    )
+    if plan.cut_over:
+        print("writes on the source stay paused until --pause expires: switch its clients to the cluster now")
+
+
+@asynccontextmanager
+async def _connect(side: str, seeds: list[tuple[str, int]], settings: dict[str, Any]) -> AsyncIterator[Any]:
+    """Connect to the source or target. Raises a TransferError that names `side` if it is unreachable."""
+    from pycluster.client import AsyncCluster
+    from pycluster.client.errors import NoNodeReachableError
+    from pycluster.transfer.errors import TransferError
+
+    (host, port), *others = seeds
+    with translate_tls_file_errors(side):
+        client = AsyncCluster(host, port, seeds=others, client_name="pycluster-import", **settings)
+    try:
+        await client.connect()
+    except NoNodeReachableError as exc:
+        raise TransferError(unreachable_message(side, exc, settings)) from exc
+    async with client:
+        yield client
+
+
+async def _watch_interrupts(stop_requested: Any, *, task_status: Any) -> None:
+    """Stop following on the first SIGINT or SIGTERM, and abort the import on the second."""
+    import trio
+
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+        task_status.started()
+        async for _signum in signals:
+            if stop_requested.is_set():
+                raise KeyboardInterrupt
+            stop_requested.set()
+
+
+def _raise_first_error(
+    group: BaseExceptionGroup[BaseException], kinds: tuple[type[Exception], ...]
+) -> NoReturn:
+    """Re-raise the group's first error of `kinds` as SupervisorError, which the CLI prints without a
+    traceback.
+    """
+    known, other = group.split(kinds)
+    if other is not None:
+        if other.subgroup(KeyboardInterrupt) is not None:
+            raise KeyboardInterrupt from None
+        raise group
+    assert known is not None
+    first: BaseException = known
+    while isinstance(first, BaseExceptionGroup):
+        first = first.exceptions[0]
+    raise SupervisorError(str(first)) from first

@@ -1,0 +1,147 @@
+"""`pycluster rebalance`: distributes the slots evenly over the primaries."""
+
+from collections.abc import Container, Sequence
+from pathlib import Path
+
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.cli.slots.resharding import Resharding, open_resharding
+from pycluster.cli.slots.slot_costs import costs_by_cpu_load, costs_by_key_count
+from pycluster.cluster.controller.primary_balancing import ShardPlacement, balance_primaries
+from pycluster.cluster.map.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
+from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, query_node, query_shards, shard_of
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
+
+TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
+"""Relative imbalance that is tolerated before slots move, as measured values are never exactly even."""
+
+
+@click.command("rebalance")
+@click.option(
+    "--by",
+    type=click.Choice(list(TOLERANCES)),
+    default="slots",
+    help="Quantity to balance.  [default: slots]",
+)
+@click.option(
+    "--weight",
+    "weights",
+    multiple=True,
+    metavar="NODE=WEIGHT",
+    help="Relative share of a primary: 1 by default, 0 to drain it. May be repeated.",
+)
+@click.option("--dry-run", is_flag=True, help="Print the plan without moving anything.")
+@directory_option
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path: Path, as_json: bool) -> None:
+    """Balance slots, keys or load across the primaries.
+
+    Moves as few slots as necessary, while the cluster keeps serving clients. Ctrl-C cancels the migration;
+    slots that have already moved stay on their new shard.
+
+    In a multi-host cluster, it also promotes replicas to spread the primaries evenly over the hosts.
+
+    \b
+    Examples:
+      pycluster rebalance
+      pycluster rebalance --by keys --dry-run
+      pycluster rebalance --weight 7000=2
+    """
+    ignore_hangup()
+    change, config = open_resharding(path)
+    transfers = _plan(change, by, weights)
+    moved = 0
+    if not dry_run:
+        options = "".join(f" --weight {each}" for each in weights)
+        resume_command = format_command(f"rebalance{'' if by == 'slots' else f' --by {by}'}{options}", path)
+        moved = change.execute(transfers, resume_command=resume_command)
+    # A failover may have happened during the migration.
+    switchovers = _choose_switchovers(query_shards(config) if moved else change.shards)
+    if not dry_run:
+        for node, _before in switchovers:
+            query_node(node, [("CLUSTER", "FAILOVER")])
+    if as_json:
+        promotions = {before.name: node.name for node, before in switchovers}
+        click.echo(change.format_plan_json(transfers, moved=moved, takeovers=promotions))
+        return
+    for line in change.format_plan(transfers):
+        click.echo(line)
+    count = sum(transfer.slot_count for transfer in transfers)
+    if count:
+        click.echo(f"would move {count} slots" if dry_run else f"moved {moved} slots")
+    elif not switchovers:
+        click.echo("the cluster is already balanced")
+    for node, before in switchovers:
+        click.echo(f"{node.name} {'would replace' if dry_run else 'replaces'} {before.name} as primary")
+
+
+def _choose_switchovers(shards: Sequence[Shard]) -> list[tuple[ShardNode, ShardNode]]:
+    """Plan switchovers with `plan_switchovers`, excluding replicas that have
+    `cluster-replica-no-failover` set.
+    """
+    excluded: set[str] = set()
+    while True:
+        switchovers = plan_switchovers(shards, excluded)
+        found = {node.node_id for node, _before in switchovers if _has_failover_disabled(node)}
+        if not found:
+            return switchovers
+        excluded |= found
+
+
+def _has_failover_disabled(node: ShardNode) -> bool:
+    (reply,) = query_node(node, [("CONFIG", "GET", "cluster-replica-no-failover")])
+    return isinstance(reply, list) and reply[-1:] == ["yes"]
+
+
+def plan_switchovers(
+    shards: Sequence[Shard], excluded: Container[str] = ()
+) -> list[tuple[ShardNode, ShardNode]]:
+    """Choose the replicas to promote to spread primaries over hosts. Return pairs of replica and current
+    primary.
+    """
+    placements = [
+        ShardPlacement(
+            shard_id=shard.shard_id,
+            primary=shard.nodes[0].node_id,
+            hosts={
+                node.node_id: node.host
+                for node in shard.nodes
+                if node is shard.nodes[0] or (node.is_up and node.node_id not in excluded)
+            },
+        )
+        for shard in shards
+    ]
+    chosen = balance_primaries(placements)
+    return [
+        (node, shard.nodes[0])
+        for shard in shards
+        for node in shard.nodes
+        if node.node_id == chosen.get(shard.shard_id)
+    ]
+
+
+def _plan(change: Resharding, by: str, weights: Sequence[str]) -> tuple[Transfer, ...]:
+    chosen = dict(_parse_weight(each, change) for each in weights)
+    costs = UNIFORM_COSTS
+    if by == "keys":
+        costs = costs_by_key_count(change.keys)
+    elif by == "load":
+        costs = costs_by_cpu_load(change.shards, change.keys)
+    try:
+        return rebalance(change.weighted_shards(chosen), costs, tolerance=TOLERANCES[by])
+    except NoRecipientError as exc:
+        raise InputError(f"{exc}: at least one --weight must be greater than 0") from exc
+
+
+def _parse_weight(text: str, change: Resharding) -> tuple[str, float]:
+    name, equals, number = text.partition("=")
+    try:
+        weight = float(number)
+    except ValueError:
+        weight = -1.0
+    if not equals or not 0 <= weight < float("inf"):
+        raise InputError(f"invalid --weight {text!r}: expected NODE=WEIGHT, such as 7000=2")
+    return shard_of(name, change.shards).primary, weight

@@ -1,0 +1,108 @@
+"""`pycluster restart`: restarts one node gracefully, or performs a rolling restart."""
+
+from functools import partial
+from pathlib import Path
+
+import click
+
+from pycluster.cli.completion import complete_node
+from pycluster.cli.options.common import directory_option
+from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.directory.bus_state import load_persistent_state, min_replica_count
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.hints import ack_replicas_warnings
+from pycluster.supervisor.settings.settings import check_combination
+
+
+@click.command()
+@click.argument("node", required=False, shell_complete=complete_node)
+@click.option(
+    "--rolling",
+    is_flag=True,
+    help="Restart the supervisor, the bus and all nodes of this host one at a time, using the "
+    "installed version.",
+)
+@click.option(
+    "--all-hosts",
+    is_flag=True,
+    help="With --rolling: then restart the other hosts one at a time, each using the version "
+    "installed there.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Do not save first: data that is on no replica and not on disk is lost. Waits up to a "
+    "minute for a full sync in progress.",
+)
+@directory_option
+def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, path: Path) -> None:
+    """Restart a node, or upgrade with a rolling restart.
+
+    NODE is a port or a node id. A primary first switches over to a replica. If no replica is in sync, the
+    primary saves its data and reloads it after the restart; if the save fails, it keeps running.
+
+    Returns once the node is serving again and has all its data.
+
+    \b
+    Examples:
+      pycluster restart 7001
+      pycluster restart --rolling --all-hosts
+    """
+    ignore_hangup()
+    if all_hosts and not rolling:
+        raise InputError("--all-hosts requires --rolling")
+    if rolling == (node is not None):
+        raise InputError("specify either a NODE, or --rolling to restart all nodes")
+    if force and rolling:
+        raise InputError("--force applies to a single node and cannot be combined with --rolling")
+    directory, config = open_cluster(path)
+    if not (config.nodes or rolling):
+        raise InputError("a witness has no nodes; restart it with `restart --rolling`")
+    try:
+        check_combination(config.settings)
+    except InputError as exc:
+        raise InputError(
+            f"restart refused, because the nodes would fail to start with the current settings: {exc}"
+        ) from exc
+    for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
+        click.echo(warn, err=True)
+    if node is not None:
+        plan = config.find_node(node)
+        with control.require_supervisor(path, f"{plan.name} cannot be restarted"):
+            request = {"t": "Restart", "node": plan.node_id, "force": force}
+            reply = control.request(directory.control_socket, request)
+        click.echo(f"{plan.name} restarted")
+        if problem := reply.get("problem"):
+            raise SupervisorError(problem)
+        return
+    with control.require_supervisor(path, "this cluster cannot be restarted"):
+        _rolling_restart(directory, config, all_hosts=all_hosts)
+
+
+def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:
+    """Perform a rolling restart of this host and, with `all_hosts`, of the other hosts. Each host uses its
+    installed version.
+    """
+    from pycluster.supervisor.rolling_restart.all_hosts import (
+        other_hosts_in_restart_order,
+        restart_hosts,
+        send_via_bus,
+    )
+    from pycluster.supervisor.rolling_restart.host import rolling_restart_host
+    from pycluster.supervisor.rolling_restart.nodes import wait_until_healthy
+    from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
+
+    warn = partial(click.echo, err=True)
+    rolling_restart_host(directory, config, click.echo, warn)
+    if all_hosts:
+        state = load_persistent_state(directory)
+        restart_hosts(
+            other_hosts_in_restart_order(state.committed_map, state.host_id),
+            partial(send_via_bus, directory),
+            lambda: wait_until_healthy(lambda: collect_cluster_state(directory, config), warn),
+            click.echo,
+        )

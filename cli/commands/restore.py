@@ -1,0 +1,187 @@
+"""``pycluster restore``: restores a backup into a cluster of any topology, or into a standalone server."""
+
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.cli.options.endpoints import SingleEndpointCommand, reject_url
+from pycluster.runtime.secret_settings import client_password
+from pycluster.supervisor.errors import InputError, SupervisorError, file_error
+from pycluster.supervisor.progress import create_progress
+from pycluster.supervisor.wording import pluralize
+from pycluster.transfer.endpoints import TLS_URL_EXAMPLE, endpoint_from_url, endpoint_name
+
+if TYPE_CHECKING:
+    from pycluster.transfer.backup.reader import Backup
+    from pycluster.transfer.backup.restore_run import RestorePlan
+
+
+@click.command(cls=SingleEndpointCommand)
+@click.argument("place", metavar="FOLDER|FILE|-", type=click.Path(allow_dash=True))
+@directory_option
+@click.option(
+    "--to",
+    "url",
+    metavar="URL",
+    help=f"Restore into the cluster or server at this URL: redis://HOST:PORT, or {TLS_URL_EXAMPLE} for TLS.",
+)
+@click.option(
+    "--password-file",
+    type=click.Path(dir_okay=False),
+    help="Read the password for --to from this file.  [default: $REDISCLI_AUTH]",
+)
+@click.option("--plain-port", type=int, help="Restore into this plain port of the cluster in --dir.")
+@click.option(
+    "--only",
+    metavar="slots|PORT",
+    multiple=True,
+    help="If the backup has plain ports, restore only this data set. Can be repeated.",
+)
+@click.option(
+    "--match",
+    "patterns",
+    metavar="PATTERN",
+    multiple=True,
+    help="Restore only keys that match this pattern, such as 'user:*'. Can be repeated.",
+)
+@click.option(
+    "--replace", is_flag=True, help="Overwrite keys, functions and users that already exist in the target."
+)
+@click.option("--missing", is_flag=True, help="Restore only what is missing from the target.")
+@click.option("--settings", is_flag=True, help="Also apply the backup's settings to the cluster.")
+@click.option("--dry-run", "is_dry", is_flag=True, help="Show what would change, without changing anything.")
+def restore(
+    *,
+    place: str,
+    path: Path,
+    url: str | None,
+    password_file: str | None,
+    plain_port: int | None,
+    only: tuple[str, ...],
+    patterns: tuple[str, ...],
+    replace: bool,
+    missing: bool,
+    settings: bool,
+    is_dry: bool,
+) -> None:
+    """Restore all or part of a backup.
+
+    The target can have any number of shards and keeps serving clients. If it already has data, --replace or
+    --missing is required. The backup is verified before anything changes. FILE is a zip archive of a backup,
+    or an RDB file.
+
+    \b
+    Examples:
+      pycluster restore /backups/monday
+      pycluster restore /backups/monday --match 'user:*' --replace
+      pycluster restore dump.rdb --dry-run
+    """
+    from pycluster.client import ClusterError
+    from pycluster.client.errors import UsageError
+    from pycluster.transfer.backup.manifest import BackupError
+    from pycluster.transfer.backup.reader import open_backup
+    from pycluster.transfer.backup.restore_run import RestorePlan
+    from pycluster.transfer.backup.targets import resolve_targets, select_data_sets, single_data_set
+
+    reject_url(place, "--to")
+    if replace and missing:
+        raise InputError("--replace and --missing are mutually exclusive")
+    if url is not None and (plain_port is not None or settings):
+        raise InputError(
+            "--plain-port and --settings cannot be used with --to: they apply to the cluster in --dir"
+        )
+    where = "standard input" if place == "-" else place
+    # Treat SIGTERM from a service manager like Ctrl-C, so that partial progress is reported.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        with open_backup(place, sys.stdin.buffer) as backup:
+            data = select_data_sets(backup.manifest.data, only)
+            if url is None:
+                targets = resolve_targets(path, data, plain_port)
+            else:
+                endpoint = endpoint_from_url(url, client_password(password_file))
+                targets = [(single_data_set(data, endpoint_name(endpoint)), endpoint)]
+            _verify_backup(backup)
+            plan = RestorePlan(
+                targets=targets,
+                path=path if url is None else None,
+                patterns=patterns,
+                replace=replace,
+                missing=missing,
+                settings=settings,
+                dry_run=is_dry,
+            )
+            _restore(backup, plan)
+    except BackupError as exc:
+        raise SupervisorError(f"{where} cannot be restored: {exc}") from exc
+    except (UsageError, ValueError) as exc:
+        raise InputError(str(exc)) from exc
+    except ClusterError as exc:
+        raise SupervisorError(str(exc)) from exc
+    except OSError as exc:
+        raise file_error(f"cannot read {where}", exc) from exc
+
+
+def _verify_backup(backup: "Backup") -> None:
+    """Verify the backup's checksums before anything changes. Raises BackupError."""
+    total_bytes = sum(part.size_bytes for data in backup.manifest.data for part in data.parts)
+    with create_progress("checking") as progress:
+        backup.check(lambda done_bytes: progress.show(done_bytes >> 20, total_bytes >> 20, "MiB"))
+
+
+def _restore(backup: "Backup", plan: "RestorePlan") -> None:
+    """Run the restore and print the result. If it fails partway, the error reports how many keys were
+    restored.
+    """
+    from pycluster.client import ClusterError
+    from pycluster.transfer.backup.restore_run import RestoreRun
+    from pycluster.transfer.errors import TransferError
+
+    lines: list[str] = []
+    with create_progress("restoring") as progress:
+        run = RestoreRun(backup, plan, lines.append, lambda done, total: progress.show(done, total, "keys"))
+        try:
+            run.run()
+        except (TransferError, ClusterError, SupervisorError, KeyboardInterrupt) as exc:
+            counts = run.counts
+            if isinstance(exc, SupervisorError) and not (counts.restored or counts.unconfirmed):
+                # No keys had been sent yet.
+                raise
+            reason = "interrupted" if isinstance(exc, KeyboardInterrupt) else str(exc)
+            done = "nothing was restored"
+            if counts.restored and not plan.dry_run:
+                done = _describe_partial_restore(counts.restored, is_intact=run.is_target_intact)
+            if counts.unconfirmed and not plan.dry_run:
+                unknown = f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation"
+                done = f"{done}; {unknown}" if counts.restored else unknown
+            if isinstance(exc, KeyboardInterrupt):
+                click.echo(f"{reason}: {done}", err=True)
+                raise
+            raise SupervisorError(f"{reason}; {done}") from exc
+    for line in lines:
+        click.echo(line)
+    for warning in (*dict.fromkeys(backup.warnings), *run.warnings):
+        click.echo(f"warning: {warning}", err=True)
+    if run.failure_reason:
+        raise SupervisorError(run.failure_reason)
+
+
+def _describe_partial_restore(restored: int, *, is_intact: bool) -> str:
+    if restored == 1:
+        done = (
+            "1 key was restored and remains in the target"
+            if is_intact
+            else "1 key was restored but may have been lost since"
+        )
+    else:
+        stay = (
+            "were restored and remain in the target"
+            if is_intact
+            else "were restored, but some may have been lost since"
+        )
+        done = f"{restored} keys {stay}"
+    return f"{done}; rerun with --missing to restore the rest"

@@ -1,0 +1,290 @@
+"""`pycluster status`: shows the state of a cluster, with or without its supervisor."""
+
+import json
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import attrs
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.cluster.slots import SlotRange
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.runtime.sockets.client_sockets import listeners_match_pids, socket_directory
+from pycluster.supervisor.backups.schedule import last_backup_error
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.probe import Target, probe_nodes
+from pycluster.supervisor.diagnostics.history import (
+    HISTORY_BYTES_MAX,
+    collect_history,
+    describe_crash,
+    describe_loss,
+    with_history,
+)
+from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, lease_problem
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
+from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import min_replica_count
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import NoAnswerError, NotRunningError
+from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address
+from pycluster.supervisor.provisioning.exposure import exposure_warnings
+from pycluster.supervisor.report.databases import describe_database
+from pycluster.supervisor.report.node_replies import NodeReply
+from pycluster.supervisor.report.report import (
+    CUT_OFF,
+    SERVING,
+    SILENT,
+    STARTING,
+    STOPPED,
+    ClusterReport,
+    NodeReport,
+    ProcessReport,
+    UsageMeter,
+    build_report,
+    unavailable_shards,
+)
+from pycluster.supervisor.report.table import (
+    COLUMNS,
+    FAILOVER_COLUMNS,
+    LIMIT_COLUMNS,
+    REPLICATION_COLUMNS,
+    USAGE_COLUMNS,
+    table_lines,
+    terminal_width,
+)
+from pycluster.supervisor.settings.tls_settings import certificate_warnings
+from pycluster.supervisor.wording import join_truncated
+
+if TYPE_CHECKING:
+    from pycluster.cluster.messages.local import BusStatus
+
+BUS_TIMEOUT_S = 2.0
+
+
+@click.command()
+@directory_option
+@click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
+def status(*, path: Path, as_json: bool) -> None:
+    """Show cluster health and each node's role, slots and usage.
+
+    Lists the nodes with their processes, replication state, CPU and memory, followed by any problems.
+
+    Exit status: 0 if the cluster is healthy, 1 if it is degraded or down.
+
+    \b
+    Examples:
+      pycluster status
+      pycluster status --json
+    """
+    directory, config = open_cluster(path)
+    report = cluster_report(directory, config)
+    if as_json:
+        click.echo(json.dumps(report.to_plain(), indent=2))
+    else:
+        up = format_command("up", path)
+        notes = [
+            *ack_replicas_warnings(config, min_replica_count(directory, config)),
+            *unassigned_slot_warnings(report, path),
+            *missing_replica_warnings(report, config, path),
+            *certificate_warnings(config.settings, has_hosts=bool(config.bus_port)),
+            *exposure_warnings(directory, config),
+            *describe_hosts(directory, config, is_up=report.bus.pid is not None),
+        ]
+        click.echo(status_text(report, up=up, width=terminal_width(), notes=notes))
+    sys.exit(0 if report.state == "ok" else 1)
+
+
+def unassigned_slot_warnings(report: ClusterReport, path: Path) -> list[str]:
+    """Warn about unassigned slots, unless no slot is assigned at all."""
+    owned = [SlotRange(start, end) for node in report.all_nodes for start, end in node.slots]
+    if not owned or not (free := unassigned_slots(owned)):
+        return []
+    return [
+        f"{format_slots(free)}: not assigned to any shard; run `{format_command('doctor', path)}` for a fix"
+    ]
+
+
+def missing_replica_warnings(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
+    """Warn about primaries without a replica, in a cluster that was created with replicas."""
+    replicated = {node.primary for node in report.all_nodes if node.role == "replica"}
+    unreplicated = [
+        node.name
+        for node in report.nodes
+        if node.role == "primary" and (node.slots or node.plain_port) and node.name not in replicated
+    ]
+    # An unresponsive node may be the missing replica, and is reported separately.
+    if not unreplicated or not config.replicas or any(node.role is None for node in report.nodes):
+        return []
+    command = format_command("add-node", path)
+    return [
+        f"{join_truncated(unreplicated)}: no replica; add one with `{command} --replica-of {unreplicated[0]}`"
+    ]
+
+
+def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
+    """Collect the cluster's current state, its unavailable shards and its failover history."""
+    report = _current_report(directory, config)
+    bus = None if report.bus.pid is None else _query_bus(directory, with_nodes=bool(config.bus_port))
+    if bus is not None and bus.nodes:
+        from pycluster.supervisor.report.remote_nodes import with_remote_nodes
+
+        leaving = {plan.node_id for plan in config.nodes if plan.is_leaving}
+        records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
+        report = with_remote_nodes(report, records)
+    history = collect_history(directory, bytes_max=HISTORY_BYTES_MAX, voters_only=True)
+    known = with_history(report.all_nodes, history.failovers)
+    has_sockets = listeners_match_pids(directory.path, {node.port: node.pid for node in report.nodes})
+    return attrs.evolve(
+        report,
+        nodes=known[: len(report.nodes)],
+        elsewhere=known[len(report.nodes) :],
+        waits=unavailable_shards(bus),
+        replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
+        versions=known_versions(directory, config),
+        backup_problem=last_backup_error(directory.path, config.cluster_id),
+        hosts_away=fenced_hosts(directory) if config.bus_port else (),
+        unix_sockets=str(socket_directory(directory.path)) if has_sockets else "",
+    )
+
+
+def _query_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | None":
+    """Query the bus for its status. Return None if it does not respond."""
+    from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
+    from pycluster.supervisor.connections.bus_watchdog import try_query_bus
+
+    request = BusStatusRequest(with_nodes=with_nodes)
+    return try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
+
+
+def _current_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
+    """Return the supervisor's report or, if it is unavailable, build one by querying the processes
+    directly.
+    """
+    supervisor = adoption.running_supervisor(directory)
+    # A suspended supervisor (Ctrl-Z) cannot respond, so do not wait for the timeout.
+    if supervisor is None or not supervisor.is_suspended():
+        try:
+            return control.request_report(directory.control_socket)
+        except NotRunningError:
+            supervisor = None
+        except NoAnswerError:
+            pass
+    return _report_without_supervisor(directory, config, hung_supervisor=supervisor)
+
+
+def status_text(
+    report: ClusterReport, *, up: str, width: int | None = None, notes: Sequence[str] = ()
+) -> str:
+    """Format the report as text.
+
+    Args:
+        report: The state of the cluster.
+        up: The command that starts the cluster.
+        width: The terminal width, or None for no limit.
+        notes: Additional lines to print after the problems.
+    """
+    lines = [f"cluster {report.cluster_id:.8} is {report.state}: {report.host}, {report.directory}"]
+    bus = f"bus {report.bus.state}" + (f", pid {report.bus.pid}" if report.bus.pid else "")
+    if report.supervisor_pid is not None and not report.supervisor_answers:
+        lines.append(f"supervisor pid {report.supervisor_pid} is not responding (suspended or hung), {bus}")
+    elif report.supervisor_pid is not None:
+        lines.append(f"supervisor pid {report.supervisor_pid}, {bus}")
+    elif not report.nodes and report.bus.pid is not None:
+        lines.append(f"witness, pid {report.bus.pid}: a voter without nodes")
+    else:
+        purpose = (
+            "to start the cluster"
+            if report.state == "down"
+            else "to adopt the running processes and restart the dead ones"
+        )
+        lines.append(f"no supervisor, {bus}; run `{up}` {purpose}")
+    if report.unix_sockets:
+        lines.append(f"Unix sockets for local clients: redis-cli -s {report.unix_sockets}/PORT.sock")
+    # Omit the replication columns if there are no replicas.
+    replication = REPLICATION_COLUMNS if any(node.primary for node in report.nodes) else ()
+    # Omit the failover column if there has never been a failover.
+    history = FAILOVER_COLUMNS if any(map(_was_promoted, report.all_nodes)) else ()
+    limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
+    columns = (*COLUMNS, *replication, *history, *limits, *USAGE_COLUMNS)
+    problems = [*map(str, report.waits), *report.replication_stalls]
+    problems += [
+        f"{node.name} {node.disk_problem}; see its log for the cause"
+        for node in report.nodes
+        if node.disk_problem
+    ]
+    problems += [f"{node.name} {node.memory_problem}" for node in report.nodes if node.memory_problem]
+    problems += [
+        f"{f'port {node.plain_port}' if node.plain_port else node.name} {node.memory_advice}"
+        for node in report.nodes
+        if node.memory_advice
+    ]
+    problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
+    problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
+    problems += [describe_crash(node) for node in report.nodes if node.died_in]
+    problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes]
+    problems += [report.backup_problem] if report.backup_problem else []
+    problems += mixed_version_notes(report.versions)
+    problems += notes
+    if report.all_nodes:
+        lines += ["", *table_lines(report.all_nodes, columns, width=width)]
+    databases = [describe_database(node.plain_port, each) for node in report.nodes for each in node.databases]
+    databases += [memcached_address(report.host, each) for each in report.memcached_ports]
+    for section in (databases, problems):
+        lines += ["", *section] if section else []
+    return "\n".join(map(escape_line, lines))
+
+
+def _was_promoted(node: NodeReport) -> bool:
+    return node.leads_because not in ("", "started")
+
+
+def _report_without_supervisor(
+    directory: ClusterDirectory, config: ClusterConfig, *, hung_supervisor: ProcessIdentity | None
+) -> ClusterReport:
+    meter = UsageMeter()
+    bus = adoption.running_bus(directory)
+    alive = adoption.running_nodes(directory, config)
+    hidden = adoption.processes_in_other_namespace(directory, config)
+    plans = [plan for plan in config.nodes if plan.node_id in alive or plan.name in hidden]
+    targets = [Target.for_local_node(config, plan) for plan in plans]
+    answers = dict(zip((plan.node_id for plan in plans), probe_nodes(targets), strict=True))
+    node_replies: dict[str, NodeReply] = {}
+    processes: dict[str, ProcessReport] = {}
+    for plan in config.nodes:
+        node = alive.get(plan.node_id)
+        state = STOPPED
+        if plan.node_id in answers:
+            node_reply = answers[plan.node_id]
+            state = SILENT if node_reply is None else SERVING if node_reply.state_ok else STARTING
+            if node_reply is not None and node_reply.myself == plan.node_id:
+                node_replies[plan.node_id] = node_reply
+        processes[plan.node_id] = _process_report(node.identity if node else None, state, meter)
+    report = build_report(
+        directory.path,
+        config,
+        supervisor_pid=hung_supervisor.pid if hung_supervisor else None,
+        bus=_process_report(bus, _bus_state(directory, config, bus), meter),
+        processes=processes,
+        node_replies=node_replies,
+    )
+    return attrs.evolve(report, supervisor_answers=hung_supervisor is None)
+
+
+def _bus_state(directory: ClusterDirectory, config: ClusterConfig, bus: ProcessIdentity | None) -> str:
+    if bus is None:
+        return STOPPED
+    # Only a witness is reported as cut off. On other hosts, the node states show a partition.
+    return CUT_OFF if not config.nodes and lease_problem(directory) else SERVING
+
+
+def _process_report(identity: ProcessIdentity | None, state: str, meter: UsageMeter) -> ProcessReport:
+    if identity is None:
+        return ProcessReport(pid=None, state=state)
+    return ProcessReport(pid=identity.pid, state=state, usage=meter.read(identity.pid))

@@ -1,0 +1,210 @@
+"""`pycluster systemd`: prints a systemd unit."""
+
+import getpass
+import importlib
+import os
+import re
+import sys
+import unicodedata
+from pathlib import Path
+
+import click
+
+from pycluster.cli.options.parser import parse_options, split_options
+from pycluster.runtime.redis_conf import quote
+from pycluster.runtime.secret_settings import SECRET_SETTINGS
+from pycluster.runtime.user_lines import USERS
+from pycluster.supervisor.errors import InputError
+
+# The long-running commands and their service types. `notify` is for commands that signal readiness.
+SERVICE_TYPES = {"up": "notify", "node": "notify", "witness": "exec"}
+
+UNIT_TEMPLATE = """\
+[Unit]
+Description={description}
+Wants=network-online.target
+After=network-online.target
+StartLimitIntervalSec=0
+
+[Service]
+Type={type}
+User={user}
+WorkingDirectory={folder}
+ExecStart={command}
+# Loading data at startup and saving it at shutdown can take arbitrarily long.
+TimeoutStartSec=infinity
+TimeoutStopSec=infinity
+# Signal only the main process, which stops its children in order. If it crashes, they keep serving, and the
+# restarted main process adopts them.
+KillMode=process
+OOMPolicy=continue
+# Retry after every failure, including status 2: a busy port or an unreachable peer may be temporary.
+Restart=on-failure
+RestartSec=5
+NoNewPrivileges=yes
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
+@click.option(
+    "--user",
+    metavar="USER",
+    default=getpass.getuser,
+    help="User that runs the service.  [default: the current user]",
+)
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
+def systemd(*, user: str, command: tuple[str, ...]) -> None:
+    """Print a systemd unit that runs COMMAND in this directory.
+
+    COMMAND is `up` (the default), `witness` or `node`, followed by its options. The unit starts it at boot
+    and restarts it on failure. Save the output as /etc/systemd/system/pycluster.service, for example.
+
+    \b
+    Examples:
+      pycluster systemd up --cache 8gb > pycluster.service
+      pycluster systemd --user cache node --port 6379
+    """
+    name, *options = command or ("up",)
+    if name not in SERVICE_TYPES:
+        raise InputError(
+            f"cannot generate a unit for {name!r}: COMMAND must be one of {', '.join(SERVICE_TYPES)}"
+        )
+    validate_options(name, options)
+    for note in (*cache_dir_warnings(Path(sys.prefix)), *password_warnings(name, options)):
+        click.echo(note, err=True)
+    program, *arguments = program_args()
+    folder = _directory_value(Path.cwd())
+    click.echo(
+        UNIT_TEMPLATE.format(
+            description=f"pycluster {name} in {folder}",
+            type=SERVICE_TYPES[name],
+            user=_user_value(user),
+            folder=folder,
+            command=" ".join(
+                [_quote_executable(program), *map(_quote_argument, [*arguments, name, *options])]
+            ),
+        ),
+        nl=False,
+    )
+
+
+def validate_options(name: str, options: list[str]) -> None:
+    """Validate the command's options without running it. Invalid options raise the command's own errors."""
+    command = _command(name)
+    with command.make_context(name, list(options)) as context:
+        if context.params.get("detach"):
+            raise InputError("remove --detach: systemd runs the service in the foreground")
+        if parse_options(context.params.get("options", ())).get("daemonize", "").lower() == "yes":
+            raise InputError("remove --daemonize yes: systemd runs the service in the foreground")
+        if "is_check" in context.params:
+            context.params["is_check"] = True
+            command.invoke(context)
+
+
+def cache_dir_warnings(environment: Path) -> list[str]:
+    """Warn if the Python environment is inside a cache directory, as with `uvx` and `pipx run`."""
+    # Both tools mark their caches with this file. uv also puts the file in every environment, so check only
+    # the parent directories.
+    if not any(os.access(folder / "CACHEDIR.TAG", os.F_OK) for folder in environment.resolve().parents):
+        return []
+    return [
+        f"the unit runs pycluster from {environment}, which is deleted when that cache is cleaned: "
+        "install pycluster permanently, for example with `uv tool install`, and generate the unit "
+        "again"
+    ]
+
+
+def password_warnings(name: str, options: list[str]) -> list[str]:
+    """Warn about each option that contains a password, as unit files are world-readable."""
+    notes = []
+    flags = [
+        word.lstrip("-")
+        for each in _command(name).params
+        if getattr(each, "is_flag", False)
+        for word in each.opts
+    ]
+    for option in split_options(options, flags=flags):
+        if option.name in SECRET_SETTINGS and any(option.values):
+            alternative = "use an unencrypted key" if name == "witness" else f"use --{option.name}-file FILE"
+        elif option.name == USERS and re.search(r"(^|[\s\"'])>", " ".join(option.values)):
+            alternative = "use #DIGEST instead of >PASSWORD, or --aclfile FILE"
+        else:
+            continue
+        notes.append(
+            f"the unit contains the password of --{option.name}, and every user can read unit "
+            f"files: {alternative}"
+        )
+    return notes
+
+
+def program_args() -> list[str]:
+    """Return the command line that runs this installation from any directory."""
+    installed = Path(sys.executable).with_name("pycluster")
+    return [str(installed)] if os.access(installed, os.X_OK) else [sys.executable, "-m", "pycluster"]
+
+
+def _command(name: str) -> click.Command:
+    from pycluster.cli.main import COMMANDS
+
+    module, attribute = COMMANDS[name]
+    command: click.Command = getattr(importlib.import_module(module), attribute)
+    return command
+
+
+def _directory_value(path: Path) -> str:
+    """Format the value of `WorkingDirectory=`, which supports no quoting. Raise `InputError` if that is
+    impossible.
+    """
+    text = str(path)
+    if not _needs_no_escaping(text):
+        raise InputError(
+            f"a systemd unit cannot name the directory {text!r}, which contains a control character or "
+            "invalid UTF-8: run this command in another directory"
+        )
+    # systemd strips trailing spaces, and a trailing backslash continues the line.
+    return _escape_specifiers(f"{text}/" if text.endswith((" ", "\\")) else text)
+
+
+def _user_value(user: str) -> str:
+    """Format the value of `User=`. Raise `InputError` if it is invalid or empty. An empty value would run the
+    service as root.
+    """
+    if not user or user != user.strip() or user.endswith("\\") or not _needs_no_escaping(user):
+        raise InputError(f"--user {user!r} is not a valid user name")
+    return _escape_specifiers(user)
+
+
+def _quote_executable(path: str) -> str:
+    """Format the executable of `ExecStart=`, where systemd expands no variables. Raise `InputError` if
+    systemd would reject it.
+    """
+    if not _needs_no_escaping(path) or re.search(r"[\"'\\]", path):
+        raise InputError(
+            f"systemd refuses to run {path!r}, which contains a quote, a backslash or a control character: "
+            "install pycluster in another directory"
+        )
+    return _quote(path)
+
+
+def _quote_argument(word: str) -> str:
+    """Format an argument of `ExecStart=`."""
+    return _quote(word.replace("$", "$$"))
+
+
+def _needs_no_escaping(text: str) -> bool:
+    """Whether ``text`` can appear in a unit without escapes."""
+    return all(each.isprintable() or unicodedata.category(each) == "Zs" for each in text)
+
+
+def _escape_specifiers(text: str) -> str:
+    """Escape `%`, so that systemd expands no specifiers."""
+    return text.replace("%", "%%")
+
+
+def _quote(word: str) -> str:
+    """Quote a command-line argument. systemd uses the same quoting and C escapes as redis.conf."""
+    word = _escape_specifiers(word)
+    return word if re.fullmatch(r"[\w@%+=:,./$-]+", word, re.ASCII) else quote(word)

@@ -1,0 +1,95 @@
+"""`pycluster top`: a live view of the activity of all nodes."""
+
+import json
+import shutil
+import sys
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from pycluster.cli.options.common import directory_option
+from pycluster.cli.options.quantities import Seconds
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from pycluster.supervisor.diagnostics.events import ClusterEvent
+    from pycluster.supervisor.stats.overview import Overview
+
+    Show = Callable[[Overview, tuple[ClusterEvent, ...]], None]
+
+INTERVAL_S_DEFAULT = 1.0
+NODE_TIMEOUT_S = 0.5
+EVENTS_MAX = 20
+
+
+@click.command()
+@directory_option
+@click.option("--once", is_flag=True, help="Print one sample and exit.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+@click.option(
+    "--interval",
+    "interval_s",
+    type=Seconds(0.1),
+    default=INTERVAL_S_DEFAULT,
+    show_default=True,
+    help="Refresh interval, such as 2 or 500ms.",
+)
+def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
+    """Monitor throughput, hit rate, memory, latency and lag.
+
+    Shows the nodes of all hosts, and recent events. Press q or Ctrl-C to quit.
+
+    \b
+    Examples:
+      pycluster top
+      pycluster top --once --json
+    """
+    import trio
+
+    directory, _config = open_cluster(path)
+    if sys.stdout.isatty() and not once and not as_json:
+        from pycluster.cli.commands.top_screen import TopScreen
+
+        screen = TopScreen()
+        trio.run(screen.run, partial(_refresh, directory, interval_s, screen.show, once=False))
+        return
+
+    from pycluster.cli.commands.until_signal import run_until_signal
+
+    show = _print_json if as_json else _print_text
+    trio.run(run_until_signal, partial(_refresh, directory, interval_s, show, once=once))
+
+
+async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show", *, once: bool) -> None:
+    """Query the cluster and call `show` at every interval, until cancelled."""
+    import trio
+
+    # Imported lazily, as other commands do not need this module.
+    from pycluster.supervisor.stats.poller import OverviewPoller
+
+    poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
+    while True:
+        _sample, summary = await poller.poll()
+        show(summary, tuple(poller.events))
+        if once:
+            return
+        await trio.sleep(interval_s)
+
+
+def _print_text(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:
+    columns, height = shutil.get_terminal_size() if sys.stdout.isatty() else (1_000, 1_000)
+    click.echo(
+        "\n".join(
+            summary.render_lines([f"{each.time}  {each}" for each in events], width=columns, height=height)
+        )
+    )
+
+
+def _print_json(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:
+    fields = {**summary.to_plain(), "events": [each.to_plain() for each in events]}
+    click.echo(json.dumps(fields, ensure_ascii=False))

@@ -1,0 +1,453 @@
+"""`pycluster up`: starts and supervises a cluster."""
+
+import os
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import click
+
+from pycluster.cli.options.common import (
+    YES_NO,
+    host_options,
+    tls_options,
+)
+from pycluster.cli.options.parser import parse_options
+from pycluster.cli.options.process import ProcessOptions
+from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
+from pycluster.cluster.view import NODE_COUNT_MAX
+from pycluster.runtime import clock
+from pycluster.runtime.bind import PORT_MAX
+from pycluster.runtime.files import set_private_umask
+from pycluster.runtime.lifecycle.daemon import daemonize
+from pycluster.runtime.lifecycle.pid_file import pid_file
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.service_manager import notify_ready
+from pycluster.runtime.reporting import logs
+from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.runtime.secret_settings import pop_secrets_from_env
+from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
+from pycluster.runtime.user_lines import USERS
+from pycluster.supervisor.backups.options import BackupOptions, backup_options
+from pycluster.supervisor.confirmation import yes_option
+from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import min_replica_count
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.hints import ack_replicas_warnings, format_command
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.provisioning.exposure import (
+    exposure_warnings,
+    memcached_auth_notes,
+    password_warnings,
+)
+from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
+from pycluster.supervisor.provisioning.machine import (
+    check_open_file_limit,
+    memory_warnings,
+    ownership_warnings,
+)
+from pycluster.supervisor.provisioning.ports import console_url, parse_console_port
+from pycluster.supervisor.provisioning.start_users import config_file_user_notes
+from pycluster.supervisor.provisioning.up_options import (
+    ACK_REPLICAS_MAX,
+    NODES_DEFAULT,
+    PORT_DEFAULT,
+    REPLICAS_DEFAULT,
+    UpOptions,
+)
+from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
+from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
+from pycluster.supervisor.settings.tls_settings import client_files, with_absolute_paths
+from pycluster.supervisor.startup.change_messages import describe_running_limits, print_notes
+from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
+from pycluster.supervisor.supervision.display_options import DisplayOptions
+from pycluster.supervisor.wording import join_truncated
+
+# The sections of `pycluster up --help`.
+OPTION_GROUPS = {
+    "General": ("--dir", "--detach", "--config", "--yes", "--help"),
+    "Topology": ("--nodes", "--replicas"),
+    "Network": ("--bind", "--port", "--plain-port", "--memcached-port"),
+    "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
+    "Durability": ("--consistency", "--ack-replicas", "--appendonly", "--appendfsync"),
+    "Backups and recovery": ("--backup-dir", "--backup-every", "--backup-keep", "--rebuild-state"),
+    "Multiple hosts": ("--bus-port", "--join", "--secret-file", "--announce-host", "--primaries"),
+    "TLS": ("--tls", "--tls-name", "--tls-cert-file", "--tls-key-file", "--tls-ca-cert-file"),
+    "Monitoring": ("--metrics-port", "--console-port", "--log-format"),
+}
+
+
+@click.command(cls=SettingsCommand, option_groups=OPTION_GROUPS)
+@click.option(
+    "--nodes",
+    metavar="N",
+    type=click.IntRange(1, NODE_COUNT_MAX),
+    help="Number of sharded nodes, including replicas. Each plain port, and each memcached port with its own "
+    f"cache, adds its own nodes.  [default: {NODES_DEFAULT}]",
+)
+@click.option(
+    "--replicas",
+    metavar="N",
+    type=click.IntRange(0),
+    help=f"Replicas per primary.  [default: {REPLICAS_DEFAULT}]",
+)
+@click.option(
+    "--port",
+    metavar="PORT",
+    type=click.IntRange(1, PORT_MAX),
+    help=f"Port of the first node; the rest use consecutive ports.  [default: {PORT_DEFAULT}]",
+)
+@click.option(
+    "--plain-port",
+    "plain_ports",
+    metavar="PORT[,maxmemory=SIZE...]",
+    multiple=True,
+    help="Port for Redis clients without cluster support, served by a dedicated shard. May be "
+    "repeated. PORT=0 closes PORT.",
+)
+@click.option(
+    "--memcached-port",
+    "memcached_ports",
+    metavar="PORT[=PLAINPORT/DATABASE][,maxmemory=SIZE...]",
+    multiple=True,
+    help="Port for memcached clients, with a dedicated cache or the data of a plain port. PORT=0 "
+    "closes PORT; 0 closes all.",
+)
+@click.option(
+    "--bus-port",
+    metavar="PORT",
+    type=click.IntRange(0, PORT_MAX),
+    help="Port for connections from other hosts; 0 disables it.  [default: 0; with --join, --port "
+    "plus 10000]",
+)
+@click.option(
+    "--metrics-port",
+    metavar="PORT",
+    type=click.IntRange(0, PORT_MAX),
+    help="Port that serves Prometheus /metrics for this host's nodes; 0 disables it.  [default: 0]",
+)
+@click.option(
+    "--console-port",
+    metavar="[ADDRESS:]PORT",
+    help="Port of the web console; 0 disables it. Without ADDRESS, only this host can connect.",
+)
+@host_options
+@click.option(
+    "--primaries",
+    metavar="N",
+    type=click.IntRange(0, NODE_COUNT_MAX),
+    default=0,
+    help="With --join: how many of the new nodes become primaries without slots instead of replicas.",
+)
+@click.option(
+    "--detach", "-d", is_flag=True, help="Run in the background; return once all nodes are serving."
+)
+@click.option(
+    "--cache",
+    metavar="SIZE|PERCENT%",
+    help="Run as a cache with this total memory for all nodes of this host, such as 8gb or 60%.",
+)
+@click.option("--maxmemory", metavar="SIZE", help="Memory limit per node, such as 100mb.")
+@click.option(
+    "--maxmemory-policy", metavar="POLICY", help="Eviction policy at the memory limit, such as allkeys-lru."
+)
+@click.option(
+    "--appendonly",
+    type=YES_NO,
+    help="Log every write to an append-only file (AOF).  [default: no]",
+)
+@click.option(
+    "--appendfsync",
+    type=click.Choice(["always", "everysec", "no"]),
+    help="When to fsync the AOF.  [default: everysec]",
+)
+@click.option(
+    "--config",
+    metavar="FILE",
+    expose_value=False,
+    help="Read options and settings from a file in redis.conf syntax.",
+)
+@tls_options
+@backup_options
+@click.option(
+    "--consistency",
+    type=click.Choice(["eventual", "acknowledged"]),
+    help="Reply to a write immediately (eventual), or after replicas have acknowledged it.  "
+    "[default: eventual]",
+)
+@click.option(
+    "--ack-replicas",
+    metavar="N",
+    type=click.IntRange(1, ACK_REPLICAS_MAX),
+    help="Replicas that must acknowledge each write in acknowledged mode.  [default: 1]",
+)
+@click.option("--rebuild-state", is_flag=True, help="Rebuild a lost bus.state from the nodes' files.")
+@yes_option
+@click.option("--lifeline", type=int, hidden=True)
+@click.option("--successor", "is_successor", is_flag=True, hidden=True)
+@click.option("--only-check", "is_check", is_flag=True, hidden=True)
+@click.argument("options", nargs=-1, type=click.UNPROCESSED, metavar="[--NAME VALUE]...")
+def up(
+    *,
+    nodes: int | None,
+    replicas: int | None,
+    port: int | None,
+    plain_ports: tuple[str, ...],
+    memcached_ports: tuple[str, ...],
+    bus_port: int | None,
+    metrics_port: int | None,
+    console_port: str | None,
+    announce_host: str | None,
+    join: str,
+    secret_file: Path | None,
+    primaries: int,
+    bind: str | None,
+    path: Path,
+    detach: bool,
+    cache: str | None,
+    maxmemory: str | None,
+    maxmemory_policy: str | None,
+    appendonly: str | None,
+    appendfsync: str | None,
+    tls_cert_file: str | None,
+    tls_key_file: str | None,
+    tls_ca_cert_file: str | None,
+    makes_certificates: bool,
+    tls_names: tuple[str, ...] | None,
+    consistency: str | None,
+    ack_replicas: int | None,
+    backup_dir: str | None,
+    backup_every: str | None,
+    backup_keep: int | None,
+    log_format: logs.LogFormat | None,
+    rebuild_state: bool,
+    yes: bool,
+    lifeline: int | None,
+    is_successor: bool,
+    is_check: bool,
+    options: tuple[str, ...],
+) -> None:
+    """Start a cluster, or reconfigure a running one.
+
+    Supervises the cluster in the foreground until Ctrl-C, unless --detach is given. Processes that are still
+    running from an earlier `up` are adopted.
+
+    Options are stored in the cluster directory, so a later start needs only --dir. Options given later update
+    the stored ones, even while the cluster is running.
+
+    Any other Redis setting can be passed as --NAME VALUE and applies to all nodes, such as --save 900 1.
+    Repeat --save for more save points, or pass them together: --save "900 1 300 10".
+
+    \b
+    Examples:
+      pycluster up --nodes 6 --replicas 1
+      pycluster up --detach --cache 8gb --plain-port 6379
+      pycluster up --bind 10.0.0.2 --join 10.0.0.1:17000 --secret-file secret
+    """
+    started_ms = clock.monotonic_ms()
+    settings = pop_secrets_from_env() | parse_options(options)
+    process = ProcessOptions.pop_from(settings)
+    detach = detach or process.detach
+    named = {
+        "maxmemory": maxmemory,
+        "maxmemory-policy": maxmemory_policy,
+        "appendonly": appendonly,
+        "appendfsync": appendfsync,
+        "tls-cert-file": tls_cert_file,
+        "tls-key-file": tls_key_file,
+        "tls-ca-cert-file": tls_ca_cert_file,
+        "consistency": consistency,
+        "ack-replicas": None if ack_replicas is None else str(ack_replicas),
+    }
+    settings |= {name: value for name, value in named.items() if value is not None}
+    settings = with_absolute_paths(normalize_units(settings))
+    if aclfile := settings.get("aclfile"):
+        # Resolve a relative path now, because each node runs in its own directory.
+        settings["aclfile"] = str(Path(aclfile).absolute())
+    wanted_ports, closed_ports = split_closed_ports(plain_ports)
+    ports, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(memcached_ports)
+    up_options = UpOptions(
+        nodes=nodes,
+        replicas=replicas,
+        port=port,
+        bind=bind,
+        log_format=log_format,
+        metrics_port=metrics_port,
+        console=None if console_port is None else parse_console_port(console_port),
+        plain_ports=tuple(ports),
+        closed_ports=closed_ports,
+        memcached_ports=memcached.ports,
+        port_settings={**ports, **memcached.settings},
+        cache=None if cache is None else parse_cache_size(cache),
+        settings=settings,
+        makes_certificates=makes_certificates,
+        tls_names=tls_names,
+        hosts=HostOptions(
+            join=join,
+            secret=read_secret(secret_file),
+            bus_port=bus_port,
+            announce_host=announce_host,
+            primaries=primaries,
+        ),
+    )
+    if is_check:
+        _validate(ClusterDirectory(path), up_options, BackupOptions(backup_dir, backup_every, backup_keep))
+        return
+    ignore_hangup()
+    set_private_umask()
+    for note in process.notes:
+        click.echo(note, err=True)
+    check_open_file_limit()
+    directory = ClusterDirectory(path)
+    for note in ownership_warnings(directory.path):
+        click.echo(note, err=True)
+    backups = BackupOptions(backup_dir, backup_every, backup_keep)
+    if backups.any_given and backups.apply_to_running(directory) and up_options == UpOptions():
+        return
+    claimed = claim_directory(
+        directory,
+        up_options,
+        allow_running=lifeline is None,
+        rebuild_state=rebuild_state,
+        is_replacement=is_successor,
+        assume_yes=yes or lifeline is not None,
+    )
+    config = directory.load_config() if claimed is None else claimed.config
+    if _is_stdout_redirected_to(directory.supervisor_log):
+        # This process replaced a daemonized supervisor. The logger already writes every line to the log file.
+        sys.stdout = Path(os.devnull).open("w")  # noqa: SIM115 - it stays open
+    elif config is not None:
+        notes = [
+            *multi_host_warnings(config),
+            *memory_warnings(config),
+            *exposure_warnings(directory, config),
+        ]
+        if claimed is not None or settings.keys() & {"consistency", "ack-replicas"}:
+            notes += ack_replicas_warnings(config, min_replica_count(directory, config))
+        if settings.get("requirepass"):
+            notes += password_warnings(config)
+        if memcached.ports or settings.keys() & {"requirepass", "aclfile", USERS}:
+            notes += memcached_auth_notes(config)
+        if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
+            notes += config_file_user_notes(path, config, settings)
+        for note in notes:
+            click.echo(note, err=True)
+    if claimed is None:
+        if config is not None and up_options.affects_memory:
+            print_notes(describe_running_limits(config))
+        return
+    if backups.any_given:
+        backups.applied_to(directory).store(directory.path)
+    audience = DisplayOptions(
+        started_ms=started_ms,
+        status_command=format_command("status", path),
+        cli_command=format_command("cli", path),
+        stop_command=format_command("down", path),
+        console=console_url(claimed.config),
+        needs_password=bool(claimed.config.settings.get("requirepass")),
+        tls_files=client_files(claimed.config.settings),
+        metrics_port=claimed.config.metrics_port,
+        maxclients=int(claimed.config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
+        origin=claimed.describe_origin(),
+        is_foreground=not detach,
+    )
+    try:
+        on_serving = daemonize(directory.path, directory.supervisor_log) if detach else _notify_ready
+        with pid_file(process.pid_file):
+            serve(claimed, audience, lifeline=lifeline, on_serving=on_serving, own_pid_file=process.pid_file)
+    finally:
+        claimed.lock.release()
+
+
+def _validate(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOptions) -> None:
+    """Raise `InputError` for options that a start would reject, without changing anything or contacting other
+    hosts.
+    """
+    directory.check_socket_paths()
+    # The cluster may belong to another user.
+    is_denied = os.access(directory.path, os.F_OK) and not os.access(directory.path, os.X_OK)
+    config = None if is_denied else directory.load_config()
+    if config is not None:
+        up_options.applied_to(directory, config)
+    elif is_denied or up_options.hosts.join:
+        check_settings(up_options.settings)
+    else:
+        up_options.new_config()
+    if backups.any_given and not is_denied:
+        backups.applied_to(directory)
+
+
+def _is_stdout_redirected_to(log_file: Path) -> bool:
+    """Return whether standard output is redirected to `log_file`."""
+    try:
+        return os.path.samestat(os.fstat(1), log_file.stat())
+    except OSError:
+        return False
+
+
+def _notify_ready(_is_healthy: bool) -> None:
+    notify_ready()
+
+
+def serve(
+    claimed: DirectoryClaim,
+    audience: DisplayOptions,
+    *,
+    lifeline: int | None,
+    on_serving: Callable[[bool], None] | None,
+    own_pid_file: str = "",
+) -> None:
+    """Run the supervisor until it is stopped or replaced by another version.
+
+    `own_pid_file` is passed on to the replacement.
+
+    Raises:
+        StartError: the cluster failed to start.
+        SupervisorError: some nodes did not shut down cleanly.
+    """
+    from pycluster.supervisor.processes.forker import ForkServerProcess
+
+    directory, config = claimed.directory, claimed.config
+    sockets = PlainSockets()
+    sockets.open(directory, config)
+    # Start the fork server first, as it is slowest: it imports the node modules while this process imports
+    # its own.
+    fork_server = ForkServerProcess(directory.supervisor_log)
+
+    from pycluster.supervisor.directory.formats import release_record
+
+    identity = ProcessIdentity.from_pid(os.getpid())
+    assert identity is not None, "a running process has a start time"
+    claimed.lock.write({**release_record(), **identity.to_record()})
+
+    import trio
+
+    from pycluster.supervisor.supervision.display import make_display
+    from pycluster.supervisor.supervision.run import RunOptions, SupervisorRun
+
+    options = RunOptions(
+        lifeline=lifeline,
+        on_serving=on_serving,
+        keep_on_failure=bool(adoption.running_nodes(directory, config)),
+        to_restart=claimed.to_restart,
+        unapplied_settings=claimed.unapplied_settings,
+        initial_files=claimed.initial_files,
+        settings_rejected=claimed.settings_rejected,
+    )
+    logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)
+    display = make_display(audience)
+    try:
+        run = SupervisorRun(directory, config, fork_server, display, options, sockets)
+        problems = trio.run(run.run, restrict_keyboard_interrupt_to_checkpoints=True)
+    finally:
+        display.close()
+        fork_server.close()
+        sockets.close()
+        remove_stale_sockets(directory.path)
+    if run.replacement is not None:
+        run.replacement.execute(lifeline=lifeline, pid_file=own_pid_file)
+    if problems:
+        raise SupervisorError(f"stopped, but {join_truncated(problems)}")

@@ -1,0 +1,180 @@
+"""`pycluster witness`: runs a voting host without nodes."""
+
+import os
+import signal
+from collections.abc import Mapping
+from pathlib import Path
+
+import attrs
+import click
+
+from pycluster.cli.options.common import (
+    YES_NO,
+    host_options,
+    tls_options,
+)
+from pycluster.runtime.bind import PORT_MAX, main_host
+from pycluster.runtime.files import set_private_umask
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.reporting import logs
+from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.directory.adoption import bus_startup_settings
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.own_certificate import ensure_certificate
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import BIND_DEFAULT
+from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
+from pycluster.supervisor.provisioning.joining import JoiningHost, write_joined_state
+from pycluster.supervisor.provisioning.ports import check_bus_port
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
+from pycluster.supervisor.settings.tls_settings import check_tls, with_absolute_paths
+
+BUS_PORT_DEFAULT = 17_000
+
+
+@click.command()
+@click.option(
+    "--bus-port",
+    type=click.IntRange(1, PORT_MAX),
+    help=f"Port for connections from other hosts.  [default: {BUS_PORT_DEFAULT}]",
+)
+@host_options
+@tls_options
+@click.option("--tls-key-file-pass", metavar="TEXT", help="Password of the private key.")
+@click.option("--tls-cluster", type=YES_NO, help="Use TLS for connections to other hosts.  [default: yes]")
+@click.option(
+    "--tls-required", type=YES_NO, help="Require TLS for connections from other hosts.  [default: yes]"
+)
+def witness(
+    *,
+    join: str,
+    secret_file: Path | None,
+    bus_port: int | None,
+    bind: str | None,
+    announce_host: str | None,
+    log_format: logs.LogFormat | None,
+    path: Path,
+    makes_certificates: bool,
+    tls_names: tuple[str, ...] | None,
+    **tls: str | None,
+) -> None:
+    """Run a tie-breaking voter for a two-host cluster.
+
+    A witness stores no data. It provides the third vote that keeps a quorum when one of two hosts is lost. It
+    runs in the foreground until SIGTERM or Ctrl-C.
+
+    The first start needs --join and --secret-file, and a certificate if the other hosts use TLS. Later starts
+    use the configuration stored in the directory, updated by any options given.
+
+    \b
+    Examples:
+      pycluster witness --bind 10.0.0.3 --join 10.0.0.1:17000 --secret-file secret
+    """
+    from pycluster.bus.process import run
+    from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
+    from pycluster.supervisor.directory.formats import release_record
+
+    ignore_hangup()
+    set_private_umask()
+    directory = ClusterDirectory(path)
+    directory.check_socket_paths()
+    stored_config = directory.load_config()
+    # Only the first start reads the secret file; the user may have deleted it but kept the option.
+    secret = read_secret(secret_file) if stored_config is None else ""
+    given = {name.replace("_", "-"): value for name, value in tls.items() if value is not None}
+    settings = with_absolute_paths(given)
+    up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
+    joiner = None
+    if stored_config is None:
+        directory.check_empty()
+        joiner = _contact_cluster(
+            up_options, bind or BIND_DEFAULT, settings, makes_certificate=makes_certificates
+        )
+        config = _witness_config(joiner, up_options, bind or BIND_DEFAULT, settings)
+    elif stored_config.nodes:
+        raise InputError(
+            f"{directory.path} belongs to a host with nodes: choose another directory for the witness "
+            "with --dir"
+        )
+    else:
+        config = up_options.applied_to(stored_config.with_settings(settings))
+        if bind is not None:
+            config = attrs.evolve(config, bind=bind, host=main_host(bind))
+    options = UpOptions(settings=settings, makes_certificates=makes_certificates, tls_names=tls_names)
+    config = options.with_certificate(config).with_tls_directory(directory.path)
+    config = attrs.evolve(config, log_format=log_format or config.log_format)
+    has_files = not config.makes_certificates
+    for note in check_tls(config.settings, has_hosts=True, is_new=bool(settings), has_files=has_files):
+        click.echo(note, err=True)
+    directory.make_directory()
+    lock = FileLock(directory.bus_pid_file)
+    if not lock.acquire():
+        raise InputError(f"another witness is already running in {directory.path}")
+    check_bus_port(config)
+    ensure_certificate(directory, config)
+    if joiner is not None:
+        cluster_map, config = joiner.join(config)
+        write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
+    elif config != stored_config:
+        directory.write_config(config)
+    identity = ProcessIdentity.from_pid(os.getpid())
+    assert identity is not None, "a running process has a start time"
+    lock.write({**bus_startup_settings(config), **release_record(), **identity.to_record()})
+    # Reap children automatically: a child may exit after this process has exec'd a new version, and the new
+    # version would not wait for that child.
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    successor = run(
+        BusSpec(
+            cluster_id=config.cluster_id,
+            directory=directory.path,
+            log_format=config.log_format,
+            bus_port=config.bus_port,
+            bus_bind=config.bind,
+            bus_host=config.public_host,
+            secret=config.bus_secret,
+            has_supervisor=False,
+            tls=tls_settings_of(config.settings),
+            certificate_names=config.certificate_names,
+            **spec_fields_from_settings(config.settings),  # type: ignore[arg-type]
+        )
+    )
+    if successor is not None:
+        ReexecCommand(words=successor.words, search_path=successor.search_path).execute()
+
+
+def _contact_cluster(
+    up_options: HostOptions, bind: str, settings: Mapping[str, str], *, makes_certificate: bool
+) -> JoiningHost:
+    """Fetch the state of the cluster to join. Raise `InputError` if this host cannot join it."""
+    if not up_options.join:
+        raise InputError("a new witness needs --join and --secret-file")
+    port = BUS_PORT_DEFAULT if up_options.bus_port is None else up_options.bus_port
+    joiner = attrs.evolve(up_options, bus_port=port).contact_cluster(
+        main_host(bind), 0, settings, makes_certificate=makes_certificate
+    )
+    assert joiner is not None, "--join was given"
+    return joiner
+
+
+def _witness_config(
+    joiner: JoiningHost, up_options: HostOptions, bind: str, settings: Mapping[str, str]
+) -> ClusterConfig:
+    """Build the configuration of a witness, which is that of a host without nodes."""
+    host, bus_host = main_host(bind), joiner.identity.bus_host
+    config = ClusterConfig(
+        cluster_id=joiner.cluster.cluster_map.cluster_id,
+        secret=joiner.cluster.secret,
+        bus_secret=up_options.secret,
+        host=host,
+        bind=bind,
+        port=0,
+        replicas=joiner.cluster.replicas,
+        nodes=(),
+        settings=joiner.merge_settings(settings),
+        bus_port=joiner.identity.bus_port,
+        announce_host="" if bus_host == host else bus_host,
+    )
+    return joiner.with_certificate(config)

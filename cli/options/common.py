@@ -1,0 +1,158 @@
+"""Options that several commands share."""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+
+from pycluster.runtime.bind import parse_bind
+from pycluster.runtime.reporting import logs
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import BIND_DEFAULT, DIRECTORY_DEFAULT
+
+YES_NO = click.Choice(["yes", "no"])
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class ClusterPath(click.Path):
+    """The parameter type of `--dir`: a cluster directory, which only its owner can access."""
+
+    def __init__(self) -> None:
+        super().__init__(path_type=Path, file_okay=False, readable=False)
+
+    def convert(
+        self, value: str | os.PathLike[str], param: click.Parameter | None, ctx: click.Context | None
+    ) -> str | bytes | os.PathLike[str]:
+        """Convert to a path. Raise `InputError` if the current user cannot read the directory."""
+        from pycluster.supervisor.directory.layout import ClusterDirectory
+
+        path = Path(value)
+        try:
+            files = (path, ClusterDirectory(path).config_file)
+            is_denied = any(each.exists() and not _can_read(each) for each in files)
+        except OSError:
+            # The parent directory is not readable.
+            is_denied = True
+        if is_denied:
+            raise InputError(_access_denied_message(path.absolute()))
+        return super().convert(value, param, ctx)
+
+
+def _can_read(path: Path) -> bool:
+    return os.access(path, os.R_OK | (os.X_OK if path.is_dir() else 0), effective_ids=True)
+
+
+def _access_denied_message(path: Path) -> str:
+    from pycluster.supervisor.provisioning.machine import owner_of
+
+    try:
+        name = owner_of(path)
+    except OSError as exc:
+        return f"cannot use {path}: {exc.strerror}"
+    return (
+        f"cannot access {path}, which belongs to {name}: run this command as {name}, or choose another "
+        "directory with --dir"
+    )
+
+
+def directory_option(command: F) -> F:
+    """Add `--dir`, which selects one of the clusters on this host."""
+    return click.option(
+        "--dir",
+        "path",
+        type=ClusterPath(),
+        default=DIRECTORY_DEFAULT,
+        help=f"Cluster directory.  [default: ./{DIRECTORY_DEFAULT}]",
+    )(command)
+
+
+def tls_options(command: F) -> F:
+    """Add the TLS options."""
+    command = click.option(
+        "--tls-name",
+        "tls_names",
+        metavar="NAME",
+        multiple=True,
+        callback=_validate_tls_names,
+        help="With --tls: an additional host name or address for the certificate. May be repeated.",
+    )(command)
+    command = click.option(
+        "--tls",
+        "makes_certificates",
+        is_flag=True,
+        help="Enable TLS with automatically generated certificates.",
+    )(command)
+    for name, text in (
+        ("--tls-ca-cert-file", "CA certificate for verifying clients and other hosts."),
+        ("--tls-key-file", "Private key of the certificate."),
+        ("--tls-cert-file", "TLS certificate of this host."),
+    ):
+        command = click.option(name, metavar="FILE", help=text)(command)
+    return command
+
+
+def _validate_tls_names(
+    _ctx: click.Context, _option: click.Parameter, values: tuple[str, ...]
+) -> tuple[str, ...] | None:
+    """Validate the `--tls-name` values; None if there are none. An empty value clears the stored names and is
+    dropped.
+    """
+    if not values:
+        return None
+    # Imported lazily to keep startup fast; most commands do not need it.
+    from pycluster.runtime.own_certificate import is_certifiable
+
+    for value in values:
+        if value and not is_certifiable(value):
+            raise click.BadParameter(f"{value!r} is not a valid host name or IP address")
+    return tuple(value for value in values if value)
+
+
+def host_options(command: F) -> F:
+    """Add the options for joining a cluster, the host's addresses, its directory and its log format."""
+    options = (
+        click.option(
+            "--join",
+            metavar="HOST:BUSPORT",
+            default="",
+            help="Join an existing cluster through one of its hosts.",
+        ),
+        click.option(
+            "--secret-file",
+            type=click.Path(path_type=Path, dir_okay=False),
+            help="File with the cluster secret: a copy of `secret` from the directory of a host "
+            "that has a bus port.",
+        ),
+        click.option(
+            "--announce-host",
+            metavar="HOST",
+            help="Address that this host advertises, if different from --bind.",
+        ),
+        click.option(
+            "--bind",
+            metavar="ADDRESS...",
+            callback=validate_bind,
+            help=f"Addresses to listen on.  [default: {BIND_DEFAULT}]",
+        ),
+        directory_option,
+        click.option(
+            "--log-format", type=click.Choice(logs.LOG_FORMATS), help="Log format.  [default: text]"
+        ),
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+def validate_bind(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    """Validate `--bind`, which holds one or more addresses as in redis.conf, and normalize its whitespace."""
+    if value is None or not value.strip():
+        return None if value is None else BIND_DEFAULT
+    try:
+        parse_bind(value)
+    except ValueError as exc:
+        raise click.BadParameter(f"{value!r}: {exc}") from exc
+    return " ".join(value.split())

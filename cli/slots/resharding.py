@@ -1,0 +1,168 @@
+"""Validates, executes and reports a slot migration plan, for the commands that move slots."""
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Self
+
+import attrs
+import click
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cli.main import STATUS_INTERRUPTED
+from pycluster.cli.slots.slot_costs import MemoryUsage, memory_excess, query_memory
+from pycluster.cli.slots.unevictable_memory import required_memory
+from pycluster.cluster.map.rebalancing import Transfer, WeightedShard
+from pycluster.cluster.view import ShardId
+from pycluster.supervisor.diagnostics.shards import Shard, count_keys, query_shards
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_running_cluster
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.progress import create_progress
+
+
+@attrs.define
+class Resharding:
+    """The shard layout and key counts at the start of a command, and the operations on a migration plan."""
+
+    directory: ClusterDirectory
+    shards: tuple[Shard, ...]
+    keys: list[int]
+    ack_replicas: int = 0
+
+    @classmethod
+    def begin(cls, directory: ClusterDirectory, config: ClusterConfig) -> Self:
+        """Query the current shards and key counts. Blocks.
+
+        Raises:
+            InputError: this host has no nodes.
+            SupervisorError: a query failed.
+        """
+        if not config.nodes:
+            raise InputError("this host has no nodes: run the command on a host with nodes")
+        shards = query_shards(config)
+        return cls(
+            directory, shards, count_keys(shards), spec_fields_from_settings(config.settings)["ack_replicas"]
+        )
+
+    def weighted_shards(self, weights: dict[str, float] | None = None) -> list[WeightedShard]:
+        """Convert the shards to the planner's input. `weights` is keyed by primary name."""
+        return [
+            WeightedShard(
+                shard_id=shard.shard_id, slots=shard.slots, weight=(weights or {}).get(shard.primary, 1.0)
+            )
+            for shard in self.shards
+        ]
+
+    @property
+    def primary_names(self) -> dict[str, str]:
+        """The name of each shard's primary, by shard id."""
+        return {shard.shard_id: shard.primary for shard in self.shards}
+
+    def format_plan(self, transfers: Sequence[Transfer]) -> list[str]:
+        """Format a plan as text, one line per transfer."""
+        names = self.primary_names
+        return [
+            f"{names[each.source]} to {names[each.target]}: {format_slots(each.slots)}" for each in transfers
+        ]
+
+    def format_plan_json(self, transfers: Sequence[Transfer], **extra_fields: Any) -> str:
+        """Format a plan as JSON, with the additional fields in `extra_fields`."""
+        names = self.primary_names
+        plan = [
+            {
+                "from": names[each.source],
+                "to": names[each.target],
+                "slots": [[slots.start, slots.end] for slots in each.slots],
+            }
+            for each in transfers
+        ]
+        return json.dumps({"transfers": plan, **extra_fields})
+
+    def check_replicas(self, transfers: Sequence[Transfer]) -> None:
+        """Raise InputError if a target shard has too few replicas to acknowledge writes."""
+        targets = {each.target for each in transfers}
+        for shard in self.shards:
+            if shard.shard_id in targets and len(shard.nodes) - 1 < self.ack_replicas:
+                address = f"{shard.nodes[0].host}:{shard.nodes[0].target.port}"
+                raise InputError(
+                    f"cannot move slots to {shard.primary}: it has {len(shard.nodes) - 1} replicas, "
+                    f"but ack-replicas is {self.ack_replicas}; add one with `add-node --replica-of "
+                    f"{address}`"
+                )
+
+    def check_memory(self, transfers: Sequence[Transfer]) -> None:
+        """Raise `InputError` if a target would run out of memory, and warn about expected evictions."""
+        memory = {shard.shard_id: query_memory(shard) for shard in self.shards}
+        excess = memory_excess(transfers, self.shards, memory, self.keys)
+        for shard in self.shards:
+            if shard.shard_id not in excess:
+                continue
+            if not memory[shard.shard_id].evicts:
+                size = _format_mib(excess[shard.shard_id])
+                raise InputError(
+                    f"{shard.primary} would exceed its maxmemory by {size}: raise the limit first"
+                )
+            self._check_evictable(shard, transfers, memory)
+        for shard_id, excess_bytes in excess.items():
+            name = self.primary_names[shard_id]
+            click.echo(
+                f"{name} will evict about {_format_mib(excess_bytes)} to stay within its maxmemory", err=True
+            )
+
+    def _check_evictable(
+        self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage]
+    ) -> None:
+        """Raise `InputError` if a shard would exceed its limit even after evicting all that it can."""
+        from pycluster.cli.slots.migration import split_into_batches
+
+        required = required_memory(shard, split_into_batches(transfers), self.shards, memory, self.keys)
+        if required.total > (limit := memory[shard.shard_id].limit):
+            raise InputError(
+                f"{shard.primary} cannot evict enough to stay within its maxmemory of "
+                f"{_format_mib(limit)}: it needs about {_format_mib(required.unevictable)} for "
+                f"non-evictable keys, {_format_mib(required.importing)} for keys being imported and "
+                f"{_format_mib(required.backlog)} for the replication backlog; raise the limit or "
+                "move fewer slots"
+            )
+
+    def execute(self, transfers: Sequence[Transfer], *, resume_command: str) -> int:
+        """Migrate the slots and return how many have moved. Blocks.
+
+        Ctrl-C exits the command.
+
+        Args:
+            transfers: The plan.
+            resume_command: The command that resumes an incomplete migration.
+
+        Raises:
+            InputError: a target has too little memory or too few replicas.
+            SupervisorError: some slots did not move.
+        """
+        from pycluster.cli.slots.migration import migrate
+
+        self.check_replicas(transfers)
+        self.check_memory(transfers)
+        with create_progress("moving") as progress:
+            outcome = migrate(self.directory.bus_socket, transfers, progress, self.primary_names)
+        done = f"moved {outcome.moved_count} of {outcome.total_count} slots"
+        if outcome.is_cancelled:
+            click.echo(f"cancelled: {done}; resume with `{resume_command}`", err=True)
+            raise click.exceptions.Exit(STATUS_INTERRUPTED)
+        if outcome.problem:
+            raise SupervisorError(f"{done}: {outcome.problem}; resume with `{resume_command}`")
+        return outcome.moved_count
+
+
+def open_resharding(path: Path) -> tuple[Resharding, ClusterConfig]:
+    """Open the running cluster in `path` and query its shards. Raise `InputError` or `SupervisorError` on
+    failure.
+    """
+    directory, config = open_running_cluster(path)
+    return Resharding.begin(directory, config), config
+
+
+def _format_mib(count: int) -> str:
+    return f"{count / 2**20:.1f} MiB"

@@ -1,0 +1,126 @@
+"""Estimates the non-evictable memory that a node needs to receive migrated slots.
+
+No policy can free the replication backlog, protected keys, keys without an expiry under a `volatile` policy,
+or keys that are still being imported. A migration that exceeds the limit with such memory alone would empty
+the cache and then fail.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from itertools import accumulate
+
+import attrs
+
+from pycluster.cli.slots.slot_costs import MemoryUsage, key_count
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.slots import SlotRange
+from pycluster.cluster.view import ShardId
+from pycluster.runtime.parsing.key_patterns import compile_matcher
+from pycluster.runtime.redis_conf import split_args
+from pycluster.supervisor.connections.probe import reply_to_dict
+from pycluster.supervisor.diagnostics.shards import Shard, query_primary
+
+SAMPLE_KEYS = 200
+PROTECT_SETTING = "eviction-protect"
+
+
+@attrs.frozen(kw_only=True)
+class MemoryRequirement:
+    """The memory in bytes that a node must hold at once, however much it evicts."""
+
+    unevictable: int
+    importing: int
+    backlog: int
+
+    @property
+    def total(self) -> int:
+        """The sum, excluding hash tables and buffers."""
+        return self.unevictable + self.importing + self.backlog
+
+
+def required_memory(
+    target: Shard,
+    batches: Sequence[Transfer],
+    shards: Sequence[Shard],
+    memory: Mapping[ShardId, MemoryUsage],
+    keys: Sequence[int],
+) -> MemoryRequirement:
+    """Estimate by sampling keys how much non-evictable memory `target` needs for these transfers. Blocks.
+
+    Raises:
+        SupervisorError: a primary does not respond.
+    """
+    own = memory[target.shard_id]
+    is_unevictable = _unevictable_predicate(target, own)
+    by_id = {shard.shard_id: shard for shard in shards}
+
+    def sizes(shard: Shard, slots: Sequence[SlotRange]) -> tuple[int, int]:
+        """Return the size of these slots in bytes, and the part that the target would never evict."""
+        size = memory[shard.shard_id].data * key_count(slots, keys) // max(key_count(shard.slots, keys), 1)
+        return size, round(
+            size * _unevictable_fraction(shard, slots, keys, is_unevictable)
+        ) if is_unevictable else 0
+
+    incoming = [sizes(by_id[each.source], each.slots) for each in batches if each.target == target.shard_id]
+    outgoing = [sizes(target, each.slots) for each in batches if each.source == target.shard_id]
+    staying = max(sizes(target, target.slots)[1] - sum(kept for _size, kept in outgoing), 0)
+    return MemoryRequirement(
+        unevictable=staying + sum(kept for _size, kept in incoming),
+        importing=max((size - kept for size, kept in incoming), default=0),
+        backlog=min(own.backlog + sum(size for size, _kept in incoming), own.backlog_max),
+    )
+
+
+def _unevictable_predicate(shard: Shard, memory: MemoryUsage) -> Callable[[str, bool], bool] | None:
+    """Return a predicate `(name, expires)` for the keys that a primary never evicts, or None if it can evict
+    any key.
+    """
+    [reply] = query_primary(shard, [("CONFIG", "GET", PROTECT_SETTING)])
+    patterns = [
+        compile_matcher(_encode(word))
+        for word in split_args(str(reply_to_dict(reply).get(PROTECT_SETTING, "")))
+    ]
+    if not (patterns or memory.evicts_only_expiring):
+        return None
+
+    def is_unevictable(name: str, expires: bool) -> bool:
+        is_protected = any(matches(_encode(name)) for matches in patterns)
+        return is_protected or (memory.evicts_only_expiring and not expires)
+
+    return is_unevictable
+
+
+def _unevictable_fraction(
+    shard: Shard, slots: Sequence[SlotRange], keys: Sequence[int], is_unevictable: Callable[[str, bool], bool]
+) -> float:
+    """Estimate the non-evictable fraction, from 0 to 1, of the memory of these slots."""
+    commands = [
+        ("CLUSTER", "GETKEYSINSLOT", str(slot), str(count))
+        for slot, count in _sample_counts(slots, keys).items()
+    ]
+    names = [
+        str(name) for reply in query_primary(shard, commands) if isinstance(reply, list) for name in reply
+    ]
+    # A binary name was altered by decoding, and may now hash to another slot.
+    names = [name for name in names if "\ufffd" not in name and name.isprintable()]
+    replies = query_primary(
+        shard, [each for name in names for each in (("MEMORY", "USAGE", name), ("PTTL", name))]
+    )
+    sizes: Counter[bool] = Counter()
+    for name, size, ttl_ms in zip(names, replies[::2], replies[1::2], strict=True):
+        if isinstance(size, int):
+            sizes[is_unevictable(name, ttl_ms != -1)] += size
+    return sizes[True] / max(sizes.total(), 1)
+
+
+def _sample_counts(slots: Sequence[SlotRange], keys: Sequence[int]) -> dict[int, int]:
+    """Return how many keys to sample from each slot, in proportion to its key count."""
+    each_slot, total = [slot for each in slots for slot in each], max(key_count(slots, keys), 1)
+    ends = [0, *(count * SAMPLE_KEYS // total for count in accumulate(keys[slot] for slot in each_slot))]
+    return {
+        slot: end - start for slot, start, end in zip(each_slot, ends, ends[1:], strict=False) if end > start
+    }
+
+
+def _encode(text: str) -> bytes:
+    return text.encode("utf-8", "surrogateescape")

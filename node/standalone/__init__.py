@@ -1,0 +1,1 @@
+"""A standalone node, without a cluster."""

@@ -1,0 +1,1 @@
+"""Process lifecycle: identity, pid files, daemonizing, readiness and shutdown."""

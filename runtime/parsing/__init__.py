@@ -1,0 +1,1 @@
+"""Parsers for replies, patterns, units and text files."""

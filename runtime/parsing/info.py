@@ -1,0 +1,42 @@
+"""Parses INFO replies. No I/O."""
+
+import re
+
+from pycluster.runtime.parsing.text import split_lines
+
+PARSE_ERRORS = (ArithmeticError, LookupError, TypeError, ValueError)
+"""The exceptions that parsing a malformed field or reply can raise."""
+
+_REPLICA_SUFFIX_REGEX = r",port=\d{1,5},state=[\w-]+,offset=-?\d{1,20},lag=-?\d{1,20},type=[\w-]+"
+_REPLICA_SUFFIX_PATTERN = re.compile(rf"{_REPLICA_SUFFIX_REGEX}\Z", re.ASCII)
+_REPLICA_LINE_PATTERN = re.compile(rf"(slave\d+):ip=[!-+\--~]*{_REPLICA_SUFFIX_REGEX}", re.ASCII)
+_REPLICA_LAG_PATTERN = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{1,20}", re.ASCII)
+
+
+def parse_info_fields(info: str) -> dict[str, str]:
+    """Parse INFO into a dict, dropping any fields that a replica injected through its announced address."""
+    lines = _drop_injected_lines(split_lines(info))
+    return dict(line.partition(":")[::2] for line in lines if ":" in line and not line.startswith("#"))
+
+
+def _drop_injected_lines(lines: list[str]) -> list[str]:
+    """Drop every line in the list of replicas that is not a well-formed replica field.
+
+    Earlier releases copy ``REPLCONF ip-address`` into ``slaveN:ip=...`` verbatim, newlines included.
+    The server writes the start of the first entry and the end of the last, so injected text lies in between.
+    """
+    start = next((index for index, line in enumerate(lines) if line.startswith("slave0:ip=")), len(lines))
+    ends = [index for index in range(start, len(lines)) if _REPLICA_SUFFIX_PATTERN.search(lines[index])]
+    if not ends:
+        return lines
+    end = ends[-1] + 1
+    if end < len(lines) and _REPLICA_LAG_PATTERN.fullmatch(lines[end]):
+        end += 1
+    valid, replica = [], ""
+    for line in lines[start:end]:
+        if found := _REPLICA_LINE_PATTERN.fullmatch(line):
+            valid.append(line)
+            replica = found[1]
+        elif (found := _REPLICA_LAG_PATTERN.fullmatch(line)) and found[1] == replica:
+            valid.append(line)
+    return [*lines[:start], *valid, *lines[end:]]

@@ -1,0 +1,71 @@
+"""Passes listening sockets between processes (SCM_RIGHTS), so that they outlive any one process.
+
+A process that holds the sockets offers them on a Unix socket. Newer processes fetch the listening sockets
+from there. No metadata is sent: the receiver can query each socket for its port.
+"""
+
+import contextlib
+import logging
+import os
+import socket
+from array import array
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pycluster.runtime.sockets.private_socket import listen_privately
+
+if TYPE_CHECKING:
+    import trio
+
+log = logging.getLogger(__name__)
+
+OFFER_SOCKET_GLOB = "held-*.sock"
+"""The glob pattern for these Unix sockets in the cluster directory."""
+DESCRIPTORS_MAX = 253
+"""The kernel's limit on descriptors per message."""
+FETCH_TIMEOUT_S = 1.0
+
+
+def offer_socket_path(directory: Path, holder: str) -> Path:
+    """Return the path at which the process `holder` offers its sockets."""
+    return directory / OFFER_SOCKET_GLOB.replace("*", holder)
+
+
+async def offer_sockets(path: Path, descriptors: Sequence[int]) -> None:
+    """Send duplicates of the descriptors to every process that connects, until cancelled.
+
+    Raises OSError if it cannot listen on `path`.
+    """
+    # Imported lazily: the CLI imports this module and does not need trio.
+    import trio
+
+    async def send(stream: "trio.SocketStream") -> None:
+        # The peer may have exited in the meantime.
+        with contextlib.suppress(OSError):
+            ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
+            await stream.socket.sendmsg([b"\n"], [ancillary])
+        await stream.aclose()
+
+    listener = trio.socket.from_stdlib_socket(listen_privately(path))
+    try:
+        await trio.serve_listeners(send, [trio.SocketListener(listener)])
+    finally:
+        _remove(path)
+
+
+def _remove(path: Path) -> None:
+    path.unlink(missing_ok=True)
+
+
+def fetch_sockets(path: Path) -> list[socket.socket]:
+    """Fetch the sockets offered at `path`, or return [] if no process is offering any."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        connection.settimeout(FETCH_TIMEOUT_S)
+        try:
+            connection.connect(os.fspath(path))
+            _data, descriptors, _flags, _address = socket.recv_fds(connection, 1, DESCRIPTORS_MAX)
+        except OSError as exc:
+            log.debug("no sockets at %s: %s", path, exc)
+            return []
+    return [socket.socket(fileno=descriptor) for descriptor in descriptors]

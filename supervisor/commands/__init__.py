@@ -1,1 +1,0 @@
-"""The `pycluster` commands, one per module, and their shared options."""
