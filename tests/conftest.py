@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 from support.ports import use_worker_port_range
+from support.tiers import RUN_ALL
 
 # Hypothesis generates the same examples in every run. Deadlines are off because timing depends on the machine
 # and its load.
@@ -29,6 +30,21 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # Signals for which servers install handlers. A test that runs a server in-process inherits these handlers.
 SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGCHLD)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line(
+        "markers",
+        "extended(reason): runs only in `scripts/test --all`; the reason names the quicker test of the same "
+        "behaviour",
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Deselect the tests marked `extended`, unless `scripts/test --all` is running."""
+    if not RUN_ALL:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("extended")])
+        items[:] = [item for item in items if not item.get_closest_marker("extended")]
 
 
 def pytest_collection_finish() -> None:
