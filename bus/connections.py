@@ -111,10 +111,11 @@ class Bus:
         try:
             async with FrameStream(stream) as frames:
                 await self._serve_frames(frames)
-        except (MessageError, FrameError, UnknownNodeError) as exc:
-            log.warning("closed a connection: %s", exc)
-        except trio.BrokenResourceError as exc:
-            log.debug("lost a connection: %s", exc)
+        # Handlers that open a nursery raise their errors in exception groups.
+        except* (MessageError, FrameError, UnknownNodeError) as group:
+            log.warning("closed a connection: %s", group.exceptions[0])
+        except* trio.BrokenResourceError as group:
+            log.debug("lost a connection: %s", group.exceptions[0])
         finally:
             self._connections_count -= 1
 

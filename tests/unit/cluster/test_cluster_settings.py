@@ -3,6 +3,7 @@
 import attrs
 import pytest
 import trio
+import trio.testing
 from unit.cluster.bus_clients import connect, next_of, running_bus
 from unit.cluster.plans import planned_cluster_map
 
@@ -23,6 +24,7 @@ from pycluster.cluster.messages.local import (
 from pycluster.cluster.messages.peers import Accept, Ballot, CommittedMap, Promise
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import ChangeSettingsRequest, SettingsUpdate, WatchSettings
+from pycluster.runtime.frames import FrameStream
 
 CLUSTER_MAP = planned_cluster_map()
 BALLOT = Ballot(number=1, host_id="a" * 40)
@@ -139,3 +141,15 @@ async def test_bus_notifies_the_supervisor_of_settings_changes(spec: BusSpec) ->
             assert (SETTINGS_CONFLICT_ERROR in problem) == (value == "30")
         [setting] = (await next_of(supervisor, SettingsUpdate)).settings.entries
         assert (setting.name, setting.value) == ("hz", "20")
+
+
+async def test_bus_survives_a_supervisor_that_dies_with_unread_settings(spec: BusSpec) -> None:
+    async with running_bus(spec):
+        async with await trio.open_unix_socket(spec.directory / "bus.sock") as stream:
+            await FrameStream(stream).send(encode(WatchSettings(request_id=0)))
+            # Closing a socket with unread data resets the connection.
+            await trio.lowlevel.wait_readable(stream.socket)
+        await trio.testing.wait_all_tasks_blocked()
+        successor = await connect(spec)
+        await successor.send(encode(WatchSettings(request_id=0)))
+        assert (await next_of(successor, SettingsUpdate)).settings.entries == ()
