@@ -27,6 +27,8 @@ from pycluster.client.errors import (
     RedirectError,
     SlotNotCoveredError,
     TlsError,
+    TooManyRedirectsError,
+    TryAgainError,
 )
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import Access
@@ -147,6 +149,8 @@ class CircuitBreaker:
 
 _OUTAGE_ERRORS: Final = (
     RedirectError,  # raised only if the timeout expires before the redirect can be followed
+    TooManyRedirectsError,
+    TryAgainError,
     NodeError,
     NoNodeReachableError,
     SlotNotCoveredError,

@@ -4,6 +4,7 @@ import json
 import threading
 import time
 from collections import Counter
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 
 from django.test import Client
@@ -26,7 +27,8 @@ class Visitors:
         self.responses: Counter[tuple[str, object]] = Counter()
         self.slow: Counter[str] = Counter()
         self.stopping = threading.Event()
-        self.threads: list[threading.Thread] = []
+        self.pool = ThreadPoolExecutor(max_workers=4)
+        self.loops: list[Future[None]] = []
 
     def send(self, name, visit):
         def repeat():
@@ -35,21 +37,25 @@ class Visitors:
                 self.responses[name, visit()] += 1
                 self.slow[name] += time.monotonic() - start_s > SLOW_S
 
-        self.threads.append(threading.Thread(target=repeat))
-        self.threads[-1].start()
+        self.loops.append(self.pool.submit(repeat))
 
     def wait_for_more(self):
         """Wait until each service has returned several more responses."""
         before = Counter(self.responses)
         wait_until(
-            lambda: all(self.responses[key] > before[key] + 5 for key in before),
+            lambda: (
+                any(loop.done() for loop in self.loops)
+                or all(self.responses[key] > before[key] + 5 for key in before)
+            ),
             "more responses from all services",
         )
 
     def stop(self):
+        """Stop the threads, and raise the exception of any request that failed."""
         self.stopping.set()
-        for thread in self.threads:
-            thread.join()
+        self.pool.shutdown()
+        for loop in self.loops:
+            loop.result()
 
 
 def test_services_keep_working_through_cache_startup_failover_and_shutdown(monkeypatch):

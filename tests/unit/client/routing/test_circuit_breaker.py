@@ -12,6 +12,7 @@ from pycluster.client.errors import (
     LoadingError,
     NoNodeReachableError,
     TlsError,
+    TooManyRedirectsError,
     UsageError,
     WrongTypeError,
     error_from_reply,
@@ -115,6 +116,12 @@ def test_only_transient_errors_count_as_an_outage() -> None:
         tolerate_startup_outage(NoNodeReachableError([(ONE, refused), (TWO, TlsError(TWO, "another name"))]))
 
 
-@pytest.mark.parametrize("reply", ["MOVED 10070 127.0.0.1:7003", "ASK 10070 127.0.0.1:7003"])
+@pytest.mark.parametrize(
+    "reply", ["MOVED 10070 127.0.0.1:7003", "ASK 10070 127.0.0.1:7003", "TRYAGAIN later"]
+)
 def test_redirect_that_arrives_after_the_timeout_is_an_outage(reply: str) -> None:
     assert is_outage(error_from_reply(reply))
+
+
+def test_nodes_that_redirect_to_each_other_are_an_outage() -> None:
+    assert is_outage(TooManyRedirectsError(10070, ("127.0.0.1:7000", "127.0.0.1:7003")))
