@@ -207,7 +207,7 @@ fn run_slow_path(
         core.keyspace.expiry_mode = core.server.expiry_mode();
     }
     if outcome == Outcome::Done && session.flags.contains(SessionFlags::RETRYING_BLOCKED) {
-        core.server.blocking.unblock(&mut core.server.changes, session);
+        core.server.waiting.blocking.unblock(&mut core.server.changes, session);
     }
     outcome
 }
@@ -256,7 +256,12 @@ fn check_and_run<const SLOW_PATH: bool>(
     let spec = entry.spec;
     let mut slot = None;
     if flags.contains(Flags::NO_MANDATORY_KEYS) {
-        flags = script_command_flags(&core.server.scripts, &core.server.functions, spec, args);
+        flags = script_command_flags(
+            &core.server.scripting.scripts,
+            &core.server.scripting.functions,
+            spec,
+            args,
+        );
     }
     if SLOW_PATH && session.flags.contains(SessionFlags::MULTI) && flags.contains(Flags::NO_MULTI) {
         let error =
@@ -285,7 +290,7 @@ fn check_and_run<const SLOW_PATH: bool>(
         }
         if core.server.identity.cluster
             && let Err(error) = check_transaction_slot(
-                &core.server.topology,
+                &core.server.ownership.topology,
                 core.server.now,
                 &core.keyspace,
                 session,
@@ -297,7 +302,7 @@ fn check_and_run<const SLOW_PATH: bool>(
     }
     if core.server.identity.cluster && !spec.key_specs.is_empty() {
         match cluster_slot(
-            &core.server.topology,
+            &core.server.ownership.topology,
             core.server.now,
             &core.keyspace,
             session,
@@ -312,14 +317,14 @@ fn check_and_run<const SLOW_PATH: bool>(
     let permitted = evict_if_needed(core, session, reply, args, flags)
         .and_then(|()| core.server.check_node_state::<SLOW_PATH>(session, reply.protocol, spec, flags));
     if let Err(error) = permitted {
-        if core.server.scripts.has_control_request() {
+        if core.server.scripting.scripts.has_control_request() {
             session.waiting = WaitReason::Turn;
             return Outcome::Postponed;
         }
         reject(core, session, reply, spec.name, Some(entry.id), error);
         return Outcome::Done;
     }
-    if core.server.pauses.is_active()
+    if core.server.waiting.pauses.is_active()
         && core.server.is_paused_for(flags, slot.or_else(|| slot_of_exec(spec, session)))
     {
         session.waiting = WaitReason::Pause;
@@ -333,11 +338,11 @@ fn check_and_run<const SLOW_PATH: bool>(
             return Outcome::Done;
         }
         queue(core, session, reply, args, entry, slot, first_key);
-        core.server.transaction(session).add_flags(flags);
+        core.server.transactions.get_or_create(session).add_flags(flags);
         return Outcome::Done;
     }
     if flags.contains(Flags::WRITE)
-        && (core.keyspace.has_snapshot() || core.server.migrations.may_block_writes())
+        && (core.keyspace.has_snapshot() || core.server.ownership.migrations.may_block_writes())
         && writes_held_keys(core, session, spec, args, first_key)
     {
         session.waiting = WaitReason::Snapshot;

@@ -68,15 +68,15 @@ impl Engine {
         let databases = usize::try_from(config.databases).unwrap_or(1);
         let reactor = Reactor::new(config.hz)?;
         let mut server = Server::new(identity, config, registry(), Rng::from_system(), Now::read());
-        server.snapshots = Snapshots::new(Some(reactor.waker()));
-        server.migrations = Migrations::new(Some(reactor.waker()));
+        server.persistence.snapshots = Snapshots::new(Some(reactor.waker()));
+        server.ownership.migrations = Migrations::new(Some(reactor.waker()));
         let mut core = Core {
             keyspace: Keyspace::new(random_seeds(), databases),
             server,
             evictor: Box::new(SampledEvictor::default()),
         };
         core.set_now(Now::read());
-        core.server.startup_bytes = core.keyspace.used_bytes();
+        core.server.memory.startup_bytes = core.keyspace.used_bytes();
         core.server.apply_settings(&mut core.keyspace);
         if let Some(users) = users {
             let server = &mut core.server;
@@ -153,10 +153,10 @@ impl Engine {
     /// later changes.
     fn prepare_to_listen(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
-        if !self.core.server.ports.is_empty() {
+        if !self.core.server.listeners.ports.is_empty() {
             return Ok(());
         }
-        let result = self.core.server.set_up_tls();
+        let result = self.core.server.tls.reload(&self.core.server.config.tls);
         result.map_err(|reason| EngineError::Invalid(format!("Failed to configure TLS. {reason}")))
     }
 
@@ -181,10 +181,10 @@ impl Engine {
     pub fn turn(&mut self, budget_us: u64) -> Result<Vec<ControlRequest>, EngineError> {
         self.ensure_open()?;
         self.reactor.turn(&mut self.core, budget_us)?;
-        if let Some(failure) = self.core.server.loading.take_failure() {
+        if let Some(failure) = self.core.server.persistence.loading.take_failure() {
             return Err(failure.into());
         }
-        Ok(self.core.server.control.take_unfetched_requests())
+        Ok(self.core.server.waiting.control.take_unfetched_requests())
     }
 
     /// Returns the shared-memory heartbeat page, from which other processes can read this node's liveness and
@@ -195,7 +195,7 @@ impl Engine {
     pub fn heartbeat_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
         self.ensure_open()?;
         let server = &mut self.core.server;
-        Ok(server.heartbeat.share_via_memfd(server.commands)?)
+        Ok(server.monitoring.heartbeat.share_via_memfd(server.commands.registry)?)
     }
 
     /// Accepts writes only under the lease in `file` from now on. With `None`, the topology alone decides.
@@ -204,7 +204,7 @@ impl Engine {
     /// The file does not contain a lease page, or the engine is closed.
     pub fn set_lease_file(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
         self.ensure_open()?;
-        let lease = &mut self.core.server.lease;
+        let lease = &mut self.core.server.ownership.lease;
         match file {
             Some(file) => Ok(lease.attach(file)?),
             None => {
@@ -237,14 +237,14 @@ impl Engine {
     /// The request is unknown or already answered, or setting a timer failed.
     pub fn reply(&mut self, request_id: u64, value: &ReplyValue) -> Result<(), EngineError> {
         self.ensure_open()?;
-        let requester = self.core.server.control.take_requester(request_id).ok_or_else(|| {
+        let requester = self.core.server.waiting.control.take_requester(request_id).ok_or_else(|| {
             EngineError::Invalid(format!("control request {request_id} is unknown or already answered"))
         })?;
         if let ReplyValue::Error(text) = value {
-            self.core.server.stats.count_error(error_code(text.as_bytes()));
+            self.core.server.monitoring.stats.count_error(error_code(text.as_bytes()));
         }
         let Requester::Client(key) = requester else {
-            self.core.server.scripts.deliver_control_reply(value);
+            self.core.server.scripting.scripts.deliver_control_reply(value);
             return Ok(());
         };
         let Some(client) = self.core.server.clients.get_mut(key) else {
@@ -273,11 +273,12 @@ impl Engine {
     /// # Errors
     /// Another node holds the lock.
     pub fn lock_directory(&mut self) -> Result<(), DirectoryLockedError> {
-        let Server { config, file_locks: owner, .. } = &mut self.core.server;
+        let Server { config, persistence, .. } = &mut self.core.server;
+        let locks = &mut persistence.file_locks;
         if config.aof.enabled {
-            owner.lock_aof(config)?;
+            locks.lock_aof(config)?;
         }
-        if config.save.is_empty() { Ok(()) } else { owner.lock_rdb(config) }
+        if config.save.is_empty() { Ok(()) } else { locks.lock_rdb(config) }
     }
 
     /// Sets the assignment of slots to nodes.
@@ -341,15 +342,15 @@ impl Engine {
             self.closed = true;
             self.reactor.stop_listening();
             let server = &mut self.core.server;
-            server.aof.drain(&server.stream.log);
+            server.persistence.aof.drain(&server.stream.log);
             server.release_deferred_replies();
             self.reactor.close_all(&mut self.core);
             self.core.stop_aof();
             // Cancel a running save. The disk thread removes the partial file before it exits.
             let Core { keyspace, server, .. } = &mut self.core;
             cancel_snapshot(keyspace, server, Purpose::Save);
-            server.snapshots = Snapshots::default();
-            server.file_locks.release();
+            server.persistence.snapshots = Snapshots::default();
+            server.persistence.file_locks.release();
         }
     }
 

@@ -106,15 +106,17 @@ impl MemoryPressure {
 
 /// Records that usage is within the limit, or that this node does not enforce the limit.
 pub fn record_within_limit(keyspace: &Keyspace, server: &mut Server) {
-    (server.pressure.baseline_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
-    server.pressure.begin_read_overhead(keyspace);
+    (server.memory.pressure.baseline_bytes, server.memory.pressure.spent_us) =
+        (charged_bytes(keyspace, server), 0);
+    server.memory.pressure.begin_read_overhead(keyspace);
 }
 
 /// Records that the limit may have been lowered, so that the memory now in use may be freed in time slices.
 pub fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
     server.clients.set_buffer_accounting(server.config.maxmemory > 0);
-    server.pressure.end_read_overhead();
-    (server.pressure.baseline_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
+    server.memory.pressure.end_read_overhead();
+    (server.memory.pressure.baseline_bytes, server.memory.pressure.spent_us) =
+        (charged_bytes(keyspace, server), 0);
 }
 
 /// Returns the memory in use, excluding client buffers and script heaps.
@@ -126,7 +128,8 @@ pub fn charged_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 #[inline]
 fn transient_bytes(server: &Server) -> u64 {
     server.clients.buffers.bytes()
-        + (server.scripts.interpreter_bytes() + server.functions.interpreter_bytes()) as u64
+        + (server.scripting.scripts.interpreter_bytes() + server.scripting.functions.interpreter_bytes())
+            as u64
 }
 
 /// Whether usage exceeds the limit and this node is currently allowed to evict.
@@ -134,12 +137,12 @@ fn transient_bytes(server: &Server) -> u64 {
 pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
     let limit_bytes = server.config.maxmemory;
     limit_bytes > 0
-        && charged_bytes(keyspace, server) > limit_bytes.saturating_add(server.pressure.read_overhead_bytes)
+        && charged_bytes(keyspace, server) > limit_bytes.saturating_add(server.memory.pressure.read_overhead_bytes)
         // A replica leaves eviction to its primary, and a paused node must not change data.
-        && !server.topology.is_replica()
+        && !server.ownership.topology.is_replica()
         && !server.replication.is_replica()
-        && !server.pauses.is_active()
-        && !server.scripts.is_busy()
+        && !server.waiting.pauses.is_active()
+        && !server.scripting.scripts.is_busy()
 }
 
 /// Re-estimates the size of the unevictable keys. This is skipped while usage is below half of the limit,
@@ -147,7 +150,7 @@ pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
 pub fn update_unevictable_estimate(keyspace: &Keyspace, server: &mut Server) {
     let (limit_bytes, policy) = (server.config.maxmemory, server.config.maxmemory_policy);
     let is_relevant = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> REQUEST_EVICTION_SHIFT;
-    server.pressure.unevictable_bytes =
+    server.memory.pressure.unevictable_bytes =
         if is_relevant { unevictable_bytes(keyspace, policy, &mut server.rng) } else { 0 };
 }
 
@@ -159,7 +162,7 @@ fn client_eviction_bytes_max(server: &Server) -> u64 {
         return limit_bytes;
     }
     let backlog_bytes = server.stream.log.len().min(backlog_bytes_max(server));
-    let fixed_bytes = server.startup_bytes + backlog_bytes + server.pressure.unevictable_bytes;
+    let fixed_bytes = server.memory.startup_bytes + backlog_bytes + server.memory.pressure.unevictable_bytes;
     limit_bytes.saturating_sub(fixed_bytes).min(limit_bytes >> REQUEST_EVICTION_SHIFT)
 }
 
@@ -171,7 +174,7 @@ fn backlog_bytes_max(server: &Server) -> u64 {
 /// it. Nothing is evicted inside a transaction or script, so the memory added by its earlier commands counts
 /// too.
 pub fn added_bytes_max(keyspace: &Keyspace, server: &Server) -> u64 {
-    let before_bytes = server.config.maxmemory.max(server.pressure.baseline_bytes);
+    let before_bytes = server.config.maxmemory.max(server.memory.pressure.baseline_bytes);
     request_bytes_max(keyspace, server, 0, charged_bytes(keyspace, server).saturating_sub(before_bytes))
 }
 
@@ -221,10 +224,10 @@ pub fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 /// increase this pending output.
 fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.snapshot_retained_bytes()
-        + server.snapshots.pending_bytes()
+        + server.persistence.snapshots.pending_bytes()
         + server.pending_export_bytes()
         + server.stream.log.len().saturating_sub(backlog_bytes_max(server))
-        + server.aof.stats().queued_bytes
+        + server.persistence.aof.stats().queued_bytes
 }
 
 /// Frees lazily deleted data, then evicts keys, until usage is within the limit or the time budget runs out.
@@ -246,12 +249,13 @@ pub fn enforce_limit(
     let limit_bytes = config.maxmemory;
     let budget_us = time_budget_us(u32::try_from(config.maxmemory_eviction_tenacity).unwrap_or_default());
     let batch_start_us = server.now.monotonic_us;
-    let spent_us = *server.pressure.batch_eviction_us_mut(batch_start_us);
+    let spent_us = *server.memory.pressure.batch_eviction_us_mut(batch_start_us);
     let allowed_us = budget_us
         .map(|budget_us| budget_us.min((budget_us * BATCH_TIME_BUDGET_FACTOR).saturating_sub(spent_us)));
     // Memory usage peaks just before eviction.
-    server.stats.memory_peak_bytes = server.stats.memory_peak_bytes.max(keyspace.used_bytes());
-    let baseline_bytes = server.pressure.baseline_bytes;
+    server.monitoring.stats.memory_peak_bytes =
+        server.monitoring.stats.memory_peak_bytes.max(keyspace.used_bytes());
+    let baseline_bytes = server.memory.pressure.baseline_bytes;
     let start_us = monotonic_us();
     let target_bytes = limit_bytes - (limit_bytes >> HEADROOM_SHIFT).min(HEADROOM_BYTES_MAX);
     let transient_bytes = transient_bytes(server);
@@ -284,12 +288,12 @@ pub fn enforce_limit(
         }
     };
     let elapsed_us = monotonic_us() - start_us;
-    *server.pressure.batch_eviction_us_mut(batch_start_us) += elapsed_us;
-    server.pressure.baseline_bytes = charged_bytes(keyspace, server);
-    server.pressure.dirty_at_last_fit =
+    *server.memory.pressure.batch_eviction_us_mut(batch_start_us) += elapsed_us;
+    server.memory.pressure.baseline_bytes = charged_bytes(keyspace, server);
+    server.memory.pressure.dirty_at_last_fit =
         (result == Ok(EvictionOutcome::WithinLimit)).then_some(keyspace.stats.dirty);
-    server.pressure.has_no_candidate = result.is_err();
-    server.stats.eviction.record(result != Ok(EvictionOutcome::WithinLimit), server.now);
+    server.memory.pressure.has_no_candidate = result.is_err();
+    server.monitoring.stats.eviction.record(result != Ok(EvictionOutcome::WithinLimit), server.now);
     server.record_latency(LatencyEvent::EvictionCycle, elapsed_us);
     result
 }
@@ -297,8 +301,8 @@ pub fn enforce_limit(
 /// Whether the excess over the limit is small and was not caused by a write. If so, eviction is deferred to
 /// the next write.
 fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
-    server.pressure.read_overhead_bytes = 0;
-    if server.pressure.dirty_at_last_fit != Some(keyspace.stats.dirty) {
+    server.memory.pressure.read_overhead_bytes = 0;
+    if server.memory.pressure.dirty_at_last_fit != Some(keyspace.stats.dirty) {
         return false;
     }
     let limit_bytes = server.config.maxmemory;
@@ -306,7 +310,7 @@ fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
     let excess_bytes = counted_bytes.saturating_sub(limit_bytes);
     let is_tolerated = excess_bytes <= (limit_bytes >> READ_OVERHEAD_SHIFT).min(READ_OVERHEAD_BYTES_MAX);
     if is_tolerated {
-        server.pressure.read_overhead_bytes = excess_bytes;
+        server.memory.pressure.read_overhead_bytes = excess_bytes;
     }
     is_tolerated
 }

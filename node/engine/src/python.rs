@@ -427,15 +427,15 @@ impl Engine {
     }
 
     fn rename_command(&mut self, command: &str, name: &[u8]) -> PyResult<()> {
-        let server = &mut self.core().core_mut().server;
-        if server.renamed.get_or_insert_default().rename(server.commands, command.as_bytes(), name) {
+        let commands = &mut self.core().core_mut().server.commands;
+        if commands.renamed.get_or_insert_default().rename(commands.registry, command.as_bytes(), name) {
             return Ok(());
         }
         Err(EngineError::new_err(format!("there is no command {command}")))
     }
 
     fn set_config_file(&mut self, path: String) {
-        self.core().core_mut().server.config_file = path;
+        self.core().core_mut().server.lifecycle.config_file = path;
     }
 
     fn set_link_error(&mut self, problem: &str) {

@@ -90,7 +90,7 @@ fn mass_disconnect_is_interleaved_with_other_clients_requests() {
     for client in &mut waiting {
         client.write_all(b"BLPOP k 0\r\n").unwrap();
     }
-    while node.engine.core_mut().server.blocking.clients_len() < 200 {
+    while node.engine.core_mut().server.waiting.blocking.clients_len() < 200 {
         node.serve();
     }
     drop(waiting);
@@ -101,7 +101,7 @@ fn mass_disconnect_is_interleaved_with_other_clients_requests() {
     while node.client_count() > 1 {
         node.serve();
     }
-    assert_eq!(node.engine.core_mut().server.blocking.clients_len(), 0);
+    assert_eq!(node.engine.core_mut().server.waiting.blocking.clients_len(), 0);
 }
 
 #[test]
@@ -195,9 +195,9 @@ fn monitor_that_never_reads_is_disconnected_without_affecting_other_clients() {
         other.write_all(request.as_bytes()).unwrap();
         node.receive(&mut other, 60_010);
     }
-    assert_eq!(node.engine.core_mut().server.stats.output_buffer_limit_disconnections, 1);
+    assert_eq!(node.engine.core_mut().server.monitoring.stats.output_buffer_limit_disconnections, 1);
     node.expect(&mut other, "PING\r\n", "+PONG\r\n");
-    assert!(node.engine.core_mut().server.monitors.is_empty());
+    assert!(node.engine.core_mut().server.monitoring.monitors.is_empty());
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn client_gets_an_error_when_file_descriptors_run_out() {
     second.read_to_string(&mut reply).unwrap();
     assert_eq!(reply, "-ERR max number of clients reached\r\n");
     let server = &engine.core_mut().server;
-    assert_eq!((server.clients.len(), server.stats.connections_rejected), (1, 1));
+    assert_eq!((server.clients.len(), server.monitoring.stats.connections_rejected), (1, 1));
 
     setrlimit(Resource::Nofile, old).unwrap();
     let _third = connect();

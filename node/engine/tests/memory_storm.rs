@@ -97,7 +97,7 @@ impl Server {
         while server.evicted_keys() == 0 {
             server.write_burst(20, 2_700, 2_000);
         }
-        server.engine.core_mut().server.stats.memory_peak_bytes = 0;
+        server.engine.core_mut().server.monitoring.stats.memory_peak_bytes = 0;
         server
     }
 
@@ -142,7 +142,7 @@ impl Server {
     /// Returns the peak overshoot as a fraction of the limit.
     fn peak_overshoot(&mut self) -> f64 {
         let server = &self.engine.core_mut().server;
-        server.stats.memory_peak_bytes as f64 / server.config.maxmemory as f64 - 1.0
+        server.monitoring.stats.memory_peak_bytes as f64 / server.config.maxmemory as f64 - 1.0
     }
 }
 
@@ -175,7 +175,7 @@ fn lowered_limit_is_reached_while_clients_write() {
     }
     // Even on a loaded machine, this is much less than the time needed to evict the entire excess at once.
     assert!(longest_us < 5_000_000, "{longest_us} us");
-    server.engine.core_mut().server.stats.memory_peak_bytes = 0;
+    server.engine.core_mut().server.monitoring.stats.memory_peak_bytes = 0;
     server.write_burst(10, 80, 100_000);
     assert!(server.peak_overshoot() <= OVERSHOOT_MAX, "{}", server.peak_overshoot());
 }
@@ -355,10 +355,10 @@ fn bgsave_of_a_full_cache_evicts_few_keys() {
     let before = server.evicted_keys();
     let mut client = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
     client.write_all(b"BGSAVE\r\n").unwrap();
-    while server.engine.core_mut().server.snapshots.running.is_none() {
+    while server.engine.core_mut().server.persistence.snapshots.running.is_none() {
         server.engine.turn(0).unwrap();
     }
-    while server.engine.core_mut().server.snapshots.running.is_some() {
+    while server.engine.core_mut().server.persistence.snapshots.running.is_some() {
         server.write_burst(1, 1, 100);
     }
     assert!(data_dir().join("dump.rdb").exists());

@@ -34,7 +34,7 @@ fn append(node: &mut Node, lines: &[&str]) -> Vec<u64> {
             assert!(!node.run(line).starts_with('-'), "{line}");
             node.core.server.flush_aof();
             let server = &mut node.core.server;
-            server.aof.drain(&server.stream.log);
+            server.persistence.aof.drain(&server.stream.log);
             fs::metadata(incremental_path(node, 1)).unwrap().len()
         })
         .collect()
@@ -112,7 +112,7 @@ fn restart_restores_all_data_from_the_aof() {
     let expected = dump_keyspace(&mut second);
     drop(second);
     let mut third = start_node(&scratch);
-    assert_eq!(third.core.server.stats.commands_processed, 0);
+    assert_eq!(third.core.server.monitoring.stats.commands_processed, 0);
     assert_eq!(dump_keyspace(&mut third), expected);
 }
 
@@ -272,7 +272,7 @@ fn run_persistence_step(node: &mut Node) {
 
 pub fn rewrite(node: &mut Node) {
     run_persistence_step(node);
-    while node.core.server.aof.rewrites.is_running() {
+    while node.core.server.persistence.aof.rewrites.is_running() {
         run_persistence_step(node);
     }
 }
@@ -321,7 +321,7 @@ fn rewrite_replaces_old_files_and_preserves_data() {
         ("SET after 1", "+OK\r\n"),
     ]);
     rewrite(&mut first);
-    assert!(first.core.server.aof.rewrites.last_succeeded);
+    assert!(first.core.server.persistence.aof.rewrites.last_succeeded);
     assert_eq!(
         file_names(&scratch),
         ["appendonly.aof.1.base.rdb", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
@@ -343,7 +343,7 @@ fn crash_at_any_point_of_a_rewrite_loses_no_data() {
         first.run(&format!("SELECT {}", step % 2));
         run_persistence_step(&mut first);
         let server = &mut first.core.server;
-        server.aof.drain(&server.stream.log);
+        server.persistence.aof.drain(&server.stream.log);
         let copy = copy_files_as_if_crashed(&scratch);
         assert_eq!(stored_offset(&copy), Some(first.core.server.stream.log.end()), "step {step}");
         let db = first.session.db;
@@ -355,7 +355,7 @@ fn crash_at_any_point_of_a_rewrite_loses_no_data() {
         }
     }
     rewrite(&mut first);
-    assert_eq!(first.core.server.aof.rewrites.count, 2);
+    assert_eq!(first.core.server.persistence.aof.rewrites.count, 2);
 }
 
 #[test]
@@ -367,7 +367,7 @@ fn enabling_the_aof_at_runtime_includes_existing_data() {
         ("CONFIG SET appendonly no", "+OK\r\n"),
         ("SET between 2", "+OK\r\n"),
     ]);
-    assert!(!first.core.server.aof.is_enabled());
+    assert!(!first.core.server.persistence.aof.is_enabled());
     first.expect(&[("CONFIG SET appendonly yes", "+OK\r\n"), ("SET new 3", "+OK\r\n")]);
     rewrite(&mut first);
     first.run("SET newer 4");
@@ -428,17 +428,17 @@ fn aof_growth_triggers_automatic_rewrite() {
     for _ in 0..100 {
         append(&mut first, &["SET k v"]);
         first.core.schedule_rewrite_if_due();
-        if first.core.server.aof.rewrites.scheduled {
+        if first.core.server.persistence.aof.rewrites.scheduled {
             break;
         }
     }
-    let sizes = first.core.server.aof.stats();
+    let sizes = first.core.server.persistence.aof.stats();
     assert!((1_024..1_200).contains(&sizes.current_bytes), "{sizes:?}");
     rewrite(&mut first);
-    let sizes = first.core.server.aof.stats();
+    let sizes = first.core.server.persistence.aof.stats();
     assert!(sizes.base_bytes > 0 && sizes.current_bytes < 300, "{sizes:?}");
     first.core.schedule_rewrite_if_due();
-    assert!(!first.core.server.aof.rewrites.scheduled);
+    assert!(!first.core.server.persistence.aof.rewrites.scheduled);
 }
 
 #[test]
@@ -452,7 +452,7 @@ fn debug_loadaof_reloads_the_files_at_runtime() {
     let no_file = "-ERR there is no append only file that could be loaded now\r\n";
     assert_eq!(host.run(&mut wire, "DEBUG LOADAOF"), no_file);
     assert_eq!(host.run(&mut wire, "SET k before\nCONFIG SET appendonly yes"), "+OK\r\n+OK\r\n");
-    while !host.core.server.aof.is_loadable() {
+    while !host.core.server.persistence.aof.is_loadable() {
         host.wait();
     }
     host.run(&mut wire, "SET k v\nRPUSH l 1 2\nSELECT 1\nSET other v");

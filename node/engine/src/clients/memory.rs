@@ -116,7 +116,7 @@ mod tests {
         let server = &host.core.server;
         let sum: u64 = server.clients.others().map(|client| client.counted_bytes).sum();
         let taken: u64 = server.clients.others().map(|client| client.memory_bytes() as u64).sum();
-        assert_eq!((server.client_memory.total_bytes, taken), (sum, sum));
+        assert_eq!((server.memory.clients.total_bytes, taken), (sum, sum));
         assert!(sum > 100_000, "{sum}");
     }
 

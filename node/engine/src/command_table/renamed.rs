@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn renamed_command_replicates_under_its_original_name() {
         let mut node = Node::standalone();
-        let renamed = node.core.server.renamed.insert(Box::default());
+        let renamed = node.core.server.commands.renamed.insert(Box::default());
         assert!(!renamed.rename(registry(), b"nosuch", b"x"));
         for (command, name) in [("flushall", ""), ("set", "put"), ("GET", "SET"), ("xgroup", "xg")] {
             assert!(renamed.rename(registry(), command.as_bytes(), name.as_bytes()));
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn renamed_command_is_forwarded_to_python_under_its_original_name() {
         let mut node = Node::standalone();
-        let renamed = node.core.server.renamed.insert(Box::default());
+        let renamed = node.core.server.commands.renamed.insert(Box::default());
         for (command, name) in [("shutdown", "halt"), ("config", "cfg"), ("replicaof", "SHUTDOWN")] {
             assert!(renamed.rename(registry(), command.as_bytes(), name.as_bytes()));
         }
@@ -82,7 +82,7 @@ mod tests {
             ("shutdown no one", "REPLICAOF no one"),
         ] {
             node.run(request);
-            let requests = node.core.server.control.take_unfetched_requests();
+            let requests = node.core.server.waiting.control.take_unfetched_requests();
             assert_eq!(requests.len(), 1, "{request}");
             assert_eq!(String::from_utf8(requests[0].argv.join(&b' ')).unwrap(), expected);
         }

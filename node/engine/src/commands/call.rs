@@ -64,7 +64,7 @@ impl<'a> Call<'a> {
     pub fn may_read_all_keys(&self) -> bool {
         let (user, name) = (&self.session.user, self.spec.name.as_bytes());
         user.is_unrestricted()
-            || self.server.commands.find(name).is_some_and(|entry| {
+            || self.server.commands.registry.find(name).is_some_and(|entry| {
                 let databases = self.keys.keyspace.database_count();
                 user.allows_with_all_keys(
                     &Request::new(entry, self.args, self.keys.db, databases),

@@ -24,7 +24,7 @@ pub(super) fn forward_to_python(call: &mut Call<'_>) -> CommandResult {
         local_address: call.session.local_host().to_owned(),
         is_from_script: false,
     };
-    call.session.waiting = WaitReason::Control(call.server.control.push(request)?);
+    call.session.waiting = WaitReason::Control(call.server.waiting.control.push(request)?);
     Ok(())
 }
 
@@ -32,8 +32,8 @@ pub(super) fn forward_to_python(call: &mut Call<'_>) -> CommandResult {
 fn shutdown(call: &mut Call<'_>) -> CommandResult {
     let saves = !(1..call.args.len())
         .any(|index| call.is_keyword(index, "NOSAVE") || call.is_keyword(index, "ABORT"));
-    if call.server.scripts.is_busy() && saves {
-        return Err(call.server.scripts.busy_error());
+    if call.server.scripting.scripts.is_busy() && saves {
+        return Err(call.server.scripting.scripts.busy_error());
     }
     forward_to_python(call)
 }

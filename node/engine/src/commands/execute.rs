@@ -54,11 +54,12 @@ pub fn execute_with(
     run_handler: impl FnOnce(&mut Call<'_>) -> CommandResult,
 ) -> Outcome {
     let spec = entry.spec;
-    let is_monitored = !server.monitors.is_empty() && !session.flags.contains(SessionFlags::RETRYING_BLOCKED);
+    let is_monitored =
+        !server.monitoring.monitors.is_empty() && !session.flags.contains(SessionFlags::RETRYING_BLOCKED);
     if is_monitored {
         observe::feed_monitors_before_script(server, session, reply, spec, args);
     }
-    server.heartbeat.begin_command(entry.id);
+    server.monitoring.heartbeat.begin_command(entry.id);
     let start = ticks();
     let now = server.now;
     let touch = !session.flags.contains(SessionFlags::NO_TOUCH);
@@ -118,7 +119,7 @@ pub fn execute_with(
         // Discard any partial reply that the handler wrote before it failed.
         reply.truncate(mark);
         reply.error_bytes(error.as_bytes());
-        server.stats.count_error(error.code());
+        server.monitoring.stats.count_error(error.code());
         server.record_unapplied(session, args, &error);
     }
     if is_monitored {

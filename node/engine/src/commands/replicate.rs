@@ -70,7 +70,7 @@ impl Call<'_> {
     /// forward messages to each other instead.
     pub fn replicate_message(&mut self) {
         if self.is_replicated && self.server.stream.replicates_pubsub() && !self.server.identity.cluster {
-            if self.server.renamed.is_none() {
+            if self.server.commands.renamed.is_none() {
                 return self.server.stream.add(self.keys.db, self.args.iter_from(0));
             }
             self.server.stream.add(self.keys.db, args_with_original_name(self.spec, self.args).into_iter());
@@ -83,7 +83,7 @@ impl Call<'_> {
     pub(crate) fn replicate_changes(&mut self) {
         self.server.replicate_effects(self.keys.keyspace);
         if self.dirty > 0 && !self.has_custom_replication {
-            if self.server.renamed.is_none() {
+            if self.server.commands.renamed.is_none() {
                 return self.server.stream.end_command_verbatim(self.keys.db, self.args);
             }
             self.server.stream.add(self.keys.db, args_with_original_name(self.spec, self.args).into_iter());

@@ -9,7 +9,7 @@ use crate::commands::{Command, Handler};
 
 /// Forwards the command to Python if this node is behind a plain port.
 fn forward_sentinel_command(call: &mut Call<'_>) -> CommandResult {
-    if call.server.is_member && !call.server.identity.cluster {
+    if call.server.ownership.is_member && !call.server.identity.cluster {
         return forward_to_python(call);
     }
     Err(CommandError::from_static(
@@ -20,9 +20,9 @@ fn forward_sentinel_command(call: &mut Call<'_>) -> CommandResult {
 /// CKQUORUM master-name: checks that a quorum of voters is reachable. This host's lease is the evidence,
 /// because the quorum grants the lease.
 fn ckquorum(call: &mut Call<'_>) -> CommandResult {
-    if call.server.lease.is_expired() {
+    if call.server.ownership.lease.is_expired() {
         let mut text = b"NOQUORUM ".to_vec();
-        let reason = call.server.lease.error();
+        let reason = call.server.ownership.lease.error();
         text.extend_from_slice(reason.as_bytes().strip_prefix(b"CLUSTERDOWN ").unwrap_or_default());
         return Err(CommandError::new(text));
     }

@@ -40,19 +40,19 @@ pub fn evict_for_input(core: &mut Core, client: &mut Client) {
     if is_over_limit(core) {
         core.server.clients.buffers.update_client(client);
         if client.is_sending_data() {
-            core.server.pressure.end_read_overhead();
+            core.server.memory.pressure.end_read_overhead();
         }
         // This cannot fail with empty flags. A request is rejected only once it is complete.
         let _ = evict(core, &client.reply, Flags::empty());
     } else {
-        core.server.pressure.begin_read_overhead(&core.keyspace);
+        core.server.memory.pressure.begin_read_overhead(&core.keyspace);
     }
 }
 
 #[inline]
 fn is_over_limit(core: &mut Core) -> bool {
     record_new_collection_size(&mut core.keyspace);
-    memory_limit::is_exceeded(&core.keyspace, &core.server) && !core.server.loading.is_active()
+    memory_limit::is_exceeded(&core.keyspace, &core.server) && !core.server.persistence.loading.is_active()
 }
 
 /// Evicts keys, unless the excess is in client buffers. `reply` belongs to the running client.
@@ -66,7 +66,7 @@ fn evict(core: &mut Core, reply: &Reply, flags: Flags) -> Result<(), CommandErro
         }
     }
     if !memory_limit::is_exceeded(&core.keyspace, &core.server) {
-        core.server.pressure.begin_read_overhead(&core.keyspace);
+        core.server.memory.pressure.begin_read_overhead(&core.keyspace);
         return Ok(());
     }
     let Core { keyspace, server, evictor } = core;

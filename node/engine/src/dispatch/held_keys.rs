@@ -28,7 +28,7 @@ pub(super) fn writes_held_keys(
         }
     }
     if held {
-        core.server.snapshots.add_waiter(session.key);
+        core.server.persistence.snapshots.add_waiter(session.key);
     }
     held
 }
@@ -47,7 +47,7 @@ fn has_held_key(
     let mut held = false;
     let found = for_each_key(spec, args, |flags, index| {
         let is_slot_partly_exported =
-            server.migrations.is_slot_partially_sent() && !flags.contains(KeyFlags::NOT_KEY);
+            server.ownership.migrations.is_slot_partially_sent() && !flags.contains(KeyFlags::NOT_KEY);
         if flags.contains(KeyFlags::RO) && !is_slot_partly_exported {
             return;
         }
@@ -62,7 +62,7 @@ fn has_held_key(
         if flags.contains(KeyFlags::RO) {
             return;
         }
-        held |= server.migrations.is_key_locked(db, &key);
+        held |= server.ownership.migrations.is_key_locked(db, &key);
         // A value that is deleted or overwritten is moved to the snapshot, so the command need not wait.
         if keyspace.has_snapshot() && !flags.intersects(KeyFlags::OW | KeyFlags::RM) {
             held |= keyspace.conflicts_with_snapshot(db, &key);

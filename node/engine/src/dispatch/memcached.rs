@@ -201,7 +201,7 @@ fn run_for_each_key(
 ) -> Outcome {
     let begin = reply.mark();
     for index in 2..args.len() {
-        let (mark, errors) = (reply.mark(), core.server.stats.errors);
+        let (mark, errors) = (reply.mark(), core.server.monitoring.stats.errors);
         let one = args.name_and_arg(index);
         let invocation = build_invocation(verb, verb.equivalent_command(args), args.with_args(&one), None);
         let outcome = run(core, session, reply, verb, invocation, args.skip(1).first_n(1));
@@ -209,7 +209,7 @@ fn run_for_each_key(
             reply.truncate(begin);
             return outcome;
         }
-        if core.server.stats.errors != errors {
+        if core.server.monitoring.stats.errors != errors {
             let error = reply.take_since(mark);
             reply.truncate(begin);
             reply.raw(&error);
@@ -229,7 +229,7 @@ fn reject_unknown(core: &mut Core, reply: &mut Reply, name: &[u8]) -> Outcome {
     } else {
         CommandError::from_static("ERROR")
     };
-    core.server.stats.count_error(error.code());
+    core.server.monitoring.stats.count_error(error.code());
     reply.error_bytes(error.as_bytes());
     Outcome::Done
 }
@@ -254,16 +254,16 @@ pub(super) fn reject_oversized(
         let extra_args = args.with_key(key, 2);
         let invocation =
             build_invocation(removal, removal.equivalent_command(args), args.with_args(&extra_args), None);
-        let counted = core.server.stats.memcached.deletes;
+        let counted = core.server.monitoring.stats.memcached.deletes;
         if run(core, session, reply, removal, invocation, args.first_n(0)) == Outcome::Postponed {
             return Outcome::Postponed;
         }
-        core.server.stats.memcached.deletes = counted;
+        core.server.monitoring.stats.memcached.deletes = counted;
         reply.truncate(mark);
     }
-    core.server.stats.memcached.too_large += 1;
+    core.server.monitoring.stats.memcached.too_large += 1;
     let error = CommandError::from_static(TOO_LARGE_ERROR);
-    core.server.stats.count_error(error.code());
+    core.server.monitoring.stats.count_error(error.code());
     reply.error_bytes(error.as_bytes());
     Outcome::Done
 }

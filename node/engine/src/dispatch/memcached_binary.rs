@@ -125,7 +125,7 @@ fn reject(core: &mut Core, reply: &mut Reply, status: Status) -> Outcome {
     } else {
         CommandError::from_static("ERROR")
     };
-    core.server.stats.count_error(error.code());
+    core.server.monitoring.stats.count_error(error.code());
     Response::from_status(status).write(reply);
     Outcome::Done
 }

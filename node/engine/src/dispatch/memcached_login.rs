@@ -35,7 +35,7 @@ pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
 #[cold]
 pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) -> Outcome {
     if args.get(0) != b"set" {
-        core.server.stats.count_error(CommandError::NO_AUTH.code());
+        core.server.monitoring.stats.count_error(CommandError::NO_AUTH.code());
         reply.error_bytes(CommandError::NO_AUTH.as_bytes());
         return Outcome::Done;
     }

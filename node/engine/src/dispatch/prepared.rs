@@ -28,7 +28,7 @@ impl PreparedRequest {
 /// Pipelined requests are prepared in batches so that their cache misses overlap.
 #[inline(always)]
 pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
-    let entry = core.server.lookup_command(session, args.get(0));
+    let entry = core.server.commands.find(session, args.get(0));
     let first_key = entry.and_then(|entry| entry.spec.first_key_index).filter(|index| *index < args.len());
     let first_key = first_key.map(|index| {
         let key = core.keyspace.hash_key(args.get(index));

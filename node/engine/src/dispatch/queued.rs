@@ -21,7 +21,7 @@ pub(super) fn queue(
     slot: Option<SlotIndex>,
     first_key: Option<FirstKey>,
 ) {
-    let transaction = core.server.transaction(session);
+    let transaction = core.server.transactions.get_or_create(session);
     // An aborted transaction will never run, so do not store its commands.
     if !transaction.is_aborted {
         transaction.push(args, entry, slot, first_key);

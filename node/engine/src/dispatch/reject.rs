@@ -23,7 +23,7 @@ pub(super) fn reject(
         core.server.discard_transaction(session);
         error = error.into_execabort();
     } else if session.flags.contains(SessionFlags::MULTI) {
-        core.server.transaction(session).abort();
+        core.server.transactions.get_or_create(session).abort();
     }
     // ASK and TRYAGAIN reveal that keys of a migrating slot are missing. No other rejection depends on the
     // data.
@@ -31,9 +31,9 @@ pub(super) fn reject(
     if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
         core.server.add_reply_dependency(session, None);
     }
-    core.server.stats.count_error(error.code());
+    core.server.monitoring.stats.count_error(error.code());
     if let Some(id) = id {
-        core.server.stats.command(id).rejected += 1;
+        core.server.monitoring.stats.command(id).rejected += 1;
     }
     reply.error_bytes(error.as_bytes());
 }
@@ -76,7 +76,7 @@ pub(super) fn reject_oversized(
     if core.server.identity.cluster
         && let Some(key) = first_key.filter(|key| !args.get(key.index).is_empty())
         && let Err(error) = cluster_slot(
-            &core.server.topology,
+            &core.server.ownership.topology,
             core.server.now,
             &core.keyspace,
             session,
@@ -101,8 +101,8 @@ pub(super) fn redirect(
     error: CommandError,
 ) -> Outcome {
     // Without a lease the cluster map may be stale, and the redirect target may no longer exist.
-    let error = if core.server.lease.is_expired() && matches!(error.code(), b"MOVED" | b"ASK") {
-        core.server.lease.error()
+    let error = if core.server.ownership.lease.is_expired() && matches!(error.code(), b"MOVED" | b"ASK") {
+        core.server.ownership.lease.error()
     } else {
         error
     };

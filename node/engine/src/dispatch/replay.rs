@@ -19,7 +19,7 @@ pub fn replay(
     reply: &mut Reply,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
-    let entry = resolve_and_check_arity(core.server.lookup_stored_command(args.get(0)), args)?;
+    let entry = resolve_and_check_arity(core.server.commands.find_stored(args.get(0)), args)?;
     let Core { keyspace, server, .. } = core;
     let now = server.now;
     let mark = reply.mark();
@@ -41,7 +41,7 @@ pub fn replay(
     let result = handler(entry.id)(&mut call);
     reply.truncate(mark);
     if session.waiting == WaitReason::Keys {
-        server.blocking.unblock(&mut server.changes, session);
+        server.waiting.blocking.unblock(&mut server.changes, session);
     }
     session.waiting = WaitReason::No;
     server.dispatch_changes(keyspace);

@@ -65,8 +65,12 @@ fn record_key_accesses(
     {
         return;
     }
-    let sample_count = server.hot_keys.keys_to_sample(keys.len(), server.now.monotonic_us);
-    let first = if keys.len() > sample_count { server.hot_keys.sampler.random_below(keys.len()) } else { 0 };
+    let sample_count = server.monitoring.hot_keys.keys_to_sample(keys.len(), server.now.monotonic_us);
+    let first = if keys.len() > sample_count {
+        server.monitoring.hot_keys.sampler.random_below(keys.len())
+    } else {
+        0
+    };
     let weight = weight * keys.len() as f64 / sample_count as f64;
     for number in 0..sample_count {
         let (key_use, index) = keys[(first + number * keys.len() / sample_count) % keys.len()];
@@ -76,16 +80,22 @@ fn record_key_accesses(
             }
             _ => keyspace.hash_key(args.get(index)),
         };
-        if server.identity.cluster && !server.topology.is_owned_by_shard(key.slot) {
+        if server.identity.cluster && !server.ownership.topology.is_owned_by_shard(key.slot) {
             // The request will be redirected to another node.
             continue;
         }
-        server.hot_keys.record_access(session.db, key.bytes, key_use, weight, server.now.monotonic_us);
+        server.monitoring.hot_keys.record_access(
+            session.db,
+            key.bytes,
+            key_use,
+            weight,
+            server.now.monotonic_us,
+        );
         if key_use == AccessType::Write
             && let Some(entry) = keyspace.database(session.db).find(&key)
         {
             // A growing value is written repeatedly, so sampling writes also finds big keys.
-            server.hot_keys.big_keys.offer(session.db, key.bytes, entry.memory_bytes() as u64);
+            server.monitoring.hot_keys.big_keys.offer(session.db, key.bytes, entry.memory_bytes() as u64);
         }
     }
 }

@@ -22,13 +22,13 @@ pub(super) fn run_from_source(
 ) -> Outcome {
     let spec = entry.spec;
     let slot = first_key.map(|key| key.slot);
-    if core.server.scripts.is_busy() {
+    if core.server.scripting.scripts.is_busy() {
         // A running script must not see the data change.
-        core.server.snapshots.add_waiter(session.key);
+        core.server.persistence.snapshots.add_waiter(session.key);
         session.waiting = WaitReason::Snapshot;
         return Outcome::Postponed;
     }
-    if core.server.pauses.is_active() && core.server.is_paused_for(spec.flags, slot) {
+    if core.server.waiting.pauses.is_active() && core.server.is_paused_for(spec.flags, slot) {
         session.waiting = WaitReason::Pause;
         return Outcome::Postponed;
     }
@@ -42,21 +42,23 @@ pub(super) fn run_from_source(
     }
     let Core { keyspace, server, .. } = core;
     let mark = reply.mark();
-    let failures = server.stats.command(entry.id).failed;
-    let (processed, db) = (server.stats.commands_processed, session.db);
-    let database_count = server.stats.commands_by_database.get(db).copied();
+    let failures = server.monitoring.stats.command(entry.id).failed;
+    let (processed, db) = (server.monitoring.stats.commands_processed, session.db);
+    let database_count = server.monitoring.stats.commands_by_database.get(db).copied();
     let creations_wanted = std::mem::replace(&mut keyspace.effects.track_creations, false);
     keyspace.expiry_mode = ExpiryMode::Ignore;
     let outcome = execute(keyspace, server, session, reply, args, entry, None, first_key);
     keyspace.expiry_mode = server.expiry_mode();
     keyspace.effects.track_creations = creations_wanted;
     // Imported commands do not count as client load in the statistics.
-    server.stats.commands_processed = processed;
-    if let (Some(count), Some(before)) = (server.stats.commands_by_database.get_mut(db), database_count) {
+    server.monitoring.stats.commands_processed = processed;
+    if let (Some(count), Some(before)) =
+        (server.monitoring.stats.commands_by_database.get_mut(db), database_count)
+    {
         *count = before;
     }
     if outcome == Outcome::Done && spec.name != "cluster|importlink" {
-        if server.stats.command(entry.id).failed == failures || is_failure_tolerated(spec.name) {
+        if server.monitoring.stats.command(entry.id).failed == failures || is_failure_tolerated(spec.name) {
             reply.truncate(mark);
         } else {
             session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
@@ -68,7 +70,7 @@ pub(super) fn run_from_source(
 /// Checks that `slot` is being imported over this connection.
 fn check_importing(core: &Core, session: &Session, slot: Option<SlotIndex>) -> Result<(), CommandError> {
     match slot {
-        Some(slot) if !core.server.imports.is_importing_from(session.key, slot) => {
+        Some(slot) if !core.server.ownership.imports.is_importing_from(session.key, slot) => {
             Err(CommandError::new(format!("ERR slot {} is not being imported", slot.get())))
         }
         _ => Ok(()),

@@ -22,13 +22,13 @@ impl Engine {
         self.ensure_open()?;
         let tls = self.take_pending_tls(fd);
         let server = &self.core.server;
-        if server.export.as_deref().is_some_and(|export| !export.is_closed()) {
+        if server.ownership.export.as_deref().is_some_and(|export| !export.is_closed()) {
             return Err(EngineError::Invalid("a slot export is already running".to_owned()));
         }
         if server.replication.is_replica() {
             return Err(EngineError::Invalid("this node is not the primary of its shard".to_owned()));
         }
-        if let Some(slot) = slots.iter().find(|slot| !server.topology.owns(*slot)) {
+        if let Some(slot) = slots.iter().find(|slot| !server.ownership.topology.owns(*slot)) {
             return Err(EngineError::Invalid(format!("this node does not serve slot {}", slot.get())));
         }
         let (socket, policy) = (fd.try_clone_to_owned()?, server.config.maxmemory_policy);

@@ -45,17 +45,17 @@ impl Engine {
     pub fn load(&mut self, job: Box<dyn Job>) -> Result<(), EngineError> {
         self.ensure_open()?;
         let now = Now::read();
-        self.core.server.loading.begin(job, now);
+        self.core.server.persistence.loading.begin(job, now);
         Ok(self.reactor.schedule_early_tick()?)
     }
 
     /// Returns whether data is being loaded.
     pub fn is_loading(&self) -> bool {
-        self.core.server.loading.is_active()
+        self.core.server.persistence.loading.is_active()
     }
 
     /// Returns the progress of the current or most recent loading job.
     pub fn loading_progress(&self) -> Progress {
-        self.core.server.loading.progress
+        self.core.server.persistence.loading.progress
     }
 }

@@ -12,7 +12,7 @@ impl Engine {
     /// Marks this node as a cluster member: the cluster map decides what it owns, even though it does not use
     /// hash slots.
     pub fn mark_cluster_member(&mut self) {
-        self.core.server.is_member = true;
+        self.core.server.ownership.is_member = true;
         self.core.server.config.tls.is_member = true;
     }
 
@@ -24,7 +24,7 @@ impl Engine {
         self.ensure_open()?;
         let local = getsockname(socket).ok().and_then(|local| SocketAddrUnix::try_from(local).ok());
         if let Some(path) = local.as_ref().and_then(SocketAddrUnix::path_bytes) {
-            self.core.server.plain_unix_socket = String::from_utf8_lossy(path).into_owned();
+            self.core.server.listeners.plain_unix_socket = String::from_utf8_lossy(path).into_owned();
         }
         self.reactor.add_plain_socket(socket.try_clone_to_owned()?, None);
         Ok(())
@@ -46,7 +46,7 @@ impl Engine {
         }
         let local = getsockname(socket).ok();
         if let Some(local) = local.and_then(|local| SocketAddr::try_from(local).ok()) {
-            self.core.server.memcached_ports.push((local.port(), database));
+            self.core.server.listeners.memcached_ports.push((local.port(), database));
         }
         self.reactor.add_plain_socket(socket.try_clone_to_owned()?, Some(database));
         Ok(())
@@ -59,7 +59,7 @@ impl Engine {
     pub fn open_plain_port(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.reactor.set_plain_accepting(true)?;
-        self.core.server.serves_plain_port = true;
+        self.core.server.listeners.serves_plain_port = true;
         Ok(())
     }
 
@@ -69,7 +69,7 @@ impl Engine {
     /// The sockets can't be polled, or the engine is closed.
     pub fn drain_plain_port(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
-        self.core.server.serves_plain_port = false;
+        self.core.server.listeners.serves_plain_port = false;
         Ok(self.reactor.begin_drain(&mut self.core)?)
     }
 
@@ -88,7 +88,7 @@ impl Engine {
     /// Setting a timer failed, or the engine is closed.
     pub fn close_plain_port(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
-        self.core.server.serves_plain_port = false;
+        self.core.server.listeners.serves_plain_port = false;
         Ok(self.reactor.drop_plain_clients(&mut self.core)?)
     }
 

@@ -24,14 +24,14 @@ impl Engine {
         self.abort_script();
         let Core { keyspace, server, .. } = &mut self.core;
         if let Some(remaining_ms) = shutdown_in_ms {
-            server.shutdown_deadline_us = Some(Now::read().monotonic_us + remaining_ms * 1_000);
+            server.lifecycle.shutdown_deadline_us = Some(Now::read().monotonic_us + remaining_ms * 1_000);
         }
         server.replication.acknowledgement_wanted = true;
         if reason == WritePause::SWITCHOVER {
             // Append the acknowledgement request now, so that it is the last entry in the stream.
             server.flush_stream();
         }
-        server.pauses.pause_writes(reason, keyspace);
+        server.waiting.pauses.pause_writes(reason, keyspace);
         self.reactor.waker().wake();
         Ok(server.stream.log.end())
     }
@@ -44,9 +44,13 @@ impl Engine {
         self.ensure_open()?;
         if reason != WritePause::SWITCHOVER {
             self.core.server.replication.is_stream_ended = false;
-            self.core.server.shutdown_deadline_us = None;
+            self.core.server.lifecycle.shutdown_deadline_us = None;
         }
-        self.core.server.pauses.resume_writes(reason, &mut self.core.server.clients, &mut self.core.keyspace);
+        self.core.server.waiting.pauses.resume_writes(
+            reason,
+            &mut self.core.server.clients,
+            &mut self.core.keyspace,
+        );
         self.reactor.waker().wake();
         Ok(())
     }
@@ -104,7 +108,7 @@ impl Engine {
             self.resume_writes(WritePause::SHUTDOWN | WritePause::FINAL_SAVE)?;
             return Err(EngineError::Invalid(error.to_string()));
         }
-        server.pauses.pause_writes(WritePause::FINAL_SAVE, keyspace);
+        server.waiting.pauses.pause_writes(WritePause::FINAL_SAVE, keyspace);
         // End the stream, so that the file covers everything that replicas were ever sent.
         server.replication.is_stream_ended = true;
         self.reactor.waker().wake();
@@ -122,25 +126,25 @@ impl Engine {
         let Core { keyspace, server, .. } = &mut self.core;
         server.now = Now::read();
         cancel_snapshot(keyspace, server, Purpose::Save);
-        server.aof.rewrites.scheduled |= !server.aof.rewrites.is_running();
+        server.persistence.aof.rewrites.scheduled |= !server.persistence.aof.rewrites.is_running();
         self.reactor.waker().wake();
         Ok(())
     }
 
     /// Returns whether the AOF still lacks its first base file.
     pub fn is_aof_base_missing(&self) -> bool {
-        self.core.server.aof.awaits_first_rewrite()
+        self.core.server.persistence.aof.awaits_first_rewrite()
     }
 
     /// Returns whether an AOF rewrite is scheduled or running, and the AOF has no disk error.
     pub fn is_rewriting(&self) -> bool {
-        let aof = &self.core.server.aof;
+        let aof = &self.core.server.persistence.aof;
         (aof.rewrites.scheduled || aof.rewrites.is_running()) && aof.failure().is_none()
     }
 
     /// Returns whether a save is in progress.
     pub fn is_saving(&self) -> bool {
-        self.core.server.saves.is_running()
+        self.core.server.persistence.saves.is_running()
     }
 
     /// Returns whether the last save succeeded. If it failed, lifts the write pause of
@@ -150,7 +154,7 @@ impl Engine {
     /// The engine is closed, or setting a timer failed.
     pub fn end_final_save(&mut self) -> Result<bool, EngineError> {
         self.ensure_open()?;
-        let succeeded = self.core.server.saves.last_succeeded;
+        let succeeded = self.core.server.persistence.saves.last_succeeded;
         if !succeeded {
             self.resume_writes(WritePause::SHUTDOWN | WritePause::FINAL_SAVE)?;
         }

@@ -336,7 +336,7 @@ fn failed_export_reports_its_cause() {
         let error = pair.run_until(|state| state.error.is_some()).error;
         let is_idle = !pair.source.core.server.stream.is_enabled();
         pair.end_export();
-        assert!(is_idle && pair.source.core.server.export.is_none());
+        assert!(is_idle && pair.source.core.server.ownership.export.is_none());
         error.unwrap()
     };
     assert_eq!(
@@ -399,11 +399,11 @@ fn imported_commands_do_not_count_as_processed_commands() {
     let mut pair = NodePair::new();
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved}a 1\nSET {moved}b 1");
-    let processed = pair.target.core.server.stats.commands_processed;
+    let processed = pair.target.core.server.monitoring.stats.commands_processed;
     pair.begin_export();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     // AUTH and CLUSTER IMPORTLINK.
-    assert_eq!(pair.target.core.server.stats.commands_processed, processed + 2);
+    assert_eq!(pair.target.core.server.monitoring.stats.commands_processed, processed + 2);
     let is_link = |flags: SessionFlags| flags.contains(SessionFlags::SLOT_IMPORT);
     assert!(pair.target.core.server.clients.others().any(|client| is_link(client.session.flags)));
 }

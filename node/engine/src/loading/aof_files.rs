@@ -181,7 +181,7 @@ impl AofLoad {
             // Commands may follow an RDB preamble, and may start exactly at the next chunk.
             if at > 0 && loader.is_finished() {
                 loader.log_skipped_module_data(path.display());
-                core.server.libraries = Libraries::from_sources(loader.take_libraries()).0;
+                core.server.scripting.libraries = Libraries::from_sources(loader.take_libraries()).0;
             }
             if at < count {
                 open.stage = Stage::Commands(Box::new(Replay::new(core, start + at as u64)));

@@ -67,10 +67,10 @@ impl AofStartupJob {
         let Core { keyspace, server, .. } = core;
         server.skip_unreplicated_changes(keyspace);
         let (fsync, offset) = (server.config.aof.fsync, server.stream.log.end());
-        server.aof.start(directory, false, fsync, offset).map_err(StartError::Open)?;
+        server.persistence.aof.start(directory, false, fsync, offset).map_err(StartError::Open)?;
         server.update_stream_enabled(keyspace);
         server.set_aof_timestamp();
-        server.aof.write_file_header(server.replication_info(keyspace), server.stream_db());
+        server.persistence.aof.write_file_header(server.replication_info(keyspace), server.stream_db());
         Ok(())
     }
 
@@ -119,10 +119,10 @@ impl Core {
         let Self { keyspace, server, .. } = self;
         aof::abort_rewrite(keyspace, server);
         cancel_snapshot(keyspace, server, Purpose::Save);
-        server.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
+        server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
         let expiry_mode = keyspace.expiry_mode;
         keyspace.clear_all();
-        server.libraries.clear();
+        server.scripting.libraries.clear();
         let result = self.start_aof();
         self.keyspace.expiry_mode = expiry_mode;
         result
@@ -131,7 +131,7 @@ impl Core {
     /// Flushes and fsyncs the AOF, then stops appending.
     pub fn stop_aof(&mut self) {
         let Self { keyspace, server, .. } = self;
-        server.aof.cancel_task();
-        server.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
+        server.persistence.aof.cancel_task();
+        server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
     }
 }

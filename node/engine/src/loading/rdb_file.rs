@@ -77,7 +77,7 @@ impl Job for RdbFile {
         }
         self.loader.check_length(self.total_bytes).map_err(|error| self.rdb_error(error))?;
         self.loader.log_skipped_module_data(self.path.display());
-        (core.server.libraries, self.invalid_libraries) =
+        (core.server.scripting.libraries, self.invalid_libraries) =
             Libraries::from_sources(self.loader.take_libraries());
         if let Some(position) = loaded_position(&self.loader) {
             core.restore_replication_history(position, &[]);

@@ -194,7 +194,12 @@ mod tests {
             ("LLEN l", ":2\r\n"),
         ]);
         assert_eq!(
-            node.core.server.stats.command(crate::commands::registry().find(b"incr").unwrap().id).calls,
+            node.core
+                .server
+                .monitoring
+                .stats
+                .command(crate::commands::registry().find(b"incr").unwrap().id)
+                .calls,
             0
         );
     }

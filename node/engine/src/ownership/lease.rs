@@ -150,14 +150,14 @@ mod tests {
         let mut node = Node::standalone();
         node.run("SET k v");
         let file = page(boottime_ms() + 60_000);
-        node.core.server.lease.attach(&file).unwrap();
+        node.core.server.ownership.lease.attach(&file).unwrap();
         node.expect(&[("SET k w", "+OK\r\n")]);
         file.write_all_at(&1u64.to_ne_bytes(), 0).unwrap();
-        assert!(node.core.server.lease.expired_since_refresh());
-        node.core.server.lease.refresh();
+        assert!(node.core.server.ownership.lease.expired_since_refresh());
+        node.core.server.ownership.lease.refresh();
         node.expect(&[("SET k x", "-CLUSTERDOWN cut off\r\n"), ("GET k", "$1\r\nw\r\n")]);
         file.write_all_at(&NEVER_EXPIRES.to_ne_bytes(), 0).unwrap();
-        node.core.server.lease.refresh();
+        node.core.server.ownership.lease.refresh();
         node.expect(&[("SET k x", "+OK\r\n")]);
     }
 

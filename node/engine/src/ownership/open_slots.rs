@@ -151,9 +151,9 @@ mod tests {
             let endpoints = vec![("here".to_owned(), 1), ("there".to_owned(), 2)];
             Topology::new(&owners, endpoints, Some(0), false, None).unwrap()
         };
-        node.core.server.topology = topology(0);
+        node.core.server.ownership.topology = topology(0);
         node.run("SET {a}here 1");
-        node.core.server.topology =
+        node.core.server.ownership.topology =
             topology(u16::from(is_import)).with_open_slots(&[(15_495, 1, is_import)]).unwrap();
         node
     }

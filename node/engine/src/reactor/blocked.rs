@@ -16,18 +16,18 @@ impl Reactor {
     /// Retries blocked commands whose keys have changed, and unblocks clients that were released.
     #[inline]
     pub(super) fn serve_blocked(&mut self, core: &mut Core) {
-        if core.server.blocking.has_work() && !core.server.scripts.is_busy() {
+        if core.server.waiting.blocking.has_work() && !core.server.scripting.scripts.is_busy() {
             Self::serve_ready_keys(core);
         }
     }
 
     #[cold]
     fn serve_ready_keys(core: &mut Core) {
-        while core.server.blocking.has_work() {
-            for (key, release) in core.server.blocking.take_scheduled_unblocks() {
+        while core.server.waiting.blocking.has_work() {
+            for (key, release) in core.server.waiting.blocking.take_scheduled_unblocks() {
                 unblock(core, key, release);
             }
-            for name in core.server.blocking.take_ready_keys() {
+            for name in core.server.waiting.blocking.take_ready_keys() {
                 serve_key(core, &name);
             }
         }
@@ -36,10 +36,10 @@ impl Reactor {
     /// Resumes MIGRATE commands whose transfer has succeeded or failed, and wakes the clients that were
     /// waiting to change those keys.
     pub(super) fn serve_migrations(&mut self, core: &mut Core) {
-        if !core.server.migrations.is_active() {
+        if !core.server.ownership.migrations.is_active() {
             return;
         }
-        let done = core.server.migrations.collect_finished_transfers();
+        let done = core.server.ownership.migrations.collect_finished_transfers();
         if done.is_empty() {
             return;
         }
@@ -47,23 +47,27 @@ impl Reactor {
             retry_command(core, key);
         }
         // These migrations' clients have disconnected or were unblocked, so the keys stay on this node.
-        for watch in core.server.migrations.take_abandoned() {
+        for watch in core.server.ownership.migrations.take_abandoned() {
             core.server.remove_internal_watch(&watch);
         }
-        core.server.snapshots.release_waiters(&mut core.server.clients);
+        core.server.persistence.snapshots.release_waiters(&mut core.server.clients);
     }
 
     pub(super) fn handle_timeouts(&mut self, core: &mut Core) {
         // The timer fires again immediately for any remaining timeouts.
         for _ in 0..TIMEOUTS_PER_BATCH_MAX {
-            let Some(key) = core.server.blocking.pop_timed_out(core.server.now.monotonic_us) else { break };
+            let Some(key) = core.server.waiting.blocking.pop_timed_out(core.server.now.monotonic_us) else {
+                break;
+            };
             unblock(core, key, UnblockReason::TimedOut);
         }
-        if core.server.scripts.is_busy() {
+        if core.server.scripting.scripts.is_busy() {
             return;
         }
         for _ in 0..TIMEOUTS_PER_BATCH_MAX {
-            let Some(key) = core.server.blocking.pop_due_retry(core.server.now.monotonic_us) else { break };
+            let Some(key) = core.server.waiting.blocking.pop_due_retry(core.server.now.monotonic_us) else {
+                break;
+            };
             retry_command(core, key);
         }
     }
@@ -71,13 +75,13 @@ impl Reactor {
     /// Retries commands that are blocked on keys which this node no longer serves, so that they get a
     /// redirect.
     pub(super) fn redirect_blocked(&mut self, core: &mut Core) {
-        let waiting: Vec<_> = core.server.blocking.clients().collect();
+        let waiting: Vec<_> = core.server.waiting.blocking.clients().collect();
         for key in waiting {
             let server = &mut core.server;
             let session = server.clients.get_mut(key).map(|client| &client.session);
             let slot = session.and_then(|session| Some(session.blocked.as_ref()?.keys.first()?.slot));
             // Whether a replica may serve the key depends on the command, so let the dispatcher decide.
-            if slot.is_some_and(|slot| !server.topology.allows_blocking(slot)) {
+            if slot.is_some_and(|slot| !server.ownership.topology.allows_blocking(slot)) {
                 retry_command(core, key);
             }
         }
@@ -88,13 +92,13 @@ impl Reactor {
 fn serve_key(core: &mut Core, name: &KeyName) {
     let mut ticket = 0;
     let mut found = value_type(core, name);
-    while let Some(waiter) = core.server.blocking.waiter_after(name, ticket) {
+    while let Some(waiter) = core.server.waiting.blocking.waiter_after(name, ticket) {
         ticket = waiter.ticket;
         let wanted = waiter.waited_for;
         if found == Some(wanted.value_type) || wanted.wake_on_delete {
             retry_command(core, waiter.client);
             found = value_type(core, name);
-        } else if found.is_none() && !core.server.blocking.wakes_on_delete(name) {
+        } else if found.is_none() && !core.server.waiting.blocking.wakes_on_delete(name) {
             return;
         }
     }
@@ -114,7 +118,7 @@ fn retry_command(core: &mut Core, key: ClientKey) {
     if client.session.flags.contains(SessionFlags::KILLED) {
         // A killed client would consume data that it cannot receive, and would hold up other clients until it
         // is closed.
-        core.server.blocking.unblock(&mut core.server.changes, &mut client.session);
+        core.server.waiting.blocking.unblock(&mut core.server.changes, &mut client.session);
     } else if client.session.waiting == WaitReason::Keys
         && let Some(length) = client.pending_request_len
     {
@@ -163,7 +167,7 @@ fn unblock(core: &mut Core, key: ClientKey, release: UnblockReason) {
     if client.session.waiting == WaitReason::Keys {
         client.session.waiting = WaitReason::No;
         write_unblock_reply(core, &mut client, release);
-        core.server.blocking.unblock(&mut core.server.changes, &mut client.session);
+        core.server.waiting.blocking.unblock(&mut core.server.changes, &mut client.session);
         drop_request(&mut client);
     }
     return_client(core, client);
@@ -171,7 +175,7 @@ fn unblock(core: &mut Core, key: ClientKey, release: UnblockReason) {
 
 fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockReason) {
     let entry = client.pending_request_len.and_then(|length| {
-        core.server.lookup_command(&client.session, client.parser.args(&client.input[..length]).get(0))
+        core.server.commands.find(&client.session, client.parser.args(&client.input[..length]).get(0))
     });
     let (mark, start) = (client.reply.mark(), client.reply.queue.len());
     let failed = release != UnblockReason::TimedOut;
@@ -182,16 +186,16 @@ fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockRea
             }
             _ => UNBLOCKED_ERROR,
         });
-        core.server.stats.count_error(b"UNBLOCKED");
+        core.server.monitoring.stats.count_error(b"UNBLOCKED");
     } else {
         client.reply.null_array();
     }
     if let Some(entry) = entry {
-        let stats = core.server.stats.command(entry.id);
+        let stats = core.server.monitoring.stats.command(entry.id);
         stats.calls += 1;
         stats.rejected += u64::from(failed);
     }
-    core.server.stats.commands_processed += 1;
+    core.server.monitoring.stats.commands_processed += 1;
     client.session.commands_total += 1;
     let silent = SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_NEXT;
     if client.session.flags.intersects(silent) {

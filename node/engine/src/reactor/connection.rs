@@ -180,10 +180,10 @@ impl Reactor {
         result: Result<(), ConnectionClosed>,
     ) {
         if result.is_ok() && self.update_interest(&mut client).is_ok() {
-            core.server.client_memory.update_client(&mut client);
+            core.server.memory.clients.update_client(&mut client);
             core.server.clients.put(client);
             let server = &mut core.server;
-            server.stats.clients_evicted += server.client_memory.evict(&mut server.clients);
+            server.monitoring.stats.clients_evicted += server.memory.clients.evict(&mut server.clients);
             return;
         }
         let work = self.close_cost + client.close_cost();

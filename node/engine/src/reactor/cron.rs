@@ -75,12 +75,12 @@ impl Reactor {
             core.replication_tick();
             Self::close_idle_clients(core);
             self.close_stalled_handshakes(core);
-            core.server.reload_tls_if_changed();
+            core.server.tls.reload_if_changed(&core.server.config.tls, core.server.now.monotonic_us);
             core.server.enforce_output_limits();
             core.server.disconnect_stalled_clients();
             core.server.limit_tracked_keys();
         }
-        core.server.stats.batch_times.ticks_us += monotonic_us() - start_us;
+        core.server.monitoring.stats.batch_times.ticks_us += monotonic_us() - start_us;
         Ok(())
     }
 

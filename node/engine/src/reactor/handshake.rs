@@ -66,7 +66,7 @@ impl Reactor {
         core: &mut Core,
         client: &mut Client,
     ) -> Result<(), ConnectionClosed> {
-        let batch = core.server.stats.batches;
+        let batch = core.server.monitoring.stats.batches;
         if self.handshakes.batch != batch {
             (self.handshakes.batch, self.handshakes.spent_ticks) = (batch, 0);
         }

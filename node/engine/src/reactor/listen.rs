@@ -54,7 +54,7 @@ impl Reactor {
             self.listeners.push(Listener { socket, is_tls });
             bound = local.port();
         }
-        core.server.ports.push(bound);
+        core.server.listeners.ports.push(bound);
         Ok(bound)
     }
 
@@ -121,7 +121,7 @@ impl Reactor {
                     );
                 }
                 Ok(socket) => {
-                    core.server.stats.connections_received += 1;
+                    core.server.monitoring.stats.connections_received += 1;
                     let transport = initial_transport(core, &socket, is_tls);
                     if let Some(key) = self.register_client(core, socket)
                         && let Some(client) = core.server.clients.get_mut(key)
@@ -197,7 +197,7 @@ fn initial_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
         PlaintextPolicy::Rejected
     } else if !core.server.config.tls.requires_tls() || is_from_this_machine(socket) {
         PlaintextPolicy::Allowed
-    } else if core.server.is_member {
+    } else if core.server.ownership.is_member {
         PlaintextPolicy::RelaysOnly
     } else {
         PlaintextPolicy::Rejected
@@ -220,8 +220,8 @@ fn set_tcp_options(socket: &OwnedFd, keepalive_s: i64) {
 
 /// Rejects a connection with an error reply. `protocol` is `None` for a TLS client, which gets no reply.
 fn reject_connection(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Protocol>) {
-    core.server.stats.connections_received += 1;
-    core.server.stats.connections_rejected += 1;
+    core.server.monitoring.stats.connections_received += 1;
+    core.server.monitoring.stats.connections_rejected += 1;
     // Read pending input first. Closing with unread input resets the connection, which could discard the
     // error reply.
     let mut sent = [0u8; 1024];

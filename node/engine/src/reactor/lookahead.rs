@@ -62,7 +62,7 @@ fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
         return client.parser.large_capacity_bytes() > 0;
     }
     let name = client.parser.args(bytes).iter_from(0).next();
-    let Some(entry) = name.and_then(|name| core.server.lookup_command(&client.session, name)) else {
+    let Some(entry) = name.and_then(|name| core.server.commands.find(&client.session, name)) else {
         return false;
     };
     let flags = entry.spec.flags;

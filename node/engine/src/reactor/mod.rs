@@ -164,14 +164,14 @@ impl Reactor {
         loop {
             let mut events = std::mem::take(&mut self.events);
             let count = self.poll.wait(&mut events, lingers)?;
-            core.server.heartbeat.begin_turn();
+            core.server.monitoring.heartbeat.begin_turn();
             core.set_now(Now::read());
             let batch_start_us = core.server.now.monotonic_us;
-            core.server.stats.batches += 1;
-            core.server.stats.batch_times.begin(core.server.stats.commands_processed);
+            core.server.monitoring.stats.batches += 1;
+            core.server.monitoring.stats.batch_times.begin(core.server.monitoring.stats.commands_processed);
             let now_us = core.server.now.monotonic_us;
-            if core.server.pauses.client.is_some_and(|pause| pause.until_us <= now_us) {
-                core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
+            if core.server.waiting.pauses.client.is_some_and(|pause| pause.until_us <= now_us) {
+                core.server.waiting.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
             }
             core.run_due_flushes();
             // Timer events do not count as traffic. Otherwise an idle node would linger after every tick and
@@ -180,7 +180,7 @@ impl Reactor {
             let mut traffic = !deferred.is_empty() || !self.unread.is_empty() || self.links.has_unread();
             self.serve_unread_links(core);
             self.serve_buffered_tls_input(core);
-            if core.server.pressure.was_high() {
+            if core.server.memory.pressure.was_high() {
                 // Start at a random event, so that clients skipped under memory pressure are not starved.
                 let first = core.server.rng.next_below(count.max(1) as u64) as usize;
                 events[..count].rotate_left(first);
@@ -216,8 +216,12 @@ impl Reactor {
             self.run_script_slice(core);
             self.finish_batch(core)?;
             let batch_us = monotonic_us().saturating_sub(batch_start_us);
-            core.server.stats.batch_times.end(core.server.stats.commands_processed, batch_us);
-            core.server.heartbeat.end_turn(core.server.stream.log.end());
+            core.server
+                .monitoring
+                .stats
+                .batch_times
+                .end(core.server.monitoring.stats.commands_processed, batch_us);
+            core.server.monitoring.heartbeat.end_turn(core.server.stream.log.end());
             let more = more_snapshot || self.has_pending_work(core);
             // Python must apply some setting changes before the next command runs.
             let changed = core.server.config.change_count != config_changes;
@@ -227,7 +231,7 @@ impl Reactor {
             if python_ready
                 || changed
                 || has_events
-                || core.server.control.has_unfetched_requests()
+                || core.server.waiting.control.has_unfetched_requests()
                 || !(traffic || more)
             {
                 core.server.flush_aof();
@@ -254,23 +258,23 @@ impl Reactor {
     /// timer twice per request, which in a virtual machine costs as much as the request itself.
     #[inline]
     fn arm_turn_deadline(&mut self, core: &Core, end_us: u64) -> io::Result<()> {
-        let hand_over_us = core.server.aof.flush_deadline_us(&core.server.stream.log);
+        let hand_over_us = core.server.persistence.aof.flush_deadline_us(&core.server.stream.log);
         self.deadline_timer.arm(Some(hand_over_us.map_or(end_us, |due_us| due_us.min(end_us))))
     }
 
     /// Gives the suspended long-running script, if any, another time slice.
     #[inline]
     fn run_script_slice(&mut self, core: &mut Core) {
-        if let Some(key) = core.server.scripts.busy_client() {
+        if let Some(key) = core.server.scripting.scripts.busy_client() {
             blocked::resume_script(core, key);
         }
     }
 
     /// Aborts the long-running script, if any, because another operation needs the data.
     pub fn abort_script(&mut self, core: &mut Core, reason: &'static str) {
-        while let Some(running) = &mut core.server.scripts.running {
+        while let Some(running) = &mut core.server.scripting.scripts.running {
             running.machine.abort(reason);
-            core.server.scripts.deliver_control_reply(&ReplyValue::Error(reason.to_owned()));
+            core.server.scripting.scripts.deliver_control_reply(&ReplyValue::Error(reason.to_owned()));
             self.run_script_slice(core);
         }
     }
@@ -280,7 +284,7 @@ impl Reactor {
     pub(crate) fn has_pending_work(&self, core: &Core) -> bool {
         !self.yielded.is_empty()
             || !self.unread.is_empty()
-            || core.server.scripts.is_busy()
+            || core.server.scripting.scripts.is_busy()
             || core.server.clients.has_work()
             || self.links.has_unread()
     }

@@ -117,7 +117,7 @@ impl Reactor {
         let (mut at, start) = (0, ticks());
         while client.session.waiting == WaitReason::No {
             let rest = lookahead.parse::<D>(core, client, bytes, at);
-            if core.server.hot_keys.sampler.is_due(lookahead.len()) {
+            if core.server.monitoring.hot_keys.sampler.is_due(lookahead.len()) {
                 count_keys::<D>(core, &client.session, lookahead, bytes);
             }
             for index in 0..lookahead.len() {
@@ -161,7 +161,7 @@ impl Reactor {
                 RemainingInput::Partial(_) => client.parser.reset(),
                 RemainingInput::Error(ProtocolError(text)) => {
                     client.reply.error_bytes(&[b"ERR ", text.as_ref()].concat());
-                    core.server.stats.count_error(b"ERR");
+                    core.server.monitoring.stats.count_error(b"ERR");
                     client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
                     return Ok(bytes.len()..bytes.len());
                 }
@@ -183,7 +183,7 @@ impl Reactor {
         if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes {
             self.flush(core, client)?;
             if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes {
-                core.server.stats.clients_paused_for_output += 1;
+                core.server.monitoring.stats.clients_paused_for_output += 1;
                 client.session.waiting = WaitReason::Output;
             }
         }
@@ -194,7 +194,7 @@ impl Reactor {
 /// Counts the keys of the sampled requests.
 #[cold]
 fn count_keys<D: WireProtocol>(core: &mut Core, session: &Session, lookahead: &Lookahead, bytes: &[u8]) {
-    while let Some((index, weight)) = core.server.hot_keys.sampler.next(lookahead.len()) {
+    while let Some((index, weight)) = core.server.monitoring.hot_keys.sampler.next(lookahead.len()) {
         if let Some((args, prepared)) = lookahead.get(index, bytes) {
             D::count_keys(core, session, args, prepared, weight);
         }

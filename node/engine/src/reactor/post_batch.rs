@@ -31,7 +31,7 @@ impl Reactor {
         loop {
             self.flush_touched_clients(core);
             self.wake_sleeping_clients(core);
-            if core.server.aof_reload.is_some() {
+            if core.server.persistence.aof_reload.is_some() {
                 self.reload_aof(core);
             }
             // Resumed clients may have run commands, which must reach the replicas in this iteration.
@@ -42,10 +42,10 @@ impl Reactor {
         self.flush_links(core);
         self.close_killed_clients(core);
         self.append_to_aof(core)?;
-        self.deadline_timer.arm(core.server.blocking.next_deadline_us())?;
-        self.deadline_timer.arm(core.server.deferred_clients.next_deadline_us())?;
+        self.deadline_timer.arm(core.server.waiting.blocking.next_deadline_us())?;
+        self.deadline_timer.arm(core.server.waiting.deferred.next_deadline_us())?;
         self.deadline_timer.arm(core.server.replication.waits.next_deadline_us())?;
-        self.deadline_timer.arm(core.server.sleepers.next_due_us())?;
+        self.deadline_timer.arm(core.server.waiting.sleepers.next_due_us())?;
         self.deadline_timer.arm(core.next_expiry_us())
     }
 
@@ -54,7 +54,7 @@ impl Reactor {
         core.rewrite_if_scheduled();
         core.server.flush_aof_if_due();
         if !self.watches_aof
-            && let Some(fd) = core.server.aof.event_fd()
+            && let Some(fd) = core.server.persistence.aof.event_fd()
         {
             self.poll.add(&fd, Source::Aof, true, false)?;
             self.watches_aof = true;
@@ -64,7 +64,7 @@ impl Reactor {
 
     /// Replies to the sleeping clients whose wake-up time has passed.
     fn wake_sleeping_clients(&mut self, core: &mut Core) {
-        while let Some(key) = core.server.sleepers.pop_due(core.server.now.monotonic_us) {
+        while let Some(key) = core.server.waiting.sleepers.pop_due(core.server.now.monotonic_us) {
             let Some(client) = core.server.clients.get_mut(key) else { continue };
             let flags = &mut client.session.flags;
             if !flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::SKIP_CONTROL_REPLY) {
@@ -78,7 +78,7 @@ impl Reactor {
     /// Reloads the AOF and replies to the client that requested it.
     #[cold]
     fn reload_aof(&mut self, core: &mut Core) {
-        let Some(key) = core.server.aof_reload.take() else { return };
+        let Some(key) = core.server.persistence.aof_reload.take() else { return };
         let result = core.reload_aof();
         let Some(client) = core.server.clients.get_mut(key) else { return };
         match result {

@@ -43,7 +43,7 @@ impl Reactor {
             self.read_buffer = buffer;
             return result;
         }
-        if client.parser.is_receiving_large_bulk() && core.server.pressure.is_high(core.server.now) {
+        if client.parser.is_receiving_large_bulk() && core.server.memory.pressure.is_high(core.server.now) {
             // Under memory pressure, serve clients with smaller requests first. Epoll reports this socket
             // again in the next batch.
             return Ok(());
@@ -110,7 +110,7 @@ impl Reactor {
         }
         if Transport::is_plaintext_error(error) {
             client.reply.error(TLS_REQUIRED_ERROR);
-            core.server.stats.connections_rejected += 1;
+            core.server.monitoring.stats.connections_rejected += 1;
         } else {
             log_tls_error(client);
         }
@@ -130,15 +130,15 @@ impl Reactor {
         if count == 0 {
             return self.handle_eof(core, client);
         }
-        core.server.stats.reads += 1;
-        core.server.stats.bytes_in += count as u64;
+        core.server.monitoring.stats.reads += 1;
+        core.server.monitoring.stats.bytes_in += count as u64;
         client.session.bytes_in += count as u64;
         client.session.last_used_us = core.server.now.monotonic_us;
         body(self, core, client)?;
         let buffered_bytes =
             client.input_bytes() + client.parser.received_bytes() + client.session.state_bytes();
         if buffered_bytes as u64 > core.server.config.client_query_buffer_limit {
-            core.server.stats.query_buffer_limit_disconnections += 1;
+            core.server.monitoring.stats.query_buffer_limit_disconnections += 1;
             return Err(ConnectionClosed);
         }
         evict_for_input(core, client);

@@ -65,7 +65,7 @@ impl Reactor {
             };
             match result {
                 Ok(count) => {
-                    server.stats.writes += 1;
+                    server.monitoring.stats.writes += 1;
                     link.position += count as u64;
                 }
                 Err(Errno::INTR) => {}
@@ -75,8 +75,8 @@ impl Reactor {
         }
         let sent = link.position - start_position;
         update_unsent_bytes(link, log);
-        server.stats.bytes_out += sent;
-        server.stats.replication_bytes_out += sent;
+        server.monitoring.stats.bytes_out += sent;
+        server.monitoring.stats.replication_bytes_out += sent;
         client.session.bytes_out += sent;
         if sent > 0 {
             client.session.last_used_us = server.now.monotonic_us;
@@ -105,7 +105,7 @@ impl Reactor {
             return;
         }
         let server = &mut core.server;
-        let (synced, now_us) = (server.aof.loadable_offset(), server.now.monotonic_us);
+        let (synced, now_us) = (server.persistence.aof.loadable_offset(), server.now.monotonic_us);
         for (key, wait, reached) in server.replication.take_ended_waits(&server.clients, synced, now_us) {
             let Some(client) = core.server.clients.get_mut(key) else { continue };
             wait.finish(&mut client.session, reached);
@@ -170,7 +170,7 @@ mod tests {
             received += bytes.len();
             host.run_until_idle();
         }
-        assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 0);
+        assert_eq!(host.core.server.monitoring.stats.output_buffer_limit_disconnections, 0);
         // The log does not retain the large command longer than other commands.
         write(&mut host, 1_000);
         assert!(host.core.server.stream.log.memory_bytes() < 1 << 20);
@@ -180,7 +180,7 @@ mod tests {
     fn replica_disconnected_by_the_output_limit_needs_a_full_resync() {
         let (mut host, mut replica, id) = primary_with_replica();
         (0..2).for_each(|_| write(&mut host, 4 << 20));
-        assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 1);
+        assert_eq!(host.core.server.monitoring.stats.output_buffer_limit_disconnections, 1);
         assert!(replica.received_bytes().ends_with(b"<closed>"));
         let mut replica = host.connect();
         let answer = host.run(&mut replica, &format!("PSYNC {id} 1"));

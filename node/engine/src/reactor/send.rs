@@ -86,7 +86,7 @@ impl Reactor {
         // Check deferred replies too: the next batch could not detect that those replies were produced
         // without a lease.
         if !client.reply.queue.is_empty()
-            && core.server.lease.expired_since_refresh()
+            && core.server.ownership.lease.expired_since_refresh()
             && Self::needs_lease(client)
         {
             return Err(ConnectionClosed);
@@ -111,7 +111,7 @@ impl Reactor {
             };
             match result {
                 Ok(count) => {
-                    core.server.stats.writes += 1;
+                    core.server.monitoring.stats.writes += 1;
                     client.reply.queue.advance(count);
                     sent += count as u64;
                     remaining -= count;
@@ -124,14 +124,14 @@ impl Reactor {
                 }
             }
         }
-        core.server.stats.bytes_out += sent;
+        core.server.monitoring.stats.bytes_out += sent;
         client.session.bytes_out += sent;
         if sent > 0 {
             // A client that is slowly reading a long reply is not idle.
             client.session.last_used_us = core.server.now.monotonic_us;
         }
         if client.session.flags.contains(SessionFlags::REPLICA) {
-            core.server.stats.replication_bytes_out += sent;
+            core.server.monitoring.stats.replication_bytes_out += sent;
             Self::flush_stream(core, client)?;
         }
         if let Some(buffer) = client.reply.queue.take_buffer() {

@@ -111,7 +111,10 @@ fn blocked_client_that_disconnects_has_no_further_effect() {
             }
         }
     }
-    assert_eq!((host.core.server.blocking.keys_len(), host.core.server.replication.waits.len()), (0, 0));
+    assert_eq!(
+        (host.core.server.waiting.blocking.keys_len(), host.core.server.replication.waits.len()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -182,8 +185,8 @@ fn blocked_client_can_keep_sending_up_to_the_query_buffer_limit() {
             wire.send_some(&[b'x'; 10_000]);
             host.step();
         }
-        assert_eq!(host.core.server.stats.query_buffer_limit_disconnections, 1);
-        host.core.server.stats.query_buffer_limit_disconnections = 0;
+        assert_eq!(host.core.server.monitoring.stats.query_buffer_limit_disconnections, 1);
+        host.core.server.monitoring.stats.query_buffer_limit_disconnections = 0;
     }
 }
 
@@ -198,7 +201,7 @@ fn cached_time_is_refreshed_after_a_slow_command() {
     other.send("TIME");
     let start = Now::read();
     host.step();
-    let took_us = host.core.server.stats.command(registry().find(b"bitcount").unwrap().id).ticks;
+    let took_us = host.core.server.monitoring.stats.command(registry().find(b"bitcount").unwrap().id).ticks;
     let received = other.received();
     let mut parts = received.lines().filter_map(|line| line.parse::<i64>().ok());
     let reported_us = parts.next().unwrap() * 1_000_000 + parts.next().unwrap();
@@ -222,7 +225,7 @@ fn client_with_many_subscriptions_or_watches_is_cleaned_up_incrementally() {
     let left = |host: &TestServer| {
         (
             host.core.server.pubsub.subscribed_name_count(SubscriptionKind::Channel),
-            host.core.server.watches.len(),
+            host.core.server.transactions.watches.len(),
         )
     };
     let (channels, keys) = left(&host);
@@ -244,9 +247,9 @@ fn large_reply_is_sent_in_chunks_without_blocking_other_clients() {
         host.run(&mut other, &format!("SETRANGE long {} x", VALUE_BYTES - 1));
         reader.send("GET long\nPING");
         other.send("PING");
-        let before = host.core.server.stats.bytes_out;
+        let before = host.core.server.monitoring.stats.bytes_out;
         host.step();
-        let sent = host.core.server.stats.bytes_out - before;
+        let sent = host.core.server.monitoring.stats.bytes_out - before;
         assert!(sent <= 1 << 20, "{sent}");
         assert_eq!(other.received(), "+PONG\r\n");
         let received = receive_until(&mut host, &mut reader, "x\r\n+PONG\r\n");

@@ -36,7 +36,9 @@ fn aof_is_written_before_the_event_loop_budget_is_spent() {
     let mut wire = host.connect();
     host.run(&mut wire, "CONFIG SET appendfsync no appendonly yes");
     let start = Instant::now();
-    while host.core.server.snapshots.running.is_some() || host.core.server.aof.rewrites.scheduled {
+    while host.core.server.persistence.snapshots.running.is_some()
+        || host.core.server.persistence.aof.rewrites.scheduled
+    {
         assert!(start.elapsed() < TICK_INTERVAL, "the AOF base file was not written in time");
         host.wait();
     }
@@ -57,7 +59,7 @@ fn aof_is_written_before_the_event_loop_budget_is_spent() {
             run_turn_with_write(&mut host, &mut wire, TICK_INTERVAL);
             is_over.store(true, Ordering::Relaxed);
         });
-        assert_eq!(host.core.server.aof.flush_deadline_us(&host.core.server.stream.log), None);
+        assert_eq!(host.core.server.persistence.aof.flush_deadline_us(&host.core.server.stream.log), None);
     }
 }
 

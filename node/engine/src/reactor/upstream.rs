@@ -55,7 +55,7 @@ impl Reactor {
         core: &mut Core,
         client: &mut Client,
     ) -> Result<(), ConnectionClosed> {
-        if core.server.scripts.is_busy() {
+        if core.server.scripting.scripts.is_busy() {
             // A running script must not see the data change, so leave the input in the socket.
             return Ok(());
         }
@@ -65,9 +65,9 @@ impl Reactor {
             result = match receive_into(client, &mut buffer) {
                 Ok(0) => Err(ConnectionClosed),
                 Ok(count) => {
-                    core.server.stats.reads += 1;
-                    core.server.stats.bytes_in += count as u64;
-                    core.server.stats.replication_bytes_in += count as u64;
+                    core.server.monitoring.stats.reads += 1;
+                    core.server.monitoring.stats.bytes_in += count as u64;
+                    core.server.monitoring.stats.replication_bytes_in += count as u64;
                     client.session.bytes_in += count as u64;
                     self.process_upstream_bytes(core, client, &buffer[..count]).map(|()| count)
                 }
@@ -92,8 +92,8 @@ impl Reactor {
         client.session.last_used_us = core.server.now.monotonic_us;
         // Loading a value of hundreds of megabytes is slow. Mark a command as running on the heartbeat page,
         // so that the node appears busy rather than dead.
-        if let Some(psync) = core.server.commands.find(b"psync") {
-            core.server.heartbeat.begin_command(psync.id);
+        if let Some(psync) = core.server.commands.registry.find(b"psync") {
+            core.server.monitoring.heartbeat.begin_command(psync.id);
         }
         let now_us = core.server.now.monotonic_us;
         let upstream = core.server.replication.upstream.as_mut();
@@ -259,8 +259,10 @@ mod tests {
     #[test]
     fn replica_appears_busy_while_processing_data_from_its_primary() {
         let mut host = TestServer::standalone();
-        let Server { heartbeat: life, commands, .. } = &mut host.core.server;
-        let page = File::from(life.share_via_memfd(commands).unwrap().try_clone_to_owned().unwrap());
+        let Server { monitoring, commands, .. } = &mut host.core.server;
+        let commands = commands.registry;
+        let page =
+            File::from(monitoring.heartbeat.share_via_memfd(commands).unwrap().try_clone_to_owned().unwrap());
         let psync = commands.find(b"psync").unwrap().id as u64 + 1;
         let command = || {
             let mut number = [0; 8];
@@ -336,7 +338,7 @@ mod tests {
             let log = &server.stream.log;
             assert_eq!(log.len(), before.len() as u64);
             let position = format!("at offset {}: {name} ", log.end());
-            assert_eq!(server.stats.unapplied_commands, 1);
+            assert_eq!(server.monitoring.stats.unapplied_commands, 1);
             let events = server.replication.take_events();
             assert!(events.contains(&ReplicationEvent::ApplyFailed(name.to_owned())), "{events:?}");
             let Some(ReplicationEvent::LinkDown(reason)) = events.last() else { panic!("{events:?}") };

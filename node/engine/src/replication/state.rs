@@ -1,6 +1,7 @@
 //! The replication state of a node.
 
 use super::backoff::FullSyncBackoff;
+use super::change_offsets::ChangeOffsets;
 use super::data_version::DataVersion;
 use super::history::History;
 use super::in_sync_replicas::InSyncReplicas;
@@ -36,6 +37,8 @@ pub struct Replication {
     pub replicas: Vec<ClientKey>,
     /// Backoff for replicas whose full syncs have failed.
     pub full_sync_backoff: FullSyncBackoff,
+    /// The stream offset of each slot's latest change. Maintained by a primary in acknowledged mode.
+    pub change_offsets: ChangeOffsets,
     /// Whether a replica may be waiting for a snapshot to start.
     pub has_waiting_replicas: bool,
     /// Whether a backlog is kept for partial resyncs.
@@ -90,6 +93,7 @@ impl Replication {
             upstream_db: 0,
             replicas: Vec::new(),
             full_sync_backoff: FullSyncBackoff::default(),
+            change_offsets: ChangeOffsets::default(),
             has_waiting_replicas: false,
             has_backlog: false,
             keeps_stream: false,

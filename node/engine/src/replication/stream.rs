@@ -18,6 +18,8 @@ const BUFFER_RETAINED_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub struct Stream {
     pub log: Log,
+    /// The number of the keyspace's pending effects that are already in the stream.
+    pub effects_replicated: usize,
     /// Whether the stream has a consumer: a replica, the AOF or the backlog.
     wanted: bool,
     /// Whether the consumers include replicas, which also need published messages.

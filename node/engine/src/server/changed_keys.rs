@@ -51,7 +51,7 @@ impl Server {
     pub fn collect_side_effects(&mut self, keyspace: &mut Keyspace) {
         if !keyspace.effects.is_empty() {
             self.replicate_effects(keyspace);
-            self.effects_replicated = 0;
+            self.stream.effects_replicated = 0;
             self.changes.record_effects(keyspace.effects.take());
         }
     }
@@ -89,8 +89,8 @@ impl Server {
     }
 
     fn on_key_changed(&mut self, db: usize, class: EventClass, event: &str, key: &HashedKey<'_>) {
-        self.watches.touch(db, key);
-        self.blocking.signal_key_ready(db, key);
+        self.transactions.watches.touch(db, key);
+        self.waiting.blocking.signal_key_ready(db, key);
         self.invalidate(key);
         self.notify(db, class, event, key.bytes);
     }
@@ -98,10 +98,10 @@ impl Server {
     /// Signals that a database was flushed or swapped.
     fn on_database_changed(&mut self, keyspace: &Keyspace, db: usize) {
         let now_ms = self.now.unix_ms();
-        self.watches.touch_all(db, |name| {
+        self.transactions.watches.touch_all(db, |name| {
             keyspace.database(db).find(&name.as_hashed_key()).is_some_and(|entry| !entry.is_expired(now_ms))
         });
-        self.blocking.signal_all_keys_ready(db);
+        self.waiting.blocking.signal_all_keys_ready(db);
     }
 
     /// Configures which side effects the keyspace records, depending on the current consumers.

@@ -28,9 +28,9 @@ impl Core {
         server.set_topology(topology);
         server.end_export_of_lost_slots(keyspace);
         server.reconcile_foreign_slots(keyspace);
-        if server.pauses.are_slots_paused() {
+        if server.waiting.pauses.are_slots_paused() {
             // Wake paused clients, so that those whose slots have moved are redirected.
-            server.pauses.wake_clients(&mut server.clients, keyspace);
+            server.waiting.pauses.wake_clients(&mut server.clients, keyspace);
         }
     }
 
@@ -40,7 +40,7 @@ impl Core {
         self.server.now = now;
         self.server.is_time_stale = false;
         self.server.set_aof_timestamp();
-        self.server.lease.refresh();
+        self.server.ownership.lease.refresh();
         self.keyspace.access_clock.set_time(now.monotonic_us / 1_000);
     }
 }

@@ -23,7 +23,7 @@ impl Core {
     /// Defragments for one time slice. Returns true if more work remains.
     pub(super) fn defragment_slice(&mut self, is_idle: bool) -> bool {
         let Self { keyspace, server, .. } = self;
-        let (settings, pace) = (server.config.defragmentation, &mut server.defragmentation);
+        let (settings, pace) = (server.config.defragmentation, &mut server.memory.defragmentation);
         if !keyspace.is_defragmenting() {
             let percent_min = settings.threshold_lower.unsigned_abs();
             if !settings.active || !keyspace.is_fragmented(settings.ignore_bytes, percent_min) {

@@ -11,8 +11,8 @@ impl Core {
     pub fn run_due_flushes(&mut self) {
         while let Some(db) = self.keyspace.scheduled_flushes.next_due_database(self.server.now.unix_ms()) {
             let server = &self.server;
-            let owns_data = !server.is_member || server.serves_plain_port;
-            if !owns_data || !self.may_expire() || server.lease.is_expired() {
+            let owns_data = !server.ownership.is_member || server.listeners.serves_plain_port;
+            if !owns_data || !self.may_expire() || server.ownership.lease.is_expired() {
                 return;
             }
             self.run_delayed_flush(db);

@@ -23,7 +23,7 @@ impl Core {
             && (keyspace.stats.evicted > 0 || keyspace.effects.access_log.is_enabled());
         keyspace.effects.access_log.set_enabled(wanted);
         if !wanted {
-            server.advisor.stop();
+            server.memory.advisor.stop();
             return false;
         }
         let setting = |value: i64| u32::try_from(value).unwrap_or(u32::MAX);
@@ -44,10 +44,10 @@ impl Core {
             if accesses.is_empty() {
                 break;
             }
-            server.advisor.replay(&accesses, &conditions);
+            server.memory.advisor.replay(&accesses, &conditions);
             elapsed_us = monotonic_us() - start_us;
         }
-        server.stats.advisor_us += elapsed_us;
+        server.monitoring.stats.advisor_us += elapsed_us;
         elapsed_us >= SLICE_US
     }
 }

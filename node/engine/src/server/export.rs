@@ -15,7 +15,7 @@ impl Core {
     /// `has_traffic` is whether clients were just served.
     #[inline]
     pub fn advance_export(&mut self, has_traffic: bool) -> bool {
-        self.server.export.is_some() && self.run_export_slice(has_traffic)
+        self.server.ownership.export.is_some() && self.run_export_slice(has_traffic)
     }
 
     #[cold]
@@ -29,7 +29,7 @@ impl Core {
             return false;
         }
         let is_caught_up = server.export_state().is_some_and(|state| state.is_caught_up);
-        if let Some(export) = server.export.as_deref_mut()
+        if let Some(export) = server.ownership.export.as_deref_mut()
             && std::mem::replace(&mut export.was_caught_up, is_caught_up) != is_caught_up
         {
             server.replication.queue_event(ReplicationEvent::ExportChanged);
@@ -42,47 +42,47 @@ impl Server {
     /// Starts exporting slots to another node.
     pub fn begin_export(&mut self, keyspace: &mut Keyspace, export: Export) {
         self.dispatch_changes(keyspace);
-        let mut tap = Tap::new(self.commands);
+        let mut tap = Tap::new(self.commands.registry);
         tap.write(&[b"CLUSTER", b"IMPORTLINK", b"SLOTS", &export.slots().to_bitmap()]);
-        for library in self.libraries.iter() {
+        for library in self.scripting.libraries.iter() {
             // If the target already has a library of this name, it keeps its own library.
             tap.write(&[b"FUNCTION", b"LOAD", &library.code]);
         }
         self.stream.open_tap(tap);
-        self.export = Some(Box::new(export));
+        self.ownership.export = Some(Box::new(export));
         self.update_stream_enabled(keyspace);
     }
 
     /// Returns the progress of the export, if there is one.
     pub fn export_state(&self) -> Option<ExportState> {
-        let is_paused = self.pauses.are_slots_paused() && !self.scripts.is_busy();
+        let is_paused = self.waiting.pauses.are_slots_paused() && !self.scripting.scripts.is_busy();
         let tapped_bytes = self.stream.tap().map(Tap::total_bytes);
-        self.export.as_deref().map(|export| export.state(tapped_bytes, is_paused))
+        self.ownership.export.as_deref().map(|export| export.state(tapped_bytes, is_paused))
     }
 
     /// Returns the number of exported bytes that have not been written to the socket yet.
     pub fn pending_export_bytes(&self) -> u64 {
-        self.export.as_deref().map_or(0, Export::unsent_bytes)
+        self.ownership.export.as_deref().map_or(0, Export::unsent_bytes)
             + self.stream.tap().map_or(0, Tap::pending_bytes)
     }
 
     /// Pauses writes to the exported slots.
     pub fn pause_exported_slots(&mut self, keyspace: &mut Keyspace) {
-        if let Some(export) = self.export.as_deref_mut() {
+        if let Some(export) = self.ownership.export.as_deref_mut() {
             export.record_pause();
-            self.pauses.pause_writes(WritePause::SLOT_MIGRATION, keyspace);
+            self.waiting.pauses.pause_writes(WritePause::SLOT_MIGRATION, keyspace);
         }
     }
 
     /// Resumes writes to the exported slots.
     pub fn resume_exported_slots(&mut self, keyspace: &mut Keyspace) {
-        self.pauses.resume_writes(WritePause::SLOT_MIGRATION, &mut self.clients, keyspace);
+        self.waiting.pauses.resume_writes(WritePause::SLOT_MIGRATION, &mut self.clients, keyspace);
     }
 
     /// Ends the export and resumes paused clients.
     pub fn end_export(&mut self, keyspace: &mut Keyspace) {
         self.close_export(keyspace, None);
-        self.export = None;
+        self.ownership.export = None;
         self.resume_exported_slots(keyspace);
     }
 
@@ -92,22 +92,24 @@ impl Server {
     }
 
     fn close_export(&mut self, keyspace: &mut Keyspace, error: Option<&str>) {
-        let Some(export) = self.export.as_deref_mut().filter(|export| !export.is_closed()) else { return };
+        let Some(export) = self.ownership.export.as_deref_mut().filter(|export| !export.is_closed()) else {
+            return;
+        };
         export.close(error);
         if error.is_some() {
             self.replication.queue_event(ReplicationEvent::ExportChanged);
         }
         self.stream.close_tap();
-        self.migrations.set_slot_partially_sent(false);
+        self.ownership.migrations.set_slot_partially_sent(false);
         self.update_stream_enabled(keyspace);
-        self.snapshots.release_waiters(&mut self.clients);
+        self.persistence.snapshots.release_waiters(&mut self.clients);
     }
 
     /// Stops the export if the cluster map has moved any of its slots to another shard. Later changes to the
     /// local keys must not reach the target.
     pub(crate) fn end_export_of_lost_slots(&mut self, keyspace: &mut Keyspace) {
-        let Some(export) = self.export.as_deref() else { return };
-        if export.slots().iter().any(|slot| !self.topology.owns(slot)) {
+        let Some(export) = self.ownership.export.as_deref() else { return };
+        if export.slots().iter().any(|slot| !self.ownership.topology.owns(slot)) {
             self.close_export(keyspace, None);
         }
     }
@@ -121,7 +123,7 @@ impl Server {
         is_removed: bool,
         cannot_wait: bool,
     ) -> bool {
-        match (self.export.as_deref_mut(), self.stream.tap_mut()) {
+        match (self.ownership.export.as_deref_mut(), self.stream.tap_mut()) {
             (Some(export), Some(tap)) => export.send_key_early(keyspace, tap, key, is_removed, cannot_wait),
             _ => true,
         }
@@ -129,14 +131,16 @@ impl Server {
 
     /// Serializes keys for as long as the pacer allows. Returns whether more could be written immediately.
     fn write_export_slice(&mut self, keyspace: &Keyspace, has_traffic: bool) -> bool {
-        let Some(export) = self.export.as_deref_mut().filter(|export| export.has_unsent_keys()) else {
+        let Some(export) = self.ownership.export.as_deref_mut().filter(|export| export.has_unsent_keys())
+        else {
             return false;
         };
         let start_us = monotonic_us();
         let slice_us = export.pacer.slice_us(start_us, self.config.snapshot_cpu_share, has_traffic);
         let (mut now_us, mut more) = (start_us, true);
         while more && now_us < start_us + slice_us {
-            let (Some(export), Some(tap)) = (self.export.as_deref_mut(), self.stream.tap_mut()) else {
+            let (Some(export), Some(tap)) = (self.ownership.export.as_deref_mut(), self.stream.tap_mut())
+            else {
                 return false;
             };
             if !export.has_capacity(tap) {
@@ -145,7 +149,7 @@ impl Server {
             more = !self.write_exported_keys(keyspace, BYTES_PER_CLOCK_CHECK);
             now_us = monotonic_us();
         }
-        if let Some(export) = self.export.as_deref_mut() {
+        if let Some(export) = self.ownership.export.as_deref_mut() {
             export.pacer.charge(now_us - start_us);
         }
         more
@@ -153,22 +157,22 @@ impl Server {
 
     /// Serializes about `bytes_max` bytes of the exported keys. Returns true when all have been written.
     pub fn write_exported_keys(&mut self, keyspace: &Keyspace, bytes_max: usize) -> bool {
-        let (Some(export), Some(tap)) = (self.export.as_deref_mut(), self.stream.tap_mut()) else {
+        let (Some(export), Some(tap)) = (self.ownership.export.as_deref_mut(), self.stream.tap_mut()) else {
             return true;
         };
         let progress = export.write(keyspace, tap, bytes_max);
-        self.migrations.set_slot_partially_sent(export.is_mid_slot());
+        self.ownership.migrations.set_slot_partially_sent(export.is_mid_slot());
         if progress.unblocks_clients {
-            self.snapshots.release_waiters(&mut self.clients);
+            self.persistence.snapshots.release_waiters(&mut self.clients);
         }
         progress.is_complete
     }
 
     fn flush_export(&mut self) -> Result<(), String> {
-        let (Some(export), Some(tap)) = (self.export.as_deref_mut(), self.stream.tap_mut()) else {
+        let (Some(export), Some(tap)) = (self.ownership.export.as_deref_mut(), self.stream.tap_mut()) else {
             return Ok(());
         };
-        let (limit, is_urgent) = (self.config.output_limits.replica, self.pauses.are_slots_paused());
+        let (limit, is_urgent) = (self.config.output_limits.replica, self.waiting.pauses.are_slots_paused());
         export.flush_to_link(tap, limit, is_urgent, self.now.monotonic_us)
     }
 }

@@ -14,8 +14,8 @@ const REMOVE_BATCH_KEYS: usize = 64;
 impl Server {
     /// Applies the topology to the slots of other shards. See [`crate::ownership::Imports::apply_topology`].
     pub(crate) fn reconcile_foreign_slots(&mut self, keyspace: &mut Keyspace) {
-        self.imports.apply_topology(&mut self.clients, &self.topology, keyspace);
-        self.snapshots.release_waiters(&mut self.clients);
+        self.ownership.imports.apply_topology(&mut self.clients, &self.ownership.topology, keyspace);
+        self.persistence.snapshots.release_waiters(&mut self.clients);
     }
 }
 
@@ -23,27 +23,27 @@ impl Core {
     /// Deletes keys of foreign slots for one time slice. Returns true if more remain.
     pub(crate) fn remove_foreign_keys_step(&mut self) -> bool {
         let server = &self.server;
-        if !server.imports.has_slots_to_purge()
+        if !server.ownership.imports.has_slots_to_purge()
             || server.replication.is_replica()
-            || !server.topology.is_serving_primary()
-            || server.pauses.is_active()
+            || !server.ownership.topology.is_serving_primary()
+            || server.waiting.pauses.is_active()
         {
             return false;
         }
         let start_us = monotonic_us();
-        while let Some(slot) = self.server.imports.slots_to_purge.first() {
+        while let Some(slot) = self.server.ownership.imports.slots_to_purge.first() {
             if self.remove_batch(slot) {
-                self.server.imports.slots_to_purge.remove(slot);
+                self.server.ownership.imports.slots_to_purge.remove(slot);
             }
             if monotonic_us() - start_us >= REMOVE_SLICE_US {
                 break;
             }
         }
-        if self.server.imports.has_slots_to_purge() {
+        if self.server.ownership.imports.has_slots_to_purge() {
             return true;
         }
         // Wake the import links that were waiting for these slots to be empty.
-        self.server.snapshots.release_waiters(&mut self.server.clients);
+        self.server.persistence.snapshots.release_waiters(&mut self.server.clients);
         false
     }
 
@@ -63,7 +63,7 @@ impl Core {
         for key in &keys {
             let key = keyspace.hash_key(key);
             keyspace.database_mut(0).remove(&key);
-            server.watches.touch(0, &key);
+            server.transactions.watches.touch(0, &key);
         }
         keyspace.stats.dirty += keys.len() as u64;
         keyspace.database(0).slot_len(slot) == 0

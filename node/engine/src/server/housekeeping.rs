@@ -57,22 +57,22 @@ impl Core {
     /// Runs one timer tick.
     pub fn tick(&mut self) -> NextTick {
         self.take_samples();
-        if self.server.scripts.is_busy() {
+        if self.server.scripting.scripts.is_busy() {
             // A running script's partial changes must not be saved or exposed.
             return NextTick::Regular;
         }
-        if self.server.imports.is_active() {
+        if self.server.ownership.imports.is_active() {
             // Import links may have been blocked by a script.
-            self.server.snapshots.release_waiters(&mut self.server.clients);
+            self.server.persistence.snapshots.release_waiters(&mut self.server.clients);
         }
-        if !self.server.loading.is_active() {
+        if !self.server.persistence.loading.is_active() {
             self.save_if_due();
             self.schedule_rewrite_if_due();
         }
-        let commands = self.server.stats.commands_processed;
+        let commands = self.server.monitoring.stats.commands_processed;
         let is_idle = self.server.housekeeping.commands_seen == commands;
         self.server.housekeeping.commands_seen = commands;
-        if self.server.loading.is_active() {
+        if self.server.persistence.loading.is_active() {
             return if self.run_load_slice() { NextTick::Busy } else { NextTick::Regular };
         }
         self.run_hot_keys_slice(is_idle);
@@ -90,7 +90,7 @@ impl Core {
     }
 
     fn take_samples(&mut self) {
-        let stats = &mut self.server.stats;
+        let stats = &mut self.server.monitoring.stats;
         let counters = [
             stats.commands_processed,
             stats.bytes_in,
@@ -125,7 +125,7 @@ impl Core {
         let elapsed_us = monotonic_us() - start_us;
         self.server.housekeeping.last_expiry_us = now.monotonic_us;
         self.server.housekeeping.expiry_is_behind = unfinished;
-        let expiry = &mut self.server.stats.expiry;
+        let expiry = &mut self.server.monitoring.stats.expiry;
         expiry.used_us += elapsed_us;
         expiry.time_cap_reached += u64::from(unfinished);
         self.server.record_latency(LatencyEvent::ExpireCycle, elapsed_us);
@@ -171,8 +171,8 @@ impl Core {
         let server = &self.server;
         // A running script's partial changes must not be exposed, and data that is being loaded is
         // incomplete.
-        let is_stable = !server.scripts.is_busy() && !server.loading.is_active();
-        is_stable && server.housekeeping.active_expiry && !server.pauses.is_active()
+        let is_stable = !server.scripting.scripts.is_busy() && !server.persistence.loading.is_active();
+        is_stable && server.housekeeping.active_expiry && !server.waiting.pauses.is_active()
     }
 
     /// Lazily frees deleted data for one time slice. Returns true if more remains.
@@ -209,7 +209,7 @@ impl Core {
             server.clients.measure_reply_only_values(None);
         }
         if !memory_limit::is_exceeded(keyspace, server) {
-            server.stats.eviction.record(false, server.now);
+            server.monitoring.stats.eviction.record(false, server.now);
             memory_limit::record_within_limit(keyspace, server);
             return false;
         }
@@ -322,7 +322,7 @@ mod tests {
             node.core.server.now.monotonic_us += 100_000;
             node.core.tick();
         }
-        assert!((95.0..105.0).contains(&node.core.server.stats.rates.per_second()[0]));
-        assert!(node.core.server.stats.memory_peak_bytes > 0);
+        assert!((95.0..105.0).contains(&node.core.server.monitoring.stats.rates.per_second()[0]));
+        assert!(node.core.server.monitoring.stats.memory_peak_bytes > 0);
     }
 }

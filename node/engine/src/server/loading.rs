@@ -113,7 +113,7 @@ impl Loading {
 impl Core {
     /// Continues loading for one time slice. Returns true if more remains.
     pub fn run_load_slice(&mut self) -> bool {
-        let Some(mut job) = self.server.loading.job.take() else { return false };
+        let Some(mut job) = self.server.persistence.loading.job.take() else { return false };
         let start_us = monotonic_us();
         let result = loop {
             match job.step(self) {
@@ -121,7 +121,7 @@ impl Core {
                 result => break result,
             }
         };
-        let loading = &mut self.server.loading;
+        let loading = &mut self.server.persistence.loading;
         loading.progress = job.progress();
         match result {
             Ok(false) => {
@@ -163,7 +163,7 @@ mod tests {
         let mut node = Node::standalone();
         let loading = "-LOADING Valkey is loading the dataset in memory\r\n";
         let now = node.core.server.now;
-        node.core.server.loading.begin(Box::new(FakeLoadJob(100)), now);
+        node.core.server.persistence.loading.begin(Box::new(FakeLoadJob(100)), now);
         node.expect(&[("GET 1", loading), ("PING", loading), ("MULTI", "+OK\r\n"), ("GET 1", loading)]);
         node.expect(&[("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")]);
         let info = node.run("INFO persistence");

@@ -30,7 +30,7 @@ impl Server {
         let previous = is_tls_changed.then(|| self.config.clone());
         self.config.set_all(changes)?;
         if let Some(previous) = previous {
-            self.set_up_tls().map_err(|reason| {
+            self.tls.reload(&self.config.tls).map_err(|reason| {
                 self.config = previous;
                 let reason = format!("Unable to update TLS configuration. {reason}");
                 ConfigError::Invalid { name: "tls-cert-file", reason: reason.into() }
@@ -54,11 +54,11 @@ impl Server {
         });
         self.update_effect_recording(keyspace);
         self.update_command_recording();
-        self.functions.redis_version = Some(self.config.redis_version);
+        self.scripting.functions.redis_version = Some(self.config.redis_version);
         self.access.apply_requirepass(&mut self.clients, &self.config.requirepass);
         let limit_bytes = self.config.maxmemory_clients.limit_bytes(self.config.maxmemory);
-        self.client_memory.set_limit(&mut self.clients, limit_bytes);
-        self.stats.clients_evicted += self.client_memory.evict(&mut self.clients);
+        self.memory.clients.set_limit(&mut self.clients, limit_bytes);
+        self.monitoring.stats.clients_evicted += self.memory.clients.evict(&mut self.clients);
         self.peers.set_queue_limit(self.config.cluster_link_sendbuf_limit);
         // Expiry is disabled while a file is loading. The mode is set again when loading ends.
         if keyspace.expiry_mode != ExpiryMode::Ignore {

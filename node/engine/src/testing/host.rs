@@ -32,17 +32,17 @@ impl TestServer {
     pub fn standalone() -> Self {
         let reactor = Reactor::new(10).expect("creating the reactor should succeed");
         let mut core = Node::standalone().core;
-        core.server.snapshots = Snapshots::new(Some(reactor.waker()));
-        core.server.migrations = Migrations::new(Some(reactor.waker()));
+        core.server.persistence.snapshots = Snapshots::new(Some(reactor.waker()));
+        core.server.ownership.migrations = Migrations::new(Some(reactor.waker()));
         Self { core, reactor }
     }
 
     /// Creates a cluster node that serves the slots below `end`.
     pub fn cluster_member(end: u16) -> Self {
         let mut host = Self::standalone();
-        let snapshots = std::mem::take(&mut host.core.server.snapshots);
+        let snapshots = std::mem::take(&mut host.core.server.persistence.snapshots);
         host.core = Node::cluster_member().core;
-        host.core.server.snapshots = snapshots;
+        host.core.server.persistence.snapshots = snapshots;
         host.serve_slots_below(end);
         host
     }

@@ -15,6 +15,7 @@ use super::settings::{AuthClients, FileStamp, TlsSettings, UserNameField};
 use super::suites::build_crypto_provider;
 use super::trust::TrustStore;
 use super::verifiers::{ClientVerifier, ServerVerifier};
+use crate::log_lines;
 
 const MISSING_CA_ERROR: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
 tls-replication or tls-auth-clients are enabled!";
@@ -34,9 +35,45 @@ pub struct TlsSetup {
     pub warnings: Vec<String>,
     /// The stamps of the files at the last attempt to load them, successful or not.
     pub files: Vec<(String, Option<FileStamp>)>,
+    /// When the files were last checked for changes, on the monotonic clock.
+    checked_us: u64,
 }
 
 impl TlsSetup {
+    /// Reloads the certificates if the check interval has elapsed and a file has changed.
+    pub fn reload_if_changed(&mut self, settings: &TlsSettings, now_us: u64) {
+        let interval_us = settings.auto_reload_interval as u64 * 1_000_000;
+        if interval_us == 0 || now_us.saturating_sub(self.checked_us) < interval_us {
+            return;
+        }
+        self.checked_us = now_us;
+        let files = settings.file_stamps();
+        if files == self.files || (self.acceptor.is_none() && self.connector.is_none()) {
+            return;
+        }
+        // Record the new file state first, so that an error is logged once and retried only after another
+        // change.
+        self.files = files;
+        log_lines::add(&match self.reload(settings) {
+            Ok(()) => "reloaded the changed TLS certificates".to_owned(),
+            Err(reason) => {
+                format!("cannot load the changed TLS certificates, keeping the previous ones: {reason}")
+            }
+        });
+    }
+
+    /// Loads the configured certificates. Existing connections keep using the old ones.
+    ///
+    /// # Errors
+    /// A description of what is missing or invalid. The previous certificates stay in use.
+    pub fn reload(&mut self, settings: &TlsSettings) -> Result<(), String> {
+        *self = Self { checked_us: self.checked_us, ..Self::new(settings)? };
+        for warning in &self.warnings {
+            log_lines::add(warning);
+        }
+        Ok(())
+    }
+
     /// Loads the configured files, if TLS is enabled.
     ///
     /// # Errors

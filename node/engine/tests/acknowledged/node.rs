@@ -58,12 +58,12 @@ impl Node {
             server: Server::new(identity, config, registry(), Rng::from_seed(seed), now),
             evictor: Box::new(SampledEvictor::default()),
         };
-        core.server.is_member = true;
+        core.server.ownership.is_member = true;
         core.set_now(now);
         core.server.apply_settings(&mut core.keyspace);
         if cluster {
             let (owners, endpoints) = (vec![0; 2 * usize::from(SLOT_COUNT)], vec![("here".to_owned(), 1)]);
-            core.server.topology = Topology::new(&owners, endpoints, Some(0), false, None)
+            core.server.ownership.topology = Topology::new(&owners, endpoints, Some(0), false, None)
                 .expect("the topology should be valid");
         }
         Self { core }
@@ -144,7 +144,7 @@ impl Node {
         let history = if is_empty { &primary.core } else { &self.core }.server.replication.history.id.clone();
         primary.run(primary_side, &["PSYNC", &history, &(self.offset() + 1).to_string()]);
         primary.core.start_full_sync_if_due();
-        while primary.core.server.snapshots.running.is_some() {
+        while primary.core.server.persistence.snapshots.running.is_some() {
             primary.core.advance_snapshot(false);
         }
         let received = primary.receive(primary_side);

@@ -166,7 +166,7 @@ impl Node {
                 return;
             }
             // One of the client's remaining commands may be CLIENT PAUSE.
-            core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
+            core.server.waiting.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
             self.turn();
         }
         panic!("a disconnected client was not removed");
@@ -175,7 +175,7 @@ impl Node {
     /// Removes all data and resets the settings and statistics that commands may have changed.
     fn clean_up(&mut self) {
         let core = self.engine.core_mut();
-        core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
+        core.server.waiting.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
         if self.client.is_none() {
             // Commands from a disconnected client may still run. They must finish before the data is removed.
             self.disconnect();

@@ -50,7 +50,7 @@ impl Peer {
     /// Makes the node apply the stream of a slot import.
     pub fn into_importer(mut self) -> Self {
         self.session.flags.insert(SessionFlags::SLOT_IMPORT);
-        self.core.server.imports.add(self.session.key, 1);
+        self.core.server.ownership.imports.add(self.session.key, 1);
         self
     }
 
@@ -69,7 +69,7 @@ impl Peer {
         if self.session.waiting != WaitReason::No {
             self.session.waiting = WaitReason::No;
             self.session.partial_reply = None;
-            self.core.server.blocking.unblock(&mut self.core.server.changes, &mut self.session);
+            self.core.server.waiting.blocking.unblock(&mut self.core.server.changes, &mut self.session);
         }
         self.session.flags.remove(SessionFlags::RETRYING_BLOCKED);
     }

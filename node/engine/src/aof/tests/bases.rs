@@ -20,7 +20,7 @@ fn rewrite_with_aof_disabled_creates_a_loadable_base() {
         assert!(first.run(line).starts_with('+'), "{line}");
     }
     rewrite(&mut first);
-    assert!(first.core.server.aof.rewrites.last_succeeded);
+    assert!(first.core.server.persistence.aof.rewrites.last_succeeded);
     assert_eq!(file_names(&scratch), ["appendonly.aof.1.base.rdb", "appendonly.aof.manifest"]);
     let expected = dump_keyspace(&mut first);
     first.run("SET lost 1");
@@ -209,7 +209,7 @@ fn cancelled_base_conversion_leaves_no_temporary_files() {
     let mut first = try_start(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
     append(&mut first, COMMANDS);
     first.run("BGREWRITEAOF");
-    while first.core.server.aof.task.is_none() {
+    while first.core.server.persistence.aof.task.is_none() {
         run_persistence_step(&mut first);
     }
     for line in ["CONFIG SET appendonly no", "SET more 1", "CONFIG SET appendonly yes"] {

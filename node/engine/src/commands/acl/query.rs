@@ -29,7 +29,7 @@ pub(super) fn cat(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::with_quoted_input("ERR Unknown category '", quoted, "'"));
     };
     let found: Vec<_> =
-        call.server.commands.all().filter(|spec| spec.categories().contains(category)).collect();
+        call.server.commands.registry.all().filter(|spec| spec.categories().contains(category)).collect();
     call.reply.array(found.len());
     found.iter().for_each(|spec| call.reply.bulk(spec.name.as_bytes()));
     Ok(())
@@ -41,10 +41,10 @@ pub(super) fn dryrun(call: &mut Call<'_>) -> CommandResult {
     let Some(user) = call.server.access.users.get(name) else {
         return Err(CommandError::with_quoted_input("ERR User '", name, "' not found"));
     };
-    let entry = call.server.commands.find(args.get(0));
+    let entry = call.server.commands.registry.find(args.get(0));
     let entry = match entry {
         Some(entry) if entry.spec.subcommands_count > 0 && args.len() > 1 => {
-            call.server.commands.find_subcommand(entry, args.get(1))
+            call.server.commands.registry.find_subcommand(entry, args.get(1))
         }
         entry => entry,
     };

@@ -46,7 +46,7 @@ impl Call<'_> {
             deadline_us,
             memo: memo.into(),
         };
-        self.server.blocking.block(&mut self.server.changes, self.session, wait);
+        self.server.waiting.blocking.block(&mut self.server.changes, self.session, wait);
         self.keys.keyspace.effects.track_removals = true;
         Ok(())
     }

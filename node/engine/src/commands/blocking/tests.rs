@@ -85,7 +85,10 @@ fn blocked_clients_are_served_in_fifo_order_before_the_next_command() {
     assert_eq!(reply, "+OK\r\n:0\r\n+OK\r\n+OK\r\n+OK\r\n$4\r\nfour\r\n");
     let received = [&mut first, &mut second, &mut third].map(TestClient::received);
     assert_eq!(received, ["$3\r\none\r\n+PONG\r\n", "$3\r\ntwo\r\n", "$5\r\nthree\r\n"]);
-    assert_eq!((host.core.server.blocking.clients_len(), host.core.server.blocking.keys_len()), (0, 0));
+    assert_eq!(
+        (host.core.server.waiting.blocking.clients_len(), host.core.server.waiting.blocking.keys_len()),
+        (0, 0)
+    );
     assert!(!host.core.server.changes.has_consumers());
 }
 
@@ -117,7 +120,7 @@ fn blocked_client_times_out_at_its_deadline_not_at_the_next_tick() {
     assert_eq!(host.wait_for_output(&mut short), "*-1\r\n+PONG\r\n");
     let waited_us = crate::clock::monotonic_us() - start_us;
     assert!(waited_us >= 10_000, "{waited_us} us");
-    assert_eq!((long.received(), host.core.server.blocking.clients_len()), (String::new(), 1));
+    assert_eq!((long.received(), host.core.server.waiting.blocking.clients_len()), (String::new(), 1));
 }
 
 #[test]
@@ -198,9 +201,9 @@ fn unblocking_ten_thousand_clients_leaves_no_state_behind() {
         let waited_for = WakeCondition { value_type: ValueType::String, wake_on_delete: session.id % 2 == 0 };
         let wait =
             Wait { db: 0, keys: vec![key], waited_for, deadline_us: Some(session.id), memo: [].into() };
-        node.core.server.blocking.block(&mut node.core.server.changes, session, wait);
+        node.core.server.waiting.blocking.block(&mut node.core.server.changes, session, wait);
     }
-    let blocking = &node.core.server.blocking;
+    let blocking = &node.core.server.waiting.blocking;
     assert_eq!(
         (blocking.clients_len(), blocking.keys_len(), blocking.wake_on_delete_keys_len()),
         (10_000, 1, 1)
@@ -210,9 +213,9 @@ fn unblocking_ten_thousand_clients_leaves_no_state_behind() {
     let mut rng = Rng::from_seed(1);
     while !sessions.is_empty() {
         let mut session = sessions.swap_remove(rng.next_below(sessions.len() as u64) as usize);
-        node.core.server.blocking.unblock(&mut node.core.server.changes, &mut session);
+        node.core.server.waiting.blocking.unblock(&mut node.core.server.changes, &mut session);
     }
-    let blocking = &node.core.server.blocking;
+    let blocking = &node.core.server.waiting.blocking;
     assert_eq!((blocking.clients_len(), blocking.keys_len(), blocking.wake_on_delete_keys_len()), (0, 0, 0));
     assert_eq!((blocking.next_deadline_us(), node.core.server.changes.has_consumers()), (None, false));
 }
@@ -226,16 +229,16 @@ fn killed_or_disconnected_clients_are_no_longer_blocked() {
         wire.send("WAITGETDEL k 0");
     }
     host.run_until_idle();
-    assert_eq!(host.core.server.blocking.clients_len(), 100);
+    assert_eq!(host.core.server.waiting.blocking.clients_len(), 100);
     waiting.truncate(50);
     host.run_until_idle();
-    assert_eq!(host.core.server.blocking.clients_len(), 50);
+    assert_eq!(host.core.server.waiting.blocking.clients_len(), 50);
     assert_eq!(
         host.run(&mut killer, "CLIENT KILL TYPE normal SKIPME yes\nSET k v\nGET k"),
         ":50\r\n+OK\r\n$1\r\nv\r\n"
     );
     assert!(waiting.iter_mut().all(|wire| wire.received() == "<closed>"));
-    assert_eq!((host.core.server.blocking.clients_len(), host.core.server.clients.len()), (0, 1));
+    assert_eq!((host.core.server.waiting.blocking.clients_len(), host.core.server.clients.len()), (0, 1));
 }
 
 #[test]
@@ -247,7 +250,7 @@ fn mass_client_kill_closes_connections_in_batches() {
     for wire in &mut waiting {
         wire.send("WAITGETDEL k 0");
     }
-    while host.core.server.blocking.clients_len() < BLOCKED_CLIENT_COUNT {
+    while host.core.server.waiting.blocking.clients_len() < BLOCKED_CLIENT_COUNT {
         host.run_until_idle();
     }
     // Run each command in a separate event-loop step.
@@ -263,7 +266,7 @@ fn mass_client_kill_closes_connections_in_batches() {
     // executed.
     let mut remaining = host.core.server.clients.len();
     assert!(remaining > BLOCKED_CLIENT_COUNT / 2, "only {remaining} clients are still open");
-    assert_eq!(host.core.server.blocking.clients_len(), 0);
+    assert_eq!(host.core.server.waiting.blocking.clients_len(), 0);
     for wire in waiting.iter_mut().rev().take(10) {
         wire.send("SET k w");
     }
@@ -289,5 +292,5 @@ fn client_blocked_on_a_migrated_slot_gets_moved_redirect() {
         (moved.received().as_str(), stays.received().as_str()),
         ("-MOVED 7365 there:2\r\n+PONG\r\n", "")
     );
-    assert_eq!(host.core.server.blocking.clients_len(), 1);
+    assert_eq!(host.core.server.waiting.blocking.clients_len(), 1);
 }

@@ -27,8 +27,8 @@ pub(super) fn pause(call: &mut Call<'_>) -> CommandResult {
     let now_us = call.now.monotonic_us;
     let until_us = now_us.saturating_add(milliseconds.unsigned_abs().saturating_mul(1_000));
     // A new pause never shortens or relaxes the current one. Only UNPAUSE does.
-    let old = call.server.pauses.client.filter(|old| old.until_us > now_us);
-    call.server.pauses.client = Some(ClientPause {
+    let old = call.server.waiting.pauses.client.filter(|old| old.until_us > now_us);
+    call.server.waiting.pauses.client = Some(ClientPause {
         until_us: old.map_or(until_us, |old| old.until_us.max(until_us)),
         all: all || old.is_some_and(|old| old.all),
     });
@@ -39,7 +39,7 @@ pub(super) fn pause(call: &mut Call<'_>) -> CommandResult {
 
 /// CLIENT UNPAUSE
 pub(super) fn unpause(call: &mut Call<'_>) -> CommandResult {
-    call.server.pauses.end_client_pause(&mut call.server.clients, call.keys.keyspace);
+    call.server.waiting.pauses.end_client_pause(&mut call.server.clients, call.keys.keyspace);
     call.reply.ok();
     Ok(())
 }
@@ -111,14 +111,14 @@ mod tests {
         let start_us = node.core.server.now.monotonic_us;
         let until =
             |milliseconds: u64, all| Some(ClientPause { until_us: start_us + milliseconds * 1_000, all });
-        node.core.server.pauses.client = until(500, false);
+        node.core.server.waiting.pauses.client = until(500, false);
         node.run("CLIENT PAUSE 100 WRITE");
-        assert_eq!(node.core.server.pauses.client, until(500, false));
+        assert_eq!(node.core.server.waiting.pauses.client, until(500, false));
         node.run("CLIENT PAUSE 900 ALL");
-        assert_eq!(node.core.server.pauses.client, until(900, true));
+        assert_eq!(node.core.server.waiting.pauses.client, until(900, true));
         node.advance_ms(900);
         node.run("CLIENT PAUSE 100 WRITE");
-        assert_eq!(node.core.server.pauses.client, until(1_000, false));
+        assert_eq!(node.core.server.waiting.pauses.client, until(1_000, false));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::commands::call::{Call, CommandResult};
 pub(super) fn unixsocket(call: &mut Call<'_>) -> CommandResult {
     let Call { reply, session, server, .. } = call;
     let path = if session.flags.contains(SessionFlags::PLAIN_PORT) {
-        &server.plain_unix_socket
+        &server.listeners.plain_unix_socket
     } else {
         &server.config.unixsocket
     };
@@ -78,7 +78,7 @@ mod tests {
         node.core.server.config.unixsocket = "/tmp/a.sock".to_owned();
         node.session.flags.insert(SessionFlags::PLAIN_PORT);
         assert_eq!(node.run("CLIENT UNIXSOCKET"), "$-1\r\n");
-        node.core.server.plain_unix_socket = "/tmp/plain.sock".to_owned();
+        node.core.server.listeners.plain_unix_socket = "/tmp/plain.sock".to_owned();
         assert!(node.run("CLIENT UNIXSOCKET").contains("/tmp/plain.sock"));
     }
 }

@@ -46,12 +46,12 @@ fn open_link(call: &mut Call<'_>) -> CommandResult {
     }
     let number = parse_i64(call.args.get(2)).and_then(|number| u64::try_from(number).ok());
     let number = number.filter(|_| call.args.len() == 3).ok_or(CommandError::SYNTAX)?;
-    if !call.server.topology.has_imports() || call.server.replication.is_replica() {
+    if !call.server.ownership.topology.has_imports() || call.server.replication.is_replica() {
         return Err(CommandError::from_static("TRYAGAIN This node is not importing any slots"));
     }
     // Exempt the link from client eviction and the idle timeout.
     call.session.flags.insert(SessionFlags::SLOT_IMPORT | SessionFlags::NO_EVICT);
-    call.server.imports.add(call.session.key, number);
+    call.server.ownership.imports.add(call.session.key, number);
     call.reply.ok();
     Ok(())
 }
@@ -60,16 +60,16 @@ fn accept_slots(call: &mut Call<'_>) -> CommandResult {
     let slots = SlotSet::from_bitmap(call.args.get(3)).ok_or(CommandError::SYNTAX)?;
     let accepted = {
         let server = &mut *call.server;
-        server.imports.accept(
+        server.ownership.imports.accept(
             &mut server.clients,
-            &server.topology,
+            &server.ownership.topology,
             call.keys.keyspace,
             call.session.key,
             &slots,
         )
     };
     if !accepted.map_err(CommandError::from_static)? {
-        call.server.snapshots.add_waiter(call.session.key);
+        call.server.persistence.snapshots.add_waiter(call.session.key);
         call.session.waiting = WaitReason::Snapshot;
     }
     Ok(())

@@ -156,7 +156,7 @@ mod tests {
     fn membership_subcommands_are_forwarded_to_python_only_in_cluster_mode() {
         let mut node = Node::cluster_member();
         assert_eq!(node.run("cluster nodes"), "");
-        let requests = node.core.server.control.take_unfetched_requests();
+        let requests = node.core.server.waiting.control.take_unfetched_requests();
         assert_eq!(requests.len(), 1);
         assert_eq!(requests[0].argv, [b"CLUSTER".to_vec(), b"NODES".to_vec()]);
         assert_eq!(requests[0].local_address, "127.0.0.1");

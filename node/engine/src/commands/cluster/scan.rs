@@ -103,7 +103,7 @@ fn fingerprint(call: &Call<'_>) -> String {
 /// Returns the last slot of the contiguous range that starts at `first` and belongs to this shard.
 fn last_contiguous_slot(call: &Call<'_>, first: SlotIndex) -> SlotIndex {
     let slots = SlotIndex::all().skip(first.index());
-    slots.take_while(|slot| call.server.topology.is_owned_by_shard(*slot)).last().unwrap_or(first)
+    slots.take_while(|slot| call.server.ownership.topology.is_owned_by_shard(*slot)).last().unwrap_or(first)
 }
 
 /// Returns the cursor as the routing key. The initial cursor has no routing key, so any node accepts that
@@ -136,7 +136,7 @@ mod tests {
     fn node() -> Node {
         let mut node = Node::cluster_member();
         let owners = vec![0; 2 * usize::from(SLOT_COUNT)];
-        node.core.server.topology =
+        node.core.server.ownership.topology =
             Topology::new(&owners, vec![("here".to_owned(), 1)], Some(0), false, None).unwrap();
         node
     }

@@ -37,7 +37,7 @@ pub(super) fn slot_stats(call: &mut Call<'_>) -> CommandResult {
 
 /// Returns this shard's slots with their key counts.
 fn owned_slot_key_counts(call: &Call<'_>) -> impl Iterator<Item = (SlotIndex, usize)> {
-    let (topology, database) = (&call.server.topology, call.keys.database());
+    let (topology, database) = (&call.server.ownership.topology, call.keys.database());
     SlotIndex::all()
         .filter(|slot| topology.is_owned_by_shard(*slot))
         .map(|slot| (slot, database.slot_len(slot)))

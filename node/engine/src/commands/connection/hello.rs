@@ -37,8 +37,12 @@ fn auth(call: &mut Call<'_>) -> CommandResult {
         }
         2 => (DEFAULT_USER, call.args.get(1)),
         3 => (call.args.get(1), call.args.get(2)),
-        4 if call.args.get(1) == INTERNAL_USER && call.server.is_member => return auth_cluster_member(call),
-        5 | 6 if call.args.get(1) == INTERNAL_USER && call.server.is_member => return auth_relay(call),
+        4 if call.args.get(1) == INTERNAL_USER && call.server.ownership.is_member => {
+            return auth_cluster_member(call);
+        }
+        5 | 6 if call.args.get(1) == INTERNAL_USER && call.server.ownership.is_member => {
+            return auth_relay(call);
+        }
         _ => return Err(CommandError::SYNTAX),
     };
     authenticate(call, user, password)?;
@@ -96,7 +100,7 @@ fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
         server.log_auth_failure(session, reply, spec, *args, INTERNAL_USER);
         return Err(CommandError::WRONG_PASS);
     }
-    if !server.serves_plain_port {
+    if !server.listeners.serves_plain_port {
         return Err(CommandError::from_static("TRYAGAIN Another node serves the plain port"));
     }
     let address = std::str::from_utf8(args.get(3)).ok().and_then(|text| text.parse::<SocketAddr>().ok());
@@ -106,7 +110,8 @@ fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
     session.flags.insert(SessionFlags::PLAIN_PORT | SessionFlags::RELAY_HANDSHAKE_DONE);
     reply.ok();
     let port = parse_i64(args.get(5));
-    let memcached = server.memcached_ports.iter().find(|(other, _)| port == Some(i64::from(*other)));
+    let memcached =
+        server.listeners.memcached_ports.iter().find(|(other, _)| port == Some(i64::from(*other)));
     if let Some((_, db)) = memcached {
         session.use_memcached(reply, *db);
     }
@@ -182,7 +187,7 @@ impl<'a> Options<'a> {
 /// Writes the HELLO reply, which describes the server and the connection.
 fn write_hello_reply(call: &mut Call<'_>) {
     let identity = &call.server.identity;
-    let role = if call.server.topology.is_replica() { "replica" } else { "master" };
+    let role = if call.server.ownership.topology.is_replica() { "replica" } else { "master" };
     let mode = if identity.cluster { "cluster" } else { "standalone" };
     let zone = call.server.config.get("availability-zone").unwrap_or_default();
     let version = call.server.config.redis_version.to_string();

@@ -12,7 +12,7 @@ fn reset(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY) {
         return Err(CommandError::from_static("ERR can only reset normal connections"));
     }
-    call.server.monitors.retain(|key| *key != call.session.key);
+    call.server.monitoring.monitors.retain(|key| *key != call.session.key);
     call.server.discard_transaction(call.session);
     call.server.pubsub.unsubscribe_all(call.session);
     call.server.disable_tracking(call.session);

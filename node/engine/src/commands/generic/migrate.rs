@@ -98,7 +98,7 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
     if !call.may_block() {
         return Err(IN_TRANSACTION_ERROR);
     }
-    if call.server.migrations.is_full() {
+    if call.server.ownership.migrations.is_full() {
         return Err(TOO_MANY_MIGRATIONS_ERROR);
     }
     let mut request = Vec::new();
@@ -123,9 +123,13 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
     let db = call.keys.db;
     let removed: &[HashedKey<'_>] = if options.copy { &[] } else { &keys };
     let watches = removed.iter().map(|key| call.server.add_internal_watch(db, key)).collect();
-    let id =
-        call.server.migrations.begin(call.session.key, watches, transfer).map_err(|_| THREAD_SPAWN_ERROR)?;
-    call.server.blocking.block(
+    let id = call
+        .server
+        .ownership
+        .migrations
+        .begin(call.session.key, watches, transfer)
+        .map_err(|_| THREAD_SPAWN_ERROR)?;
+    call.server.waiting.blocking.block(
         &mut call.server.changes,
         call.session,
         Wait {
@@ -163,14 +167,14 @@ fn push_command(request: &mut Vec<u8>, args: &[&[u8]]) {
 /// Deletes the keys that the target has stored, then replies. If the transfer is still running, keeps the
 /// client blocked.
 fn finish_migration(call: &mut Call<'_>, id: u64) -> CommandResult {
-    let Some((keys, Outcome { stored, error })) = call.server.migrations.take_finished(id) else {
+    let Some((keys, Outcome { stored, error })) = call.server.ownership.migrations.take_finished(id) else {
         call.session.waiting = WaitReason::Keys;
         return Ok(());
     };
     let mut removed: Vec<Watch> = Vec::new();
     let mut changed = false;
     for (index, watch) in keys.into_iter().enumerate() {
-        let has_changed = call.server.watches.has_changed(&watch);
+        let has_changed = call.server.transactions.watches.has_changed(&watch);
         call.server.remove_internal_watch(&watch);
         let key = watch.name.as_hashed_key();
         if !stored.get(index).is_some_and(|stored| *stored) || !call.keys.exists(&key) {

@@ -39,7 +39,7 @@ fn incr_or_decr(call: &mut Call<'_>, is_increment: bool) -> CommandResult {
 
 /// Returns the hit and miss counters of `incr` or `decr`.
 pub(super) fn hit_counters<'a>(call: &'a mut Call<'_>, is_increment: bool) -> &'a mut HitCounts {
-    let stats = &mut call.server.stats.memcached;
+    let stats = &mut call.server.monitoring.stats.memcached;
     if is_increment { &mut stats.incrs } else { &mut stats.decrs }
 }
 

@@ -22,11 +22,11 @@ pub(super) fn ensure_cas_token(call: &mut Call<'_>, key: &HashedKey<'_>) -> Resu
     if call.server.replication.is_replica() {
         return Err(CommandError::READ_ONLY);
     }
-    if call.server.lease.is_expired() {
-        return Err(call.server.lease.error());
+    if call.server.ownership.lease.is_expired() {
+        return Err(call.server.ownership.lease.error());
     }
     if item.is_default()
-        && call.server.pressure.has_no_candidate
+        && call.server.memory.pressure.has_no_candidate
         && is_exceeded(call.keys.keyspace, call.server)
     {
         return Ok(0);

@@ -116,7 +116,7 @@ fn get_and_touch<const WITH_CAS: bool>(call: &mut Call<'_>, extra_args: Args<'_>
     let key = checked_key(call, 1)?;
     call.suppress_verbatim_replication();
     let is_found = get_one::<WITH_CAS>(call, &key)?;
-    call.server.stats.memcached.count_get_and_touch(is_found);
+    call.server.monitoring.stats.memcached.count_get_and_touch(is_found);
     if is_found {
         set_exptime(call, &key, seconds);
     }
@@ -143,7 +143,7 @@ pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result
     let found = call.keys.read_for_write(key);
     found.as_ref().map(string_value).transpose()?;
     let item = found.map(|entry| entry.memcached_item());
-    call.server.stats.memcached.touches.count(item.is_some());
+    call.server.monitoring.stats.memcached.touches.count(item.is_some());
     Ok(item)
 }
 

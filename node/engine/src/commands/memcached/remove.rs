@@ -24,7 +24,7 @@ pub(super) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult
     }
     let key = checked_key(call, 1)?;
     let is_removed = remove(call, &key);
-    call.server.stats.memcached.deletes.count(is_removed);
+    call.server.monitoring.stats.memcached.deletes.count(is_removed);
     reply_line(call, if is_removed { b"DELETED" } else { b"NOT_FOUND" })
 }
 
@@ -53,7 +53,7 @@ pub(super) fn flush_all(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandRes
 
 /// Flushes the database now, or at the expiration time `delay`.
 pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
-    call.server.stats.memcached.flushes += 1;
+    call.server.monitoring.stats.memcached.flushes += 1;
     if let NewExpiry::At(end_ms) = exptime_to_expiry(call, delay) {
         // memcached's clock counts seconds, and memcached flushes the items stored before the last second of
         // the delay. A delay of one second therefore flushes immediately.

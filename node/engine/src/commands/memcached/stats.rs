@@ -59,7 +59,7 @@ pub(super) fn write_group(call: &mut Call<'_>, group: &[u8]) -> bool {
 
 /// Resets the counters.
 pub(super) fn reset(call: &mut Call<'_>) {
-    call.server.stats.reset();
+    call.server.monitoring.stats.reset();
     call.keys.keyspace.stats.reset();
 }
 
@@ -81,7 +81,7 @@ struct Totals {
 
 impl Totals {
     fn collect(call: &Call<'_>) -> Self {
-        let (server, stats) = (&*call.server, &call.server.stats);
+        let (server, stats) = (&*call.server, &call.server.monitoring.stats);
         let sets = command_call_count(server, "set") + command_call_count(server, "append");
         Self {
             get_hits: call.keys.keyspace.stats.hits.saturating_sub(stats.memcached.get_and_touches.hits),
@@ -93,18 +93,23 @@ impl Totals {
 
 /// Returns the number of calls of a Redis command.
 fn command_call_count(server: &Server, name: &str) -> u64 {
-    server.commands.find(name.as_bytes()).map_or(0, |entry| server.stats.commands[entry.id].calls)
+    server
+        .commands
+        .registry
+        .find(name.as_bytes())
+        .map_or(0, |entry| server.monitoring.stats.commands[entry.id].calls)
 }
 
 fn write_general_stats(call: &mut Call<'_>) {
     let Totals { get_hits, sets, out_of_memory } = Totals::collect(call);
     let Call { server, keys, reply, .. } = call;
-    let (stats, memcached_stats, now) = (&server.stats, &server.stats.memcached, server.now);
+    let (stats, memcached_stats, now) =
+        (&server.monitoring.stats, &server.monitoring.stats.memcached, server.now);
     let keyspace = &keys.keyspace.stats;
     let get_misses = keyspace.misses.saturating_sub(memcached_stats.get_and_touches.misses);
     let cpu = CpuTimes::read(CpuScope::Process);
     write_stat(reply, "pid", std::process::id());
-    write_stat(reply, "uptime", (now.monotonic_us - server.started.monotonic_us) / 1_000_000);
+    write_stat(reply, "uptime", (now.monotonic_us - server.lifecycle.started.monotonic_us) / 1_000_000);
     write_stat(reply, "time", now.unix_ms() / 1_000);
     write_stat(reply, "version", MEMCACHED_VERSION);
     write_stat(reply, "pointer_size", usize::BITS);
@@ -187,7 +192,7 @@ fn write_connection_stats(call: &mut Call<'_>) {
 fn write_settings_stats(call: &mut Call<'_>) {
     let Call { server, reply, .. } = call;
     let config = &server.config;
-    let port = server.memcached_ports.first().map_or(0, |(port, _)| *port);
+    let port = server.listeners.memcached_ports.first().map_or(0, |(port, _)| *port);
     write_stat(reply, "maxbytes", config.maxmemory);
     write_stat(reply, "maxconns", config.maxclients);
     write_stat(reply, "tcpport", port);
@@ -254,7 +259,7 @@ fn write_slab_stats(call: &mut Call<'_>) {
     let Call { server, keys, reply, .. } = call;
     let (item_count, used_bytes) = (keys.database().len(), charged_bytes(keys.keyspace, server));
     if item_count > 0 {
-        let memcached_stats = &server.stats.memcached;
+        let memcached_stats = &server.monitoring.stats.memcached;
         let chunk_bytes = used_bytes.div_ceil(item_count).clamp(1, PAGE_BYTES);
         let chunks_per_page = PAGE_BYTES / chunk_bytes;
         let pages = item_count.div_ceil(chunks_per_page).max(used_bytes / PAGE_BYTES);

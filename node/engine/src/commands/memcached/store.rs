@@ -95,7 +95,7 @@ fn run_storage_command(call: &mut Call<'_>, extra_args: Args<'_>, mode: Mode) ->
 /// Updates the CAS statistics if the request was a compare-and-swap.
 pub(super) fn record_cas_stats(call: &mut Call<'_>, mode: Mode, stored: StoreResult) {
     if let Mode::Cas(_) = mode {
-        let stats = &mut call.server.stats.memcached;
+        let stats = &mut call.server.monitoring.stats.memcached;
         match stored {
             StoreResult::CasMismatch => stats.cas_mismatches += 1,
             _ => stats.cas.count(stored == StoreResult::Stored),
@@ -127,7 +127,7 @@ pub(super) fn store(
             // The old value would have been replaced, so it is now stale.
             remove(call, key);
         }
-        call.server.stats.memcached.too_large += 1;
+        call.server.monitoring.stats.memcached.too_large += 1;
         return Err(VALUE_TOO_LARGE_ERROR);
     }
     let clock = call.keys.keyspace.cas_generator;
@@ -149,7 +149,7 @@ pub(super) fn store(
             let (old, flags, addition) =
                 (string_value(&entry)?, entry.memcached_item().flags, call.args.get(2));
             if (length_of(old) + addition.len()) as u64 > length_max {
-                call.server.stats.memcached.too_large += 1;
+                call.server.monitoring.stats.memcached.too_large += 1;
                 return Ok(StoreResult::NotStored);
             }
             if mode == Mode::Append {

@@ -117,7 +117,7 @@ fn slow_subscriber_is_disconnected_at_the_output_buffer_limit() {
     }
     // The limit is 1 MiB, and the socket buffers hold some more.
     assert!((17..100).contains(&sent), "{sent} messages");
-    assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 1);
+    assert_eq!(host.core.server.monitoring.stats.output_buffer_limit_disconnections, 1);
     assert!(slow_subscriber.received().ends_with("<closed>"));
 }
 

@@ -49,7 +49,7 @@ pub(super) fn sync(call: &mut Call<'_>) -> CommandResult {
 
 /// Handles PSYNC FAILOVER: promotes this node, because its primary is becoming its replica.
 fn promote_for_failover(call: &mut Call<'_>) -> CommandResult {
-    if call.server.is_member {
+    if call.server.ownership.is_member {
         return Err(CommandError::from_static("ERR PSYNC FAILOVER not allowed in cluster mode."));
     }
     if !call.server.replication.is_replica() {

@@ -124,7 +124,7 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     call.server.replication.mark_up_to_date(call.session);
     if is_new_member {
         call.server.replication.port_settings.schedule_resend();
-        call.server.schedule_port_settings();
+        call.server.replication.schedule_port_settings();
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ pub(super) fn wait(call: &mut Call<'_>) -> CommandResult {
     let deadline_us = parse_deadline(call, 2)?;
     let wait = ReplicaWait::new(call.session, num_replicas, None, deadline_us);
     let server = &mut *call.server;
-    let synced = server.aof.loadable_offset();
+    let synced = server.persistence.aof.loadable_offset();
     server.replication.wait_for_replicas(&server.clients, call.session, call.reply, wait, synced);
     Ok(())
 }
@@ -39,12 +39,12 @@ pub(super) fn waitaof(call: &mut Call<'_>) -> CommandResult {
     if call.server.replication.is_replica() {
         return Err(CommandError::from_static(WAITAOF_ON_REPLICA_ERROR));
     }
-    if local > 0 && !call.server.aof.is_enabled() {
+    if local > 0 && !call.server.persistence.aof.is_enabled() {
         return Err(CommandError::from_static(AOF_DISABLED_ERROR));
     }
     let wait = ReplicaWait::new(call.session, num_replicas, Some(local > 0), deadline_us);
     let server = &mut *call.server;
-    let synced = server.aof.loadable_offset();
+    let synced = server.persistence.aof.loadable_offset();
     server.replication.wait_for_replicas(&server.clients, call.session, call.reply, wait, synced);
     Ok(())
 }

@@ -17,7 +17,7 @@ fn evaluate(call: &mut Call<'_>, read_only: bool) -> CommandResult {
         return result;
     }
     let keys = parse_numkeys(call, CommandError::NOT_AN_INTEGER)?;
-    let sha = call.server.scripts.add(call.args.get(1), false)?;
+    let sha = call.server.scripting.scripts.add(call.args.get(1), false)?;
     run(call, Source::Script(&sha), keys, read_only)
 }
 

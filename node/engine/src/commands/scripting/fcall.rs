@@ -20,8 +20,8 @@ fn call_function(call: &mut Call<'_>, read_only: bool) -> CommandResult {
         return result;
     }
     let server = &mut *call.server;
-    server.functions.sync_with(&server.libraries);
-    if server.functions.find(call.args.get(1)).is_none() {
+    server.scripting.functions.sync_with(&server.scripting.libraries);
+    if server.scripting.functions.find(call.args.get(1)).is_none() {
         return Err(CommandError::from_static("ERR Function not found"));
     }
     let keys = parse_numkeys(call, CommandError::from_static("ERR Bad number of keys provided"))?;

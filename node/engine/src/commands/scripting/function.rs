@@ -12,7 +12,7 @@ use crate::scripts::{Function, Libraries, Library, LibraryError};
 
 /// FUNCTION DELETE library-name
 fn delete(call: &mut Call<'_>) -> CommandResult {
-    if !call.server.libraries.remove(call.args.get(2)) {
+    if !call.server.scripting.libraries.remove(call.args.get(2)) {
         return Err(CommandError::from_static("ERR Library not found"));
     }
     call.dirty += 1;
@@ -22,14 +22,14 @@ fn delete(call: &mut Call<'_>) -> CommandResult {
 
 /// FUNCTION KILL
 fn kill(call: &mut Call<'_>) -> CommandResult {
-    call.server.scripts.kill(true)?;
+    call.server.scripting.scripts.kill(true)?;
     call.reply.ok();
     Ok(())
 }
 
 /// FUNCTION DUMP
 fn dump(call: &mut Call<'_>) -> CommandResult {
-    let codes = call.server.libraries.iter().map(|library| &library.code[..]);
+    let codes = call.server.scripting.libraries.iter().map(|library| &library.code[..]);
     call.reply.bulk(&dump_libraries(codes, call.server.config.rdb_compression));
     Ok(())
 }
@@ -55,7 +55,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     })?;
     let libraries = codes.iter().map(|code| Library::parse(code)).collect::<Result<Vec<_>, _>>();
     let libraries = libraries.map_err(|LibraryError(text)| CommandError::new(text.into_owned()))?;
-    let mut updated = call.server.libraries.clone();
+    let mut updated = call.server.scripting.libraries.clone();
     if !replaces && let Some(library) = libraries.iter().find(|library| updated.contains(&library.name)) {
         return Err(CommandError::with_quoted_input("ERR Library ", &library.name, " already exists"));
     }
@@ -64,7 +64,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     }
     libraries.iter().for_each(|library| updated.insert(library.clone()));
     validate_libraries(call, &libraries, &updated)?;
-    call.server.libraries = updated;
+    call.server.scripting.libraries = updated;
     call.dirty += 1;
     call.reply.ok();
     Ok(())
@@ -78,10 +78,10 @@ fn validate_libraries(call: &mut Call<'_>, new: &[Library], all: &Libraries) -> 
         return Ok(());
     }
     let server = &mut *call.server;
-    server.functions.unload_replaced(all, new);
-    let result = new.iter().try_for_each(|library| server.functions.load(library));
+    server.scripting.functions.unload_replaced(all, new);
+    let result = new.iter().try_for_each(|library| server.scripting.functions.load(library));
     if result.is_err() {
-        server.functions.force_sync_with(&server.libraries);
+        server.scripting.functions.force_sync_with(&server.scripting.libraries);
     }
     result
 }
@@ -105,16 +105,16 @@ fn load(call: &mut Call<'_>) -> CommandResult {
     if !library.engine.eq_ignore_ascii_case("lua") {
         return Err(CommandError::new(format!("ERR Engine '{}' not found", library.engine)));
     }
-    if !replaces && call.server.libraries.contains(&library.name) {
+    if !replaces && call.server.scripting.libraries.contains(&library.name) {
         return Err(CommandError::with_quoted_input("ERR Library '", &library.name, "' already exists"));
     }
     if call.keys.expires_by_own_clock() {
         let server = &mut *call.server;
-        server.functions.sync_with(&server.libraries);
-        server.functions.load(&library)?;
+        server.scripting.functions.sync_with(&server.scripting.libraries);
+        server.scripting.functions.load(&library)?;
     }
     call.reply.bulk(&library.name);
-    call.server.libraries.insert(library);
+    call.server.scripting.libraries.insert(library);
     call.dirty += 1;
     Ok(())
 }
@@ -127,7 +127,7 @@ fn flush(call: &mut Call<'_>) -> CommandResult {
         3 => return Err(CommandError::from_static("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
         _ => return Err(CommandError::unknown_subcommand_or_arity("FUNCTION", call.args.get(1))),
     }
-    call.server.libraries.clear();
+    call.server.scripting.libraries.clear();
     call.dirty += 1;
     call.reply.ok();
     Ok(())
@@ -151,9 +151,9 @@ fn list(call: &mut Call<'_>) -> CommandResult {
         index += 1;
     }
     let server = &mut *call.server;
-    server.functions.sync_with(&server.libraries);
+    server.scripting.functions.sync_with(&server.scripting.libraries);
     let is_wanted = |library: &&Library| pattern.is_none_or(|pattern| matches(pattern, &library.name, true));
-    let libraries: Vec<&Library> = call.server.libraries.iter().filter(is_wanted).collect();
+    let libraries: Vec<&Library> = call.server.scripting.libraries.iter().filter(is_wanted).collect();
     call.reply.array(libraries.len());
     for library in libraries {
         call.reply.map(if with_code { 4 } else { 3 });
@@ -162,7 +162,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
         call.reply.bulk(b"engine");
         call.reply.bulk(library.engine.to_ascii_uppercase().as_bytes());
         call.reply.bulk(b"functions");
-        let functions = call.server.functions.library_functions(&library.name);
+        let functions = call.server.scripting.functions.library_functions(&library.name);
         call.reply.array(functions.len());
         functions.iter().for_each(|function| write_function(call.reply, function));
         if with_code {
@@ -189,12 +189,12 @@ fn write_function(reply: &mut Reply, function: &Function) {
 
 /// FUNCTION STATS
 fn stats(call: &mut Call<'_>) -> CommandResult {
-    if call.server.scripts.is_busy() && call.server.scripts.busy_function().is_none() {
-        return Err(call.server.scripts.busy_error());
+    if call.server.scripting.scripts.is_busy() && call.server.scripting.scripts.busy_function().is_none() {
+        return Err(call.server.scripting.scripts.busy_error());
     }
     call.reply.map(2);
     call.reply.bulk(b"running_script");
-    match call.server.scripts.busy_function() {
+    match call.server.scripting.scripts.busy_function() {
         Some(running) => {
             call.reply.map(3);
             call.reply.bulk(b"name");
@@ -213,12 +213,12 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
     call.reply.map(2);
     call.reply.bulk(b"libraries_count");
     let server = &mut *call.server;
-    if !server.scripts.is_busy() {
-        server.functions.sync_with(&server.libraries);
+    if !server.scripting.scripts.is_busy() {
+        server.scripting.functions.sync_with(&server.scripting.libraries);
     }
-    call.reply.integer(server.libraries.len() as i64);
+    call.reply.integer(server.scripting.libraries.len() as i64);
     call.reply.bulk(b"functions_count");
-    call.reply.integer(server.functions.count() as i64);
+    call.reply.integer(server.scripting.functions.count() as i64);
     Ok(())
 }
 
@@ -295,7 +295,7 @@ mod tests {
     fn broken_library_from_a_file_does_not_affect_other_libraries() {
         let mut node = Node::standalone();
         let codes = vec![LIBRARY_CODE.to_vec(), b"#!lua name=broken\nthis is no Lua".to_vec()];
-        node.core.server.libraries = crate::scripts::Libraries::from_sources(codes).0;
+        node.core.server.scripting.libraries = crate::scripts::Libraries::from_sources(codes).0;
         node.expect(&[("FCALL f 0 b", "*1\r\n$1\r\nb\r\n")]);
         assert!(node.run("FUNCTION LIST").contains("broken"));
         let payload = dump_libraries([&b"#!lua name=broken\nthis is no Lua"[..]].into_iter(), true);

@@ -16,7 +16,7 @@ const TIME_SLICE_US: f64 = 2_000.0;
 
 /// Resumes the client's script if it is suspended.
 pub fn resume(call: &mut Call<'_>) -> Option<CommandResult> {
-    let mut running = call.server.scripts.running.take()?;
+    let mut running = call.server.scripting.scripts.running.take()?;
     if std::mem::take(&mut running.holds_stream) {
         call.server.stream.end_command();
     }
@@ -53,7 +53,7 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only
     let version = call.server.config.redis_version;
     let (mut machine, flags, function) = match source {
         Source::Script(sha) => {
-            let scripts = &mut call.server.scripts;
+            let scripts = &mut call.server.scripting.scripts;
             let Some(mut machine) = scripts.machine.take() else { return Err(NO_SCRIPT_ERROR) };
             let Some(script) = scripts.get_and_touch(sha) else {
                 scripts.machine = Some(machine);
@@ -64,7 +64,7 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only
             (machine, script.flags, None)
         }
         Source::Function(name) => {
-            let functions = &mut call.server.functions;
+            let functions = &mut call.server.scripting.functions;
             let machine = functions.machine.take();
             let (Some(mut machine), Some(function)) = (machine, functions.find(name)) else {
                 return Err(NO_SCRIPT_ERROR);
@@ -103,7 +103,11 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only
 /// Stores the interpreter for reuse by the next script or function.
 fn recycle_interpreter(call: &mut Call<'_>, machine: Box<Interpreter>, is_function: bool) {
     let server = &mut *call.server;
-    *(if is_function { &mut server.functions.machine } else { &mut server.scripts.machine }) = Some(machine);
+    *(if is_function {
+        &mut server.scripting.functions.machine
+    } else {
+        &mut server.scripting.scripts.machine
+    }) = Some(machine);
 }
 
 /// Parses `numkeys`, which must not exceed the number of arguments after it.
@@ -124,7 +128,7 @@ fn script_session(call: &mut Call<'_>) -> Box<Session> {
     const INHERITED_FLAGS: SessionFlags =
         SessionFlags::NO_TOUCH.union(SessionFlags::IMPORT_SOURCE).union(SessionFlags::PRIMARY);
     let client = &*call.session;
-    let mut session = call.server.scripts.session.take().unwrap_or_else(|| {
+    let mut session = call.server.scripting.scripts.session.take().unwrap_or_else(|| {
         let session = Session::new(client.id, client.key, -1, String::new(), String::new(), call.now);
         Box::new(Session { is_script: true, ..session })
     });
@@ -150,7 +154,7 @@ fn run_time_slice(call: &mut Call<'_>, mut running: RunningScript) -> CommandRes
         if running.control_request != ControlRequestState::None {
             break false;
         }
-        if running.machine.is_time_slice_over() && !call.server.scripts.forbids_suspend {
+        if running.machine.is_time_slice_over() && !call.server.scripting.scripts.forbids_suspend {
             break false;
         }
     };
@@ -180,7 +184,7 @@ fn suspend(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
         running.holds_stream = true;
     }
     call.session.waiting = WaitReason::Script;
-    call.server.scripts.running = Some(Box::new(running));
+    call.server.scripting.scripts.running = Some(Box::new(running));
     Ok(())
 }
 
@@ -190,7 +194,7 @@ fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     call.session.revealed_offset =
         call.session.revealed_offset.max(std::mem::take(&mut running.session.revealed_offset));
     recycle_interpreter(call, running.machine, running.function.is_some());
-    call.server.scripts.session = Some(running.session);
+    call.server.scripting.scripts.session = Some(running.session);
     match result {
         Ok(()) => Ok(()),
         Err(failure) if failure.is_counted => {
@@ -232,7 +236,7 @@ fn script_restrictions(
             .slot
             .filter(|_| !has_no_shebang && !flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)),
         // Eviction has already freed as much memory as it could.
-        is_over_maxmemory: call.server.pressure.has_no_candidate
+        is_over_maxmemory: call.server.memory.pressure.has_no_candidate
             && is_exceeded(call.keys.keyspace, call.server),
         has_written: false,
     })

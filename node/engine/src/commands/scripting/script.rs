@@ -12,7 +12,7 @@ use crate::commands::help;
 fn exists(call: &mut Call<'_>) -> CommandResult {
     call.reply.array(call.args.len() - 2);
     for name in call.args.iter_from(2) {
-        let is_known = parse_sha(name).is_some_and(|sha| call.server.scripts.get(&sha).is_some());
+        let is_known = parse_sha(name).is_some_and(|sha| call.server.scripting.scripts.get(&sha).is_some());
         call.reply.integer(i64::from(is_known));
     }
     Ok(())
@@ -20,14 +20,14 @@ fn exists(call: &mut Call<'_>) -> CommandResult {
 
 /// SCRIPT KILL
 fn kill(call: &mut Call<'_>) -> CommandResult {
-    call.server.scripts.kill(false)?;
+    call.server.scripting.scripts.kill(false)?;
     call.reply.ok();
     Ok(())
 }
 
 /// SCRIPT LOAD script
 fn load(call: &mut Call<'_>) -> CommandResult {
-    let sha = call.server.scripts.add(call.args.get(2), true)?;
+    let sha = call.server.scripting.scripts.add(call.args.get(2), true)?;
     call.reply.bulk(&sha);
     Ok(())
 }
@@ -39,15 +39,16 @@ fn flush(call: &mut Call<'_>) -> CommandResult {
         3 if is_flush_mode(call.args.get(2)) => {}
         _ => return Err(CommandError::from_static("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
-    call.server.scripts.clear();
+    call.server.scripting.scripts.clear();
     call.reply.ok();
     Ok(())
 }
 
 /// SCRIPT SHOW sha1
 fn show(call: &mut Call<'_>) -> CommandResult {
-    let script =
-        parse_sha(call.args.get(2)).and_then(|sha| call.server.scripts.get(&sha)).ok_or(NO_SCRIPT_ERROR)?;
+    let script = parse_sha(call.args.get(2))
+        .and_then(|sha| call.server.scripting.scripts.get(&sha))
+        .ok_or(NO_SCRIPT_ERROR)?;
     call.reply.bulk(&script.code);
     Ok(())
 }

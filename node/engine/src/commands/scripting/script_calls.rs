@@ -22,7 +22,7 @@ pub fn run_called_command(call: &mut Call<'_>, nested: &mut NestedExecutor, runn
     let found = find_command(call, session, args).and_then(|entry| {
         let slot = check_allowed(call, session, rules, reply.protocol, entry, args);
         if slot.is_err() {
-            call.server.stats.command(entry.id).rejected += 1;
+            call.server.monitoring.stats.command(entry.id).rejected += 1;
         }
         Ok((entry, slot?))
     });
@@ -30,13 +30,13 @@ pub fn run_called_command(call: &mut Call<'_>, nested: &mut NestedExecutor, runn
         Ok(found) => found,
         Err(error) => {
             let is_denied = error.as_bytes().starts_with(ACL_FAILURE_PREFIX);
-            call.server.stats.count_error(if is_denied { b"NOPERM" } else { error.code() });
+            call.server.monitoring.stats.count_error(if is_denied { b"NOPERM" } else { error.code() });
             return reply.error_bytes(error.as_bytes());
         }
     };
     rules.has_written |= entry.spec.flags.contains(Flags::WRITE);
     session.flags.set(SessionFlags::UNREPLICATED, !is_replicated);
-    if (call.keys.keyspace.has_snapshot() || call.server.migrations.may_block_writes())
+    if (call.keys.keyspace.has_snapshot() || call.server.ownership.migrations.may_block_writes())
         && entry.spec.flags.contains(Flags::WRITE)
     {
         flush_keys_before_write(call, session.db, entry, args);
@@ -73,7 +73,7 @@ pub fn check_acl(call: &Call<'_>, running: &mut RunningScript) {
     let RunningScript { machine, session, .. } = running;
     let (request_args, mut reply) = machine.request_and_reply_buffers();
     let args = request_args.args();
-    let found = call.server.lookup_command(session, args.get(0)).and_then(|entry| {
+    let found = call.server.commands.find(session, args.get(0)).and_then(|entry| {
         match entry.spec.subcommands_count {
             0 => Some(entry),
             _ => registry().find_subcommand(entry, args.get(1)),
@@ -95,11 +95,11 @@ fn await_control_request(call: &mut Call<'_>, session: &mut Session) -> ControlR
     let WaitReason::Control(id) = std::mem::take(&mut session.waiting) else {
         return ControlRequestState::None;
     };
-    if call.server.scripts.forbids_suspend {
-        call.server.control.cancel(id);
+    if call.server.scripting.scripts.forbids_suspend {
+        call.server.waiting.control.cancel(id);
         return ControlRequestState::None;
     }
-    call.server.control.assign_to_script(id, call.session.local_host());
+    call.server.waiting.control.assign_to_script(id, call.session.local_host());
     ControlRequestState::Pending(id)
 }
 
@@ -108,7 +108,7 @@ const ACL_FAILURE_PREFIX: &[u8] = b"ERR ACL failure in script: ";
 
 /// Looks up the command that the script has called.
 fn find_command(call: &Call<'_>, session: &Session, args: Args<'_>) -> Result<Entry, CommandError> {
-    let found = call.server.lookup_command(session, args.get(0));
+    let found = call.server.commands.find(session, args.get(0));
     let first = found.ok_or(CommandError::from_static("ERR Unknown command called from script"))?;
     resolve_subcommand(first, args)
         .ok_or_else(|| CommandError::unknown_subcommand(first.spec.name, args.get(1)))
@@ -152,7 +152,7 @@ fn check_allowed(
     }
     let slot = if call.server.identity.cluster { slot_of(call, rules, entry, args)? } else { None };
     if rules.only_slot.is_none()
-        && call.server.pauses.are_slots_paused()
+        && call.server.waiting.pauses.are_slots_paused()
         && call.server.is_paused_for(flags, slot)
     {
         // The script did not declare this slot, so the script was not paused before it started.
@@ -173,7 +173,7 @@ fn slot_of(
     const CROSS_SLOT_ERROR: CommandError =
         CommandError::from_static("ERR Script attempted to access keys that do not hash to the same slot");
     match cluster_slot(
-        &call.server.topology,
+        &call.server.ownership.topology,
         call.server.now,
         call.keys.keyspace,
         call.session,

@@ -71,7 +71,7 @@ fn transaction_with_a_long_running_script_stays_atomic() {
 fn client_killed_during_its_script_is_closed_after_the_script_finishes() {
     let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
-    let key = host.core.server.scripts.busy_client().unwrap();
+    let key = host.core.server.scripting.scripts.busy_client().unwrap();
     host.core.server.clients.kill(key);
     host.run_until_idle();
     assert!(first.received().ends_with("<closed>"));
@@ -123,10 +123,10 @@ fn script_memory_is_limited_by_script_memory_max() {
 #[test]
 fn write_pause_blocks_scripts_unless_they_are_read_only() {
     let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
-    host.core.server.pauses.pause_writes(WritePause::SWITCHOVER, &mut host.core.keyspace);
+    host.core.server.waiting.pauses.pause_writes(WritePause::SWITCHOVER, &mut host.core.keyspace);
     assert_eq!(host.run(&mut first, "EVAL \"return 1\" 0"), "");
     assert_eq!(host.run(&mut second, "EVAL_RO \"return 2\" 0"), ":2\r\n");
-    host.core.server.pauses.resume_writes(
+    host.core.server.waiting.pauses.resume_writes(
         WritePause::SWITCHOVER,
         &mut host.core.server.clients,
         &mut host.core.keyspace,

@@ -8,8 +8,8 @@ use crate::commands::call::{Call, CommandResult};
 /// BGREWRITEAOF
 fn bgrewriteaof(call: &mut Call<'_>) -> CommandResult {
     let in_transaction = call.session.flags.contains(SessionFlags::IN_EXEC);
-    let is_deferred = in_transaction || call.server.snapshots.running.is_some();
-    let aof = &mut call.server.aof;
+    let is_deferred = in_transaction || call.server.persistence.snapshots.running.is_some();
+    let aof = &mut call.server.persistence.aof;
     if aof.rewrites.is_running() {
         return Err(CommandError::from_static(
             "ERR Background append only file rewriting already in progress",

@@ -72,7 +72,7 @@ fn parse_log_kind(call: &Call<'_>, index: usize) -> Result<LogKind, CommandError
 }
 
 fn reply_entries(call: &mut Call<'_>, kind: LogKind, count: usize) {
-    let log = call.server.command_logs.get(kind);
+    let log = call.server.monitoring.command_logs.get(kind);
     call.reply.array(log.len().min(count));
     for entry in log.entries().take(count) {
         call.reply.array(6);
@@ -87,11 +87,11 @@ fn reply_entries(call: &mut Call<'_>, kind: LogKind, count: usize) {
 }
 
 fn reply_length(call: &mut Call<'_>, kind: LogKind) {
-    call.reply.integer(call.server.command_logs.get(kind).len() as i64);
+    call.reply.integer(call.server.monitoring.command_logs.get(kind).len() as i64);
 }
 
 fn clear(call: &mut Call<'_>, kind: LogKind) {
-    call.server.command_logs.get_mut(kind).clear();
+    call.server.monitoring.command_logs.get_mut(kind).clear();
     call.reply.ok();
 }
 

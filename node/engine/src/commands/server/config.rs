@@ -84,7 +84,7 @@ fn check_descriptor_limit(config: &Config, maxclients_before: i64) -> Result<(),
 
 /// CONFIG RESETSTAT
 fn resetstat(call: &mut Call<'_>) -> CommandResult {
-    call.server.stats.reset();
+    call.server.monitoring.stats.reset();
     call.keys.keyspace.stats.reset();
     call.reply.ok();
     Ok(())
@@ -163,9 +163,9 @@ mod tests {
     fn resetstat_clears_the_counters() {
         let mut node = Node::standalone();
         node.expect(&[("GET k", "$-1\r\n"), ("GET", "-ERR wrong number of arguments for 'get' command\r\n")]);
-        assert_eq!((node.core.keyspace.stats.misses, node.core.server.stats.errors), (1, 1));
+        assert_eq!((node.core.keyspace.stats.misses, node.core.server.monitoring.stats.errors), (1, 1));
         node.expect(&[("CONFIG RESETSTAT", "+OK\r\n")]);
-        assert_eq!((node.core.keyspace.stats.misses, node.core.server.stats.errors), (0, 0));
-        assert_eq!(node.core.server.stats.commands_processed, 1);
+        assert_eq!((node.core.keyspace.stats.misses, node.core.server.monitoring.stats.errors), (0, 0));
+        assert_eq!(node.core.server.monitoring.stats.commands_processed, 1);
     }
 }

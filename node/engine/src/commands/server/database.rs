@@ -73,16 +73,18 @@ fn flushall(call: &mut Call<'_>) -> CommandResult {
 fn schedule_save_after_flush(keyspace: &mut Keyspace, server: &mut Server) -> bool {
     // A snapshot in progress is now obsolete. Its replicas will reconnect and sync again.
     cancel_snapshot(keyspace, server, Purpose::Sync);
-    if !server.saves.has_waiters() {
+    if !server.persistence.saves.has_waiters() {
         cancel_snapshot(keyspace, server, Purpose::Save);
     }
     if server.config.save.is_empty() {
         return false;
     }
-    server.saves.scheduled = true;
+    server.persistence.saves.scheduled = true;
     // A replica need not wait, because its primary has already replied. Nor need a node with an AOF, because
     // the AOF records the command itself.
-    !server.replication.is_replica() && !server.aof.is_loadable() && server.saves.backoff_elapsed(server.now)
+    !server.replication.is_replica()
+        && !server.persistence.aof.is_loadable()
+        && server.persistence.saves.backoff_elapsed(server.now)
 }
 
 fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
@@ -102,7 +104,7 @@ fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
         }
         call.record_database_change(Change::Flushed { db });
     }
-    call.server.imports.abort_all(&mut call.server.clients);
+    call.server.ownership.imports.abort_all(&mut call.server.clients);
     call.dirty += 1;
     call.reply.ok();
     Ok(())

@@ -145,10 +145,10 @@ fn load_aof(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
         return Err(CommandError::from_static("ERR DEBUG LOADAOF is not possible in a transaction"));
     }
-    if !call.server.aof.is_loadable() || call.server.aof_reload.is_some() {
+    if !call.server.persistence.aof.is_loadable() || call.server.persistence.aof_reload.is_some() {
         return Err(CommandError::from_static("ERR there is no append only file that could be loaded now"));
     }
-    call.server.aof_reload = Some(call.session.key);
+    call.server.persistence.aof_reload = Some(call.session.key);
     call.session.waiting = WaitReason::Reload;
     Ok(())
 }
@@ -171,7 +171,7 @@ fn sleep(call: &mut Call<'_>) {
         call.reply.ok();
     } else {
         let until_us = call.now.monotonic_us + (seconds * 1e6) as u64;
-        call.server.sleepers.add(call.session.key, until_us);
+        call.server.waiting.sleepers.add(call.session.key, until_us);
         call.session.waiting = WaitReason::Until(until_us);
     }
 }

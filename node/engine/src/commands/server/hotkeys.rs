@@ -23,11 +23,11 @@ const INVALID_SLOTS_COUNT_ERROR: CommandError =
 /// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot
 /// [slot ...]]
 fn start(call: &mut Call<'_>) -> CommandResult {
-    if call.server.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
+    if call.server.monitoring.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
         return Err(ALREADY_ACTIVE_ERROR);
     }
     let options = parse_options(call)?;
-    call.server.hot_keys.session = Some(Box::new(HotKeysSession::new(options, call.now)));
+    call.server.monitoring.hot_keys.session = Some(Box::new(HotKeysSession::new(options, call.now)));
     call.server.update_command_recording();
     call.reply.ok();
     Ok(())
@@ -113,7 +113,7 @@ fn parse_slots(call: &Call<'_>, index: usize, already_given: bool) -> Result<(Sl
     for index in index + 1..=index + count {
         let slot = parse_i64(call.args.get(index)).and_then(|slot| u16::try_from(slot).ok());
         let slot = slot.and_then(SlotIndex::new).ok_or(CommandError::INVALID_SLOT)?;
-        if !call.server.topology.owns(slot) {
+        if !call.server.ownership.topology.owns(slot) {
             return Err(CommandError::new(format!("ERR slot {} not handled by this node", slot.get())));
         }
         has_duplicate |= found.contains(slot);
@@ -128,7 +128,8 @@ fn parse_slots(call: &Call<'_>, index: usize, already_given: bool) -> Result<(Sl
 
 /// HOTKEYS STOP
 fn stop(call: &mut Call<'_>) -> CommandResult {
-    let was_active = call.server.hot_keys.session.as_mut().is_some_and(|tally| tally.stop(call.now));
+    let was_active =
+        call.server.monitoring.hot_keys.session.as_mut().is_some_and(|tally| tally.stop(call.now));
     if was_active {
         call.reply.ok();
     } else {
@@ -140,19 +141,19 @@ fn stop(call: &mut Call<'_>) -> CommandResult {
 
 /// HOTKEYS RESET
 fn reset(call: &mut Call<'_>) -> CommandResult {
-    if call.server.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
+    if call.server.monitoring.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
         return Err(CommandError::from_static(
             "ERR hotkey tracking session in progress, stop tracking first",
         ));
     }
-    call.server.hot_keys.session = None;
+    call.server.monitoring.hot_keys.session = None;
     call.reply.ok();
     Ok(())
 }
 
 /// HOTKEYS GET
 fn get(call: &mut Call<'_>) -> CommandResult {
-    let Some(tally) = &call.server.hot_keys.session else {
+    let Some(tally) = &call.server.monitoring.hot_keys.session else {
         call.reply.null();
         return Ok(());
     };
@@ -176,7 +177,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
         call.reply.integer(value as i64);
     }
     name(call.reply, "selected-slots");
-    let topology = &call.server.topology;
+    let topology = &call.server.ownership.topology;
     let is_selected = |slot: SlotIndex| match &tally.options.slots {
         Some(slots) => slots.contains(slot),
         None => !call.server.identity.cluster || topology.owns(slot),
@@ -288,7 +289,7 @@ mod tests {
         assert!(reply.contains("$14\r\nselected-slots\r\n*1\r\n*2\r\n:0\r\n:16383\r\n"), "{reply}");
         assert!(!reply.contains("cpu"), "{reply}");
         node.expect(&[("HOTKEYS RESET", "+OK\r\n"), ("HOTKEYS GET", "$-1\r\n")]);
-        assert!(!node.core.server.inspects_all_commands);
+        assert!(!node.core.server.monitoring.inspects_all_commands);
     }
 
     #[test]

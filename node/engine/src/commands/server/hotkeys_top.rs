@@ -26,7 +26,7 @@ fn top(call: &mut Call<'_>) -> CommandResult {
     let (user, now_us) = (call.session.user.clone(), call.now.monotonic_us);
     let is_readable = |key: &KeyName| user.may_read(key.db, &key.name);
     let [memory, reads, writes] = ["MEMORY", "READS", "WRITES"].map(|keyword| call.is_keyword(2, keyword));
-    let hot_keys = &mut call.server.hot_keys;
+    let hot_keys = &mut call.server.monitoring.hot_keys;
     let found: Vec<KeyRates> = if memory {
         hot_keys.big_keys.measure(call.keys.keyspace, call.keys.now_ms);
         let mut big: Vec<_> =

@@ -10,7 +10,7 @@ use crate::resp::truncate_at_nul;
 
 /// LATENCY LATEST
 fn latest(call: &mut Call<'_>) -> CommandResult {
-    let events = call.server.latency.all();
+    let events = call.server.monitoring.latency.all();
     call.reply.array(events.len());
     for (event, series) in events {
         let Some(last) = series.samples().next_back() else { continue };
@@ -27,7 +27,7 @@ fn latest(call: &mut Call<'_>) -> CommandResult {
 
 /// LATENCY HISTORY event
 fn history(call: &mut Call<'_>) -> CommandResult {
-    let Some(series) = call.server.latency.series(call.args.get(2)) else {
+    let Some(series) = call.server.monitoring.latency.series(call.args.get(2)) else {
         call.reply.array(0);
         return Ok(());
     };
@@ -43,7 +43,7 @@ fn history(call: &mut Call<'_>) -> CommandResult {
 /// LATENCY RESET [event ...]
 fn reset(call: &mut Call<'_>) -> CommandResult {
     let names: Vec<&[u8]> = call.args.iter_from(2).collect();
-    let count = call.server.latency.reset(&names);
+    let count = call.server.monitoring.latency.reset(&names);
     call.reply.integer(count as i64);
     Ok(())
 }
@@ -51,7 +51,7 @@ fn reset(call: &mut Call<'_>) -> CommandResult {
 /// LATENCY GRAPH event
 fn graph(call: &mut Call<'_>) -> CommandResult {
     let name = call.args.get(2);
-    let Some(series) = call.server.latency.series(name) else {
+    let Some(series) = call.server.monitoring.latency.series(name) else {
         let text = [b"ERR No samples available for event '", truncate_at_nul(name), b"'"].concat();
         return Err(CommandError::new(text));
     };
@@ -63,7 +63,7 @@ fn graph(call: &mut Call<'_>) -> CommandResult {
 
 /// LATENCY DOCTOR
 fn doctor(call: &mut Call<'_>) -> CommandResult {
-    let text = latency_report::doctor_report(&call.server.latency, &call.server.config);
+    let text = latency_report::doctor_report(&call.server.monitoring.latency, &call.server.config);
     call.reply.verbatim(text.as_bytes());
     Ok(())
 }

@@ -62,8 +62,8 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
         ("cluster.slot_import", 0),
         ("cluster.slot_export", 0),
         ("aof.buffer", 0),
-        ("lua.caches", call.server.scripts.cached_bytes() as u64),
-        ("functions.caches", call.server.libraries.code_bytes() as u64),
+        ("lua.caches", call.server.scripting.scripts.cached_bytes() as u64),
+        ("functions.caches", call.server.scripting.libraries.code_bytes() as u64),
     ] {
         field(call.reply, name, count(bytes));
     }
@@ -130,7 +130,7 @@ fn purge(call: &mut Call<'_>) -> CommandResult {
     call.keys.keyspace.release_unused_memory();
     // Fragmented memory is released incrementally.
     call.keys.keyspace.begin_defragmentation(DrainSelection::Emptiest);
-    call.server.defragmentation.force_full_round();
+    call.server.memory.defragmentation.force_full_round();
     call.reply.ok();
     Ok(())
 }

@@ -10,7 +10,7 @@ fn monitor(call: &mut Call<'_>) -> CommandResult {
     // As in Redis, a repeated MONITOR gets no reply.
     if !call.session.flags.contains(SessionFlags::MONITOR) {
         call.session.flags.insert(SessionFlags::MONITOR);
-        call.server.monitors.push(call.session.key);
+        call.server.monitoring.monitors.push(call.session.key);
         call.reply.ok();
     }
     Ok(())

@@ -32,7 +32,7 @@ pub(super) fn record_config_set(call: &mut Call<'_>, previous: Values) {
             server.replication.port_settings.remove(row.name);
         }
     }
-    server.schedule_port_settings();
+    server.replication.schedule_port_settings();
 }
 
 /// Applies the overrides, if any, in the argument of a PING from the primary.

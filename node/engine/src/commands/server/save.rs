@@ -19,10 +19,10 @@ fn save(call: &mut Call<'_>) -> CommandResult {
         Ok(()) => {}
         Err(SaveError::Busy(Purpose::Save)) => return Err(CommandError::from_static(SAVE_IN_PROGRESS_ERROR)),
         // Another snapshot is in progress. The save starts when that snapshot has finished.
-        Err(SaveError::Busy(_)) => call.server.saves.scheduled = true,
+        Err(SaveError::Busy(_)) => call.server.persistence.saves.scheduled = true,
         Err(SaveError::Io(_)) => return Err(CommandError::from_static("ERR")),
     }
-    call.server.saves.add_waiter(call.session.key);
+    call.server.persistence.saves.add_waiter(call.session.key);
     call.session.waiting = WaitReason::Save;
     Ok(())
 }
@@ -35,18 +35,18 @@ fn bgsave(call: &mut Call<'_>) -> CommandResult {
         2 if call.is_keyword(1, "CANCEL") => return cancel_save(call),
         _ => return Err(CommandError::SYNTAX),
     };
-    if call.server.saves.is_running() {
+    if call.server.persistence.saves.is_running() {
         return Err(CommandError::from_static(SAVE_IN_PROGRESS_ERROR));
     }
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
-        call.server.saves.scheduled = true;
+        call.server.persistence.saves.scheduled = true;
         call.reply.simple("Background saving scheduled");
         return Ok(());
     }
     match begin_save(call.keys.keyspace, call.server) {
         Ok(()) => call.reply.simple(SAVE_STARTED_REPLY),
         Err(SaveError::Busy(_)) if schedule => {
-            call.server.saves.scheduled = true;
+            call.server.persistence.saves.scheduled = true;
             call.reply.simple("Background saving scheduled");
         }
         Err(SaveError::Busy(_)) => {
@@ -63,7 +63,7 @@ fn bgsave(call: &mut Call<'_>) -> CommandResult {
 fn cancel_save(call: &mut Call<'_>) -> CommandResult {
     if cancel_snapshot(call.keys.keyspace, call.server, Purpose::Save) {
         call.reply.simple("Background saving cancelled");
-    } else if std::mem::take(&mut call.server.saves.scheduled) {
+    } else if std::mem::take(&mut call.server.persistence.saves.scheduled) {
         call.reply.simple("Scheduled background saving cancelled");
     } else {
         return Err(CommandError::from_static(
@@ -75,7 +75,7 @@ fn cancel_save(call: &mut Call<'_>) -> CommandResult {
 
 /// LASTSAVE
 fn lastsave(call: &mut Call<'_>) -> CommandResult {
-    call.reply.integer(call.server.saves.last_saved_s());
+    call.reply.integer(call.server.persistence.saves.last_saved_s());
     Ok(())
 }
 

@@ -150,7 +150,7 @@ fn destroy(call: &mut Call<'_>) -> CommandResult {
         call.keys.dispose(Object::Stream(Box::new(Stream::from_group(group))));
         call.record_change_without_signal(EventClass::STREAM, "xgroup-destroy", &key);
         // Wake the clients blocked on this group, so that they get an error.
-        call.server.blocking.signal_key_ready(call.keys.db, &key);
+        call.server.waiting.blocking.signal_key_ready(call.keys.db, &key);
     }
     Ok(())
 }

@@ -115,7 +115,7 @@ fn xnack(call: &mut Call<'_>) -> CommandResult {
         call.dirty += released;
         replicate_by_name(call, b"XNACK");
         // Wake clients blocked with CLAIM: released entries can be claimed immediately.
-        call.server.blocking.signal_key_ready(call.keys.db, &key);
+        call.server.waiting.blocking.signal_key_ready(call.keys.db, &key);
     }
     call.reply.integer(released as i64);
     Ok(())

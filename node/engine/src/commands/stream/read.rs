@@ -69,7 +69,7 @@ fn read(call: &mut Call<'_>, request: &ReadRequest<'_>) -> CommandResult {
         let wait_ms = due_ms.min().map(|due_ms| due_ms.saturating_sub(call.now.unix_ms()).max(1) as u64);
         let due_us =
             wait_ms.map(|wait_ms| call.now.monotonic_us.saturating_add(wait_ms.saturating_mul(1_000)));
-        call.server.blocking.schedule_retry(call.session, due_us);
+        call.server.waiting.blocking.schedule_retry(call.session, due_us);
     }
     Ok(())
 }

@@ -25,7 +25,7 @@ fn getorlock(call: &mut Call<'_>) -> CommandResult {
         return reply_value(call.reply, &entry);
     }
     // SET may have been renamed, or another command may have been renamed to SET.
-    let set = call.server.lookup_command(call.session, b"set").filter(|set| set.spec.name == "set");
+    let set = call.server.commands.find(call.session, b"set").filter(|set| set.spec.name == "set");
     if set.is_some_and(|set| is_set_allowed(call, set) && would_run_immediately(call, set)) {
         store(call, 1, 2, expiry);
         replicate_set(call, 2, expiry, b"PXAT");
@@ -42,8 +42,16 @@ fn getorlock(call: &mut Call<'_>) -> CommandResult {
 fn is_set_allowed(call: &Call<'_>, set: Entry) -> bool {
     let (server, session, keyspace) = (&*call.server, &*call.session, &*call.keys.keyspace);
     let owns_slot = || {
-        cluster_slot(&server.topology, call.now, keyspace, session, set.spec, call.args, call.first_key)
-            .is_ok()
+        cluster_slot(
+            &server.ownership.topology,
+            call.now,
+            keyspace,
+            session,
+            set.spec,
+            call.args,
+            call.first_key,
+        )
+        .is_ok()
     };
     session.user.check(&Request::new(set, call.args, session.db, keyspace.database_count())).is_ok()
         && (!server.identity.cluster || owns_slot())
@@ -57,7 +65,7 @@ fn is_set_allowed(call: &Call<'_>, set: Entry) -> bool {
 fn would_run_immediately(call: &Call<'_>, set: Entry) -> bool {
     let server = &*call.server;
     !(server.is_paused_for(set.spec.flags, call.slot)
-        || server.migrations.may_block_writes()
+        || server.ownership.migrations.may_block_writes()
         || server.defers_write_replies(call.session))
 }
 

@@ -13,7 +13,7 @@ use crate::server::clients::AclRequest;
 /// MULTI. The dispatcher has already rejected a nested MULTI.
 fn multi(call: &mut Call<'_>) -> CommandResult {
     call.session.flags.insert(SessionFlags::MULTI);
-    call.server.transaction(call.session);
+    call.server.transactions.get_or_create(call.session);
     call.reply.ok();
     Ok(())
 }
@@ -67,17 +67,17 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
 fn watched_key_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
     let (server, slot) = (&*call.server, watch.name.slot);
     let has_moved = server.identity.cluster
-        && !server.topology.is_owned_by_shard(slot)
-        && server.topology.open_slot(slot).is_none();
+        && !server.ownership.topology.is_owned_by_shard(slot)
+        && server.ownership.topology.open_slot(slot).is_none();
     has_moved
-        || server.watches.has_changed(watch)
+        || server.transactions.watches.has_changed(watch)
         || (watch.existed && !call.keys.in_database(watch.name.db).exists(&watch.name.as_hashed_key()))
 }
 
 /// Takes the saved progress of this EXEC if one of its scripts is suspended.
 #[inline]
 fn take_suspended_progress(call: &mut Call<'_>) -> Option<ExecProgress> {
-    call.server.scripts.running.as_mut()?.exec.take()
+    call.server.scripting.scripts.running.as_mut()?.exec.take()
 }
 
 /// Runs the queued commands from index `first`, each like an ordinary client command.
@@ -96,7 +96,7 @@ fn run_queued(
         if call.session.flags.contains(SessionFlags::ACL_RESTRICTED) {
             let asked = AclRequest { session: call.session, reply: call.reply, entry, args };
             if let Err(error) = call.server.reauthorize_queued(asked) {
-                call.server.stats.count_error(error.code());
+                call.server.monitoring.stats.count_error(error.code());
                 call.reply.error_bytes(error.as_bytes());
                 continue;
             }
@@ -107,11 +107,11 @@ fn run_queued(
                 call.session.waiting = WaitReason::No;
                 first_gap.get_or_insert_with(|| call.reply.mark());
                 gaps.push((id, call.reply.queue.len()));
-                call.server.scripts.forbids_suspend = true;
+                call.server.scripting.scripts.forbids_suspend = true;
             }
             WaitReason::Script => {
                 let reply = call.reply.take_since(reply_start);
-                if let Some(running) = &mut call.server.scripts.running {
+                if let Some(running) = &mut call.server.scripting.scripts.running {
                     running.exec = Some(ExecProgress { transaction, next: index, reply });
                 }
                 return Ok(());
@@ -120,7 +120,7 @@ fn run_queued(
         }
     }
     nested.end(call);
-    call.server.scripts.forbids_suspend = false;
+    call.server.scripting.scripts.forbids_suspend = false;
     if let Some(first_gap) = first_gap {
         defer_partial_reply(call, first_gap, &gaps);
     }
@@ -131,7 +131,7 @@ fn run_queued(
 /// Leaves the transaction state and recycles the transaction's buffers.
 fn end_transaction(call: &mut Call<'_>, transaction: Box<Transaction>) {
     call.session.flags.remove(SessionFlags::IN_EXEC | SessionFlags::MULTI);
-    call.server.spare_transaction.put(transaction);
+    call.server.transactions.spare.put(transaction);
 }
 
 /// Until Python has filled all gaps, holds back the part of the reply that starts at the first gap. Each gap

@@ -93,7 +93,9 @@ fn change_to_a_watched_key_aborts_exec() {
         node.expect(&[("MULTI", "+OK\r\n"), ("PING", QUEUED_REPLY)]);
         assert_eq!(node.run("EXEC"), if fails { "*-1\r\n" } else { "*1\r\n+PONG\r\n" }, "{change}");
         node.expect(&[("MULTI", "+OK\r\n"), ("PING", QUEUED_REPLY), ("EXEC", "*1\r\n+PONG\r\n")]);
-        assert!(node.core.server.watches.is_empty() && !node.core.server.changes.has_consumers());
+        assert!(
+            node.core.server.transactions.watches.is_empty() && !node.core.server.changes.has_consumers()
+        );
     }
 }
 
@@ -102,11 +104,23 @@ fn unwatch_discard_exec_and_reset_clear_watches() {
     for end in [&["UNWATCH"][..], &["MULTI", "DISCARD"], &["MULTI", "EXEC"], &["RESET"]] {
         let mut node = Node::standalone();
         node.run("WATCH a b a");
-        assert_eq!((node.core.server.watches.len(), node.core.server.watches.clients_count), (2, 1));
+        assert_eq!(
+            (
+                node.core.server.transactions.watches.len(),
+                node.core.server.transactions.watches.clients_count
+            ),
+            (2, 1)
+        );
         for command in end {
             node.run(command);
         }
-        assert_eq!((node.core.server.watches.len(), node.core.server.watches.clients_count), (0, 0));
+        assert_eq!(
+            (
+                node.core.server.transactions.watches.len(),
+                node.core.server.transactions.watches.clients_count
+            ),
+            (0, 0)
+        );
         assert!(!node.core.server.changes.has_consumers());
         node.run_as(2, "SET a 1");
         node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*0\r\n")]);
@@ -153,7 +167,7 @@ fn node_serving_slots(served: std::ops::Range<u16>) -> Node {
     let owners: Vec<u8> =
         (0..16_384).flat_map(|slot| u16::to_le_bytes(u16::from(!served.contains(&slot)))).collect();
     let endpoints = vec![("here".to_owned(), 1), ("there".to_owned(), 2)];
-    node.core.server.topology = Topology::new(&owners, endpoints, Some(0), false, None).unwrap();
+    node.core.server.ownership.topology = Topology::new(&owners, endpoints, Some(0), false, None).unwrap();
     node
 }
 
@@ -184,7 +198,7 @@ fn moved_is_checked_both_when_queueing_and_at_exec() {
     node_serving_slots(0..100).expect(&[("MULTI", "+OK\r\n"), ("SET a 1", moved), ("EXEC", EXECABORT_REPLY)]);
     let mut node = node_serving_slots(0..16_384);
     node.expect(&[("MULTI", "+OK\r\n"), ("SET a 1", QUEUED_REPLY)]);
-    node.core.server.topology = node_serving_slots(0..100).core.server.topology;
+    node.core.server.ownership.topology = node_serving_slots(0..100).core.server.ownership.topology;
     node.expect(&[("EXEC", moved), ("EXEC", "-ERR EXEC without MULTI\r\n")]);
 }
 

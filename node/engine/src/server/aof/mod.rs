@@ -18,15 +18,15 @@ impl Server {
     /// # Errors
     /// The files can't be opened. `appendonly` is then reset to `no`.
     pub fn apply_aof_settings(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
-        self.aof.set_fsync(self.config.aof.fsync);
+        self.persistence.aof.set_fsync(self.config.aof.fsync);
         if !self.config.aof.timestamps {
-            self.aof.stop_timestamps();
+            self.persistence.aof.stop_timestamps();
         }
-        match (self.config.aof.enabled, self.aof.is_enabled()) {
+        match (self.config.aof.enabled, self.persistence.aof.is_enabled()) {
             (true, false) => self.enable_aof(keyspace),
             (false, true) => {
                 abort_rewrite(keyspace, self);
-                self.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
+                self.persistence.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
                 self.replication.release_aof_waits();
                 self.update_stream_enabled(keyspace);
                 Ok(())
@@ -42,8 +42,8 @@ impl Server {
         let directory = Directory::open_unchecked(aof_paths(&self.config));
         self.skip_unreplicated_changes(keyspace);
         let (fsync, offset) = (self.config.aof.fsync, self.stream.log.end());
-        let locked = self.file_locks.lock_aof(&self.config).map_err(io::Error::other);
-        let started = locked.and_then(|()| self.aof.start(directory, true, fsync, offset));
+        let locked = self.persistence.file_locks.lock_aof(&self.config).map_err(io::Error::other);
+        let started = locked.and_then(|()| self.persistence.aof.start(directory, true, fsync, offset));
         if let Err(error) = started {
             log_lines::add(&format!("cannot create the append only file: {error}"));
             self.config.aof.enabled = false;
@@ -52,8 +52,8 @@ impl Server {
         }
         self.update_stream_enabled(keyspace);
         self.set_aof_timestamp();
-        self.aof.write_file_header(self.replication_info(keyspace), None);
-        self.aof.rewrites.scheduled = true;
+        self.persistence.aof.write_file_header(self.replication_info(keyspace), None);
+        self.persistence.aof.rewrites.scheduled = true;
         Ok(())
     }
 
@@ -61,14 +61,16 @@ impl Server {
     #[inline]
     pub fn set_aof_timestamp(&mut self) {
         if self.config.aof.timestamps {
-            self.aof.set_timestamp(&self.stream.log, self.now.unix_us / 1_000_000);
+            self.persistence.aof.set_timestamp(&self.stream.log, self.now.unix_us / 1_000_000);
         }
     }
 
     /// Passes new stream data to the AOF writer if a flush is due.
     #[inline]
     pub fn flush_aof_if_due(&mut self) {
-        if self.aof.is_enabled() && self.aof.is_flush_due(&self.stream.log, self.now.monotonic_us) {
+        if self.persistence.aof.is_enabled()
+            && self.persistence.aof.is_flush_due(&self.stream.log, self.now.monotonic_us)
+        {
             self.flush_aof();
         }
     }
@@ -76,9 +78,11 @@ impl Server {
     /// Passes new stream data to the AOF writer.
     #[inline]
     pub fn flush_aof(&mut self) {
-        if self.aof.is_enabled() {
-            self.aof.suspend_fsync(self.config.aof.no_fsync_on_rewrite && self.snapshots.running.is_some());
-            self.aof.flush_to_writer(&self.stream.log);
+        if self.persistence.aof.is_enabled() {
+            self.persistence.aof.suspend_fsync(
+                self.config.aof.no_fsync_on_rewrite && self.persistence.snapshots.running.is_some(),
+            );
+            self.persistence.aof.flush_to_writer(&self.stream.log);
             // If there is a replication backlog, it decides how much of the log is retained.
             if !self.replication.has_backlog {
                 self.stream.log.trim_before(self.stream.log.end());
@@ -88,15 +92,15 @@ impl Server {
 
     /// Stops the AOF before a full sync replaces the keyspace and makes the AOF's contents obsolete.
     pub fn pause_aof(&mut self, keyspace: &mut Keyspace) {
-        if self.aof.is_enabled() {
+        if self.persistence.aof.is_enabled() {
             abort_rewrite(keyspace, self);
-            self.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
+            self.persistence.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
         }
     }
 
     /// Restarts the AOF after a full sync has replaced the keyspace.
     pub fn resume_aof(&mut self, keyspace: &mut Keyspace) {
-        if self.config.aof.enabled && !self.aof.is_enabled() {
+        if self.config.aof.enabled && !self.persistence.aof.is_enabled() {
             // On error, the cause has been logged and `appendonly` has been reset.
             let _ = self.enable_aof(keyspace);
         }

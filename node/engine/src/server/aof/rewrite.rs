@@ -16,8 +16,9 @@ impl Core {
     /// that the snapshot and the new incremental file start at the same stream offset.
     #[inline]
     pub fn rewrite_if_scheduled(&mut self) {
-        let can_begin = self.server.snapshots.running.is_none() && !self.server.scripts.is_busy();
-        if self.server.aof.rewrites.scheduled && can_begin {
+        let can_begin =
+            self.server.persistence.snapshots.running.is_none() && !self.server.scripting.scripts.is_busy();
+        if self.server.persistence.aof.rewrites.scheduled && can_begin {
             begin_rewrite(&mut self.keyspace, &mut self.server);
         }
     }
@@ -25,7 +26,8 @@ impl Core {
     /// Schedules a rewrite if the AOF has grown enough, lacks a base, or may have lost data in a failed
     /// fsync.
     pub fn schedule_rewrite_if_due(&mut self) {
-        let Server { aof, config, now, .. } = &mut self.server;
+        let Server { persistence, config, now, .. } = &mut self.server;
+        let aof = &mut persistence.aof;
         if !aof.is_enabled() || aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some()
         {
             return;
@@ -47,7 +49,7 @@ impl Core {
         // Local clients or the primary may be waiting for the data that has become durable.
         server.replication.acks_changed = true;
         server.send_ack();
-        for event in server.aof.take_events() {
+        for event in server.persistence.aof.take_events() {
             match event {
                 Event::Rotated(Ok(())) => {}
                 Event::Rotated(Err(error)) => {
@@ -62,14 +64,14 @@ impl Core {
                     }
                 }
                 Event::Installed(result) => on_base_installed(server, result),
-                Event::RewriteNeeded => server.aof.rewrites.request_repair(),
+                Event::RewriteNeeded => server.persistence.aof.rewrites.request_repair(),
             }
         }
     }
 }
 
 fn begin_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
-    let (path, folder) = match server.aof.temporary_base_path() {
+    let (path, folder) = match server.persistence.aof.temporary_base_path() {
         Some(path) => (path, Ok(())),
         None => {
             let directory = Directory::open_unchecked(aof_paths(&server.config));
@@ -77,8 +79,8 @@ fn begin_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
         }
     };
     let place = server.replication_info(keyspace);
-    server.aof.rotate(&server.stream.log, place, server.stream_db());
-    server.aof.rewrites.begin(server.now);
+    server.persistence.aof.rotate(&server.stream.log, place, server.stream_db());
+    server.persistence.aof.rewrites.begin(server.now);
     if let Err(error) = folder.and_then(|()| {
         snapshots::begin_file_snapshot(keyspace, server, Purpose::Rewrite, path, PageCachePolicy::Release)
     }) {
@@ -98,32 +100,32 @@ pub fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
     });
     if let Err(reason) = started {
         log_lines::add(&format!("rewriting the append only file failed: {reason}"));
-        server.aof.abort_rewrite(server.now);
+        server.persistence.aof.abort_rewrite(server.now);
     }
 }
 
 fn install_base_file(server: &mut Server, format: BaseFormat) -> io::Result<()> {
-    server.aof.install_base(format, || Directory::open_unchecked(aof_paths(&server.config)))
+    server.persistence.aof.install_base(format, || Directory::open_unchecked(aof_paths(&server.config)))
 }
 
 fn convert_base_to_commands(server: &mut Server) -> io::Result<()> {
     let fresh = || Directory::open_unchecked(aof_paths(&server.config)).temporary_base_path();
-    let path = server.aof.temporary_base_path().unwrap_or_else(fresh);
+    let path = server.persistence.aof.temporary_base_path().unwrap_or_else(fresh);
     // The snapshot is a point-in-time view, so keep the keys that have expired since.
     let options = LoadOptions::from_config(&server.config, i64::MIN);
-    server.aof.convert_to_commands(path, options, server.config.databases as usize)
+    server.persistence.aof.convert_to_commands(path, options, server.config.databases as usize)
 }
 
 fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
     match result {
         Ok(base_bytes) => {
-            server.aof.rewrites.base_bytes = base_bytes;
-            server.aof.rewrites.end(true, server.now);
-            server.aof.finish_first_rewrite();
+            server.persistence.aof.rewrites.base_bytes = base_bytes;
+            server.persistence.aof.rewrites.end(true, server.now);
+            server.persistence.aof.finish_first_rewrite();
         }
         Err(error) => {
             log_lines::add(&format!("cannot install the rewritten append only file: {error}"));
-            server.aof.abort_rewrite(server.now);
+            server.persistence.aof.abort_rewrite(server.now);
         }
     }
 }
@@ -131,6 +133,6 @@ fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
 /// Aborts a running rewrite because the AOF is being stopped or restarted.
 pub fn abort_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
     snapshots::cancel_snapshot(keyspace, server, Purpose::Rewrite);
-    server.aof.cancel_task();
-    server.aof.rewrites.cancel();
+    server.persistence.aof.cancel_task();
+    server.persistence.aof.rewrites.cancel();
 }

@@ -10,7 +10,7 @@ use crate::server::Server;
 impl Server {
     /// Returns the context needed to parse ACL rules.
     pub fn acl_rule_context(&self) -> RuleContext {
-        RuleContext { commands: self.commands, all_channels: self.config.acl_all_channels }
+        RuleContext { commands: self.commands.registry, all_channels: self.config.acl_all_channels }
     }
 
     /// Returns whether protected mode rejects clients from other hosts.

@@ -7,7 +7,7 @@ use crate::server::Server;
 impl Server {
     /// Schedules the client with this id to be unblocked. Returns false if it is not blocked.
     pub fn unblock_client(&mut self, id: u64, release: UnblockReason) -> bool {
-        let Some(key) = self.blocking.client(id) else {
+        let Some(key) = self.waiting.blocking.client(id) else {
             return self.replication.release_wait(&self.clients, id, release);
         };
         let Some(client) = self.clients.get_mut(key) else { return false };
@@ -20,7 +20,7 @@ impl Server {
             .as_mut()
             .is_some_and(|blocked| !std::mem::replace(&mut blocked.released, true));
         if is_blocked {
-            self.blocking.schedule_unblock(key, release);
+            self.waiting.blocking.schedule_unblock(key, release);
         }
         is_blocked
     }
@@ -28,7 +28,7 @@ impl Server {
     /// Cancels the wait of a client that has disconnected while blocked.
     pub fn cancel_wait(&mut self, client: &mut Client) {
         self.replication.waits.remove(client.key);
-        self.blocking.unblock(&mut self.changes, &mut client.session);
+        self.waiting.blocking.unblock(&mut self.changes, &mut client.session);
         client.session.waiting = WaitReason::No;
     }
 }

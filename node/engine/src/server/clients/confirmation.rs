@@ -76,7 +76,7 @@ impl Server {
             is_one_reply: session.partial_reply.is_none() && session.listing.is_none(),
             request,
         };
-        self.push_deferred_reply(session, mark);
+        self.waiting.deferred.push(session, mark);
         self.replication.acknowledgement_wanted |= durability.replicas > 0;
     }
 
@@ -106,7 +106,7 @@ impl Server {
     pub fn record_access(&mut self, session: &mut Session, command: ExecutedCommand<'_>) {
         let ExecutedCommand { spec, args, first_key, has_written } = command;
         if spec.flags.intersects(Flags::USES_DATA) {
-            let offsets = &mut self.change_offsets;
+            let offsets = &mut self.replication.change_offsets;
             let mut has_keys = false;
             let found = for_each_key(spec, args, |_, index| {
                 let known = first_key.filter(|key| key.index == index).map(|key| key.slot);
@@ -135,7 +135,7 @@ impl Server {
     /// `None` if the change may affect any key.
     pub fn record_change(&mut self, slot: impl FnOnce() -> Option<SlotIndex>) {
         if self.defers_read_replies() {
-            self.change_offsets.record(slot());
+            self.replication.change_offsets.record(slot());
             self.assign_change_offsets();
         }
     }
@@ -152,14 +152,15 @@ impl Server {
     /// is `None`.
     pub fn add_reply_dependency(&self, session: &mut Session, slot: Option<SlotIndex>) {
         if self.defers_read_replies() {
-            session.revealed_offset = session.revealed_offset.max(self.change_offsets.latest(slot));
+            session.revealed_offset =
+                session.revealed_offset.max(self.replication.change_offsets.latest(slot));
         }
     }
 
     #[inline]
     fn assign_change_offsets(&mut self) {
         if self.stream.is_between_commands() {
-            self.change_offsets.assign_pending_offsets(self.stream.log.end());
+            self.replication.change_offsets.assign_pending_offsets(self.stream.log.end());
         }
     }
 
@@ -167,7 +168,7 @@ impl Server {
     /// until replicas have them.
     pub fn apply_consistency_setting(&mut self) {
         let is_acknowledged = self.config.replication.consistency == Consistency::Acknowledged;
-        let was_acknowledged = std::mem::replace(&mut self.deferred_clients.is_acknowledged, is_acknowledged);
+        let was_acknowledged = std::mem::replace(&mut self.waiting.deferred.is_acknowledged, is_acknowledged);
         if is_acknowledged != was_acknowledged {
             self.reset_change_tracking();
             // A node without a stream has had no replica, so no failover can undo its earlier changes.
@@ -179,20 +180,20 @@ impl Server {
 
     /// Returns the offset up to which the stream contains no unconfirmed change.
     pub fn confirmed_offset(&self) -> u64 {
-        if self.has_unconfirmed_changes() { self.deferred_clients.confirmed.0 } else { self.stream.log.end() }
+        if self.has_unconfirmed_changes() { self.waiting.deferred.confirmed.0 } else { self.stream.log.end() }
     }
 
     /// Returns whether this primary or former primary has made changes that are not confirmed.
     pub fn has_unconfirmed_changes(&self) -> bool {
-        self.change_offsets.latest(None) > self.deferred_clients.confirmed.0
+        self.replication.change_offsets.latest(None) > self.waiting.deferred.confirmed.0
     }
 
     /// Discards the tracking of this node's own changes, because its data is now a prefix of another
     /// primary's history.
     pub fn reset_change_tracking(&mut self) {
-        self.change_offsets = ChangeOffsets::default();
+        self.replication.change_offsets = ChangeOffsets::default();
         self.replication.is_from_files = false;
-        self.deferred_clients.confirmed = Default::default();
+        self.waiting.deferred.confirmed = Default::default();
     }
 
     /// Invalidates all state that refers to offsets of the current history, before a full sync starts a new
@@ -214,7 +215,7 @@ impl Server {
     pub(super) fn configured_durability(&self) -> Durability {
         let replicas =
             if self.defers_read_replies() { self.config.replication.ack_replicas as u8 } else { 0 };
-        Durability { replicas, on_disk: self.aof.defers_replies() }
+        Durability { replicas, on_disk: self.persistence.aof.defers_replies() }
     }
 
     /// Returns the durability required by the settings or by the client (`CLIENT CONSISTENCY`).

@@ -56,6 +56,15 @@ impl DeferredClients {
         if self.clients.is_empty() { None } else { self.next_deadline_us }
     }
 
+    pub(super) fn push(&mut self, session: &mut Session, mark: DeferredReply) {
+        session.deferred.push(mark);
+        if !session.deferred.listed {
+            session.deferred.listed = true;
+            self.clients.push(session.key);
+        }
+        self.lower_deadline(mark.deadline_us);
+    }
+
     fn lower_deadline(&mut self, deadline_us: Option<u64>) {
         self.next_deadline_us = [self.next_deadline_us, deadline_us].into_iter().flatten().min();
     }
@@ -133,7 +142,7 @@ impl Client {
 impl Server {
     /// Returns whether the stream has reached `durability` up to `offset`.
     pub(super) fn is_confirmed(&mut self, offset: u64, durability: Durability) -> bool {
-        let (confirmed, confirmed_durability) = self.deferred_clients.confirmed;
+        let (confirmed, confirmed_durability) = self.waiting.deferred.confirmed;
         if offset <= confirmed
             && durability.replicas <= confirmed_durability.replicas
             && durability.on_disk <= confirmed_durability.on_disk
@@ -148,15 +157,15 @@ impl Server {
     fn reached_offsets(&mut self) -> ReachedOffsets {
         let acknowledged = self.replication.in_sync_offsets(&self.clients);
         let (on_disk, confirmed_subscriptions) =
-            (self.aof.durable_offset(), self.pubsub.announcements.acked_sequence());
+            (self.persistence.aof.durable_offset(), self.pubsub.announcements.acked_sequence());
         let reached = ReachedOffsets::new(acknowledged, on_disk, confirmed_subscriptions)
-            .with_last_save_seq(self.saves.ended_count);
+            .with_last_save_seq(self.persistence.saves.ended_count);
         if self.defers_read_replies() {
             let durability = self.configured_durability();
-            let (before, confirmed_durability) = self.deferred_clients.confirmed;
+            let (before, confirmed_durability) = self.waiting.deferred.confirmed;
             let before = if confirmed_durability.replicas >= durability.replicas { before } else { 0 };
             let now = reached.durable_offset(durability).unwrap_or(0).min(self.stream.log.end());
-            self.deferred_clients.confirmed = (before.max(now), durability);
+            self.waiting.deferred.confirmed = (before.max(now), durability);
         }
         reached
     }
@@ -165,7 +174,7 @@ impl Server {
     /// are sent in order, as for a timeout.
     pub fn fail_deferred_replies(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
         let (reached, now_us) = (self.reached_offsets(), self.now.monotonic_us);
-        for key in &self.deferred_clients.clients {
+        for key in &self.waiting.deferred.clients {
             let Some(client) = self.clients.get_mut(*key) else { continue };
             if client.session.deferred.release(&reached) {
                 self.clients.schedule_processing(*key);
@@ -178,7 +187,7 @@ impl Server {
                 }
             }
         }
-        self.deferred_clients.lower_deadline(Some(now_us));
+        self.waiting.deferred.lower_deadline(Some(now_us));
     }
 
     /// Defers the client's output after the first `from_bytes` pending bytes until all other nodes know this
@@ -187,7 +196,7 @@ impl Server {
         let Some(offset) = self.pubsub.announcements.unacked_sequence() else { return };
         let start = session.bytes_out + from_bytes as u64;
         let deadline_us = self.now.monotonic_us + SUBSCRIPTION_TIMEOUT_US;
-        self.push_deferred_reply(
+        self.waiting.deferred.push(
             session,
             DeferredReply::with_deadline(start, offset, ReleaseCondition::Announced, deadline_us),
         );
@@ -196,49 +205,42 @@ impl Server {
     /// Defers the client's output after the first `from_bytes` pending bytes until the next save has
     /// finished.
     pub fn defer_until_saved(&mut self, session: &mut Session, from_bytes: usize) {
-        let (start, offset) = (session.bytes_out + from_bytes as u64, self.saves.count + 1);
+        let (start, offset) = (session.bytes_out + from_bytes as u64, self.persistence.saves.count + 1);
         let deadline_us = self.now.monotonic_us + SAVE_TIMEOUT_US;
-        self.push_deferred_reply(
-            session,
-            DeferredReply::with_deadline(start, offset, ReleaseCondition::Saved, deadline_us),
-        );
-    }
-
-    pub(super) fn push_deferred_reply(&mut self, session: &mut Session, mark: DeferredReply) {
-        session.deferred.push(mark);
-        if !session.deferred.listed {
-            session.deferred.listed = true;
-            self.deferred_clients.clients.push(session.key);
-        }
-        self.deferred_clients.lower_deadline(mark.deadline_us);
+        self.waiting
+            .deferred
+            .push(session, DeferredReply::with_deadline(start, offset, ReleaseCondition::Saved, deadline_us));
     }
 
     /// Releases the confirmed replies and handles those that have timed out.
     pub fn release_deferred_replies(&mut self) {
         // An acknowledgement also confirms changes that no reply waits for yet, such as expiries.
-        if self.deferred_clients.clients.is_empty()
+        if self.waiting.deferred.clients.is_empty()
             && !(self.replication.acks_changed && self.defers_read_replies())
         {
             return;
         }
         let now_us = self.now.monotonic_us;
-        let is_due = self.deferred_clients.next_deadline_us.is_some_and(|next_us| next_us <= now_us);
-        let (on_disk, confirmed_subscriptions, finished_saves) =
-            (self.aof.durable_offset(), self.pubsub.announcements.acked_sequence(), self.saves.ended_count);
-        let before = &self.deferred_clients;
+        let is_due = self.waiting.deferred.next_deadline_us.is_some_and(|next_us| next_us <= now_us);
+        let (on_disk, confirmed_subscriptions, finished_saves) = (
+            self.persistence.aof.durable_offset(),
+            self.pubsub.announcements.acked_sequence(),
+            self.persistence.saves.ended_count,
+        );
+        let before = &self.waiting.deferred;
         let is_same = (on_disk, confirmed_subscriptions, finished_saves)
             == (before.durable_offset, before.confirmed_subscriptions, before.finished_saves);
         if is_same && !self.replication.acks_changed && !is_due {
             return;
         }
-        let before = &mut self.deferred_clients;
+        let before = &mut self.waiting.deferred;
         (before.durable_offset, before.confirmed_subscriptions, before.finished_saves) =
             (on_disk, confirmed_subscriptions, finished_saves);
         let reached = self.reached_offsets();
         let timeout_ms = self.config.replication.ack_timeout_ms;
         let mut expired_max = TIMEOUTS_PER_STEP_MAX;
-        self.deferred_clients.next_deadline_us = None;
-        for key in std::mem::take(&mut self.deferred_clients.clients) {
+        self.waiting.deferred.next_deadline_us = None;
+        for key in std::mem::take(&mut self.waiting.deferred.clients) {
             let Some(client) = self.clients.get_mut(key) else { continue };
             let mut changed = client.session.deferred.release(&reached);
             // An earlier deferred reply may have held the next one past its deadline.
@@ -247,7 +249,7 @@ impl Server {
                 &reached,
                 expired_max,
                 timeout_ms,
-                &mut self.stats,
+                &mut self.monitoring.stats,
                 &mut self.pubsub.announcements,
             );
             expired_max -= expired;
@@ -256,8 +258,8 @@ impl Server {
             deferred.listed = !deferred.is_empty();
             if deferred.listed {
                 let next_us = deferred.next_deadline_us();
-                self.deferred_clients.clients.push(key);
-                self.deferred_clients.lower_deadline(next_us);
+                self.waiting.deferred.clients.push(key);
+                self.waiting.deferred.lower_deadline(next_us);
             }
             if changed {
                 self.clients.schedule_processing(key);

@@ -50,7 +50,7 @@ impl Server {
     /// Records a disconnect for exceeding the output limit. A replica must then do a full sync, because a
     /// partial resync would exceed the limit again.
     pub fn record_output_limit_disconnect(&mut self, client: &Client) {
-        self.stats.output_buffer_limit_disconnections += 1;
+        self.monitoring.stats.output_buffer_limit_disconnections += 1;
         if let Some(link) = client.session.replica.as_deref().filter(|link| link.needs_log_retention()) {
             self.stream.log.forbid_resume_through(link.position);
         }

@@ -4,6 +4,7 @@ use crate::clients::WritePause;
 use crate::command_table::Flags;
 use crate::config::Consistency;
 use crate::server::Server;
+use crate::server::subsystems::Ownership;
 use crate::slot::SlotIndex;
 
 impl Server {
@@ -11,18 +12,22 @@ impl Server {
     #[inline(never)]
     pub fn is_paused_for(&self, flags: Flags, slot: Option<SlotIndex>) -> bool {
         let writes = flags.intersects(Flags::WRITE.union(Flags::MAY_REPLICATE));
-        let client = self.pauses.client.filter(|pause| self.now.monotonic_us < pause.until_us);
+        let client = self.waiting.pauses.client.filter(|pause| self.now.monotonic_us < pause.until_us);
         // The new primary confirms writes before the old primary learns that it was replaced, so a read here
         // could be stale.
         let is_fenced = writes
             || (self.config.replication.consistency == Consistency::Acknowledged
                 && flags.intersects(Flags::USES_DATA));
-        (writes && !self.pauses.writes.difference(WritePause::SLOT_MIGRATION).is_empty())
-            || (is_fenced && self.pauses.writes.contains(WritePause::SWITCHOVER))
-            || (is_fenced && self.pauses.are_slots_paused() && self.may_use_paused_slot(flags, slot))
+        (writes && !self.waiting.pauses.writes.difference(WritePause::SLOT_MIGRATION).is_empty())
+            || (is_fenced && self.waiting.pauses.writes.contains(WritePause::SWITCHOVER))
+            || (is_fenced
+                && self.waiting.pauses.are_slots_paused()
+                && self.ownership.may_use_paused_slot(flags, slot))
             || client.is_some_and(|pause| writes || pause.all)
     }
+}
 
+impl Ownership {
     /// Returns whether a command may access a key in a paused slot.
     fn may_use_paused_slot(&self, flags: Flags, slot: Option<SlotIndex>) -> bool {
         match (&self.export, slot) {

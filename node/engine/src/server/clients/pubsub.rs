@@ -11,7 +11,7 @@ impl Server {
     /// Unsubscribes clients from shard channels whose slots have moved to another shard, and notifies those
     /// clients.
     pub fn unsubscribe_moved_channels(&mut self) {
-        let lost = |name: &&Arc<[u8]>| !self.topology.is_owned_by_shard(key_slot(name));
+        let lost = |name: &&Arc<[u8]>| !self.ownership.topology.is_owned_by_shard(key_slot(name));
         let lost: Vec<Arc<[u8]>> = self.pubsub.names(SubscriptionKind::Shard).filter(lost).cloned().collect();
         for name in lost {
             let clients: Vec<ClientKey> = self

@@ -33,7 +33,7 @@ impl Server {
             && let Some((bytes, key)) = stalled.pop()
         {
             total_bytes -= bytes;
-            self.stats.clients_evicted += 1;
+            self.monitoring.stats.clients_evicted += 1;
             self.clients.evict(key);
         }
         log_lines::add(&format!(

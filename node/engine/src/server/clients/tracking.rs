@@ -103,9 +103,9 @@ impl Server {
     /// Installs a new topology. If the node loses a slot or is demoted, all keys are invalidated, because
     /// clients could miss later changes.
     pub fn set_topology(&mut self, topology: Topology) {
-        let old = std::mem::replace(&mut self.topology, topology);
-        let is_lost = |slot| old.is_owned_by_shard(slot) && !self.topology.is_owned_by_shard(slot);
-        let is_demoted = !old.is_replica() && self.topology.is_replica();
+        let old = std::mem::replace(&mut self.ownership.topology, topology);
+        let is_lost = |slot| old.is_owned_by_shard(slot) && !self.ownership.topology.is_owned_by_shard(slot);
+        let is_demoted = !old.is_replica() && self.ownership.topology.is_replica();
         if self.tracking.is_active() && (is_demoted || SlotIndex::all().any(is_lost)) {
             self.invalidate_all();
         }

@@ -3,31 +3,34 @@
 use crate::clients::{Session, SessionFlags, Transaction, Watch};
 use crate::keyspace::HashedKey;
 use crate::server::Server;
+use crate::server::subsystems::Transactions;
+
+impl Transactions {
+    /// Returns the client's transaction, creating it if necessary.
+    pub fn get_or_create<'s>(&mut self, session: &'s mut Session) -> &'s mut Transaction {
+        session.transaction.get_or_insert_with(|| self.spare.take())
+    }
+}
 
 impl Server {
-    /// Returns the client's transaction, creating it if necessary.
-    pub fn transaction<'s>(&mut self, session: &'s mut Session) -> &'s mut Transaction {
-        session.transaction.get_or_insert_with(|| self.spare_transaction.take())
-    }
-
     /// Watches a key for a client. `existed` is whether the key currently exists.
     pub fn watch(&mut self, session: &mut Session, db: usize, key: &HashedKey<'_>, existed: bool) {
-        let transaction = session.transaction.get_or_insert_with(|| self.spare_transaction.take());
-        if transaction.watch(db, key, || self.watches.add(db, key, existed)) {
+        let transaction = self.transactions.get_or_create(session);
+        if transaction.watch(db, key, || self.transactions.watches.add(db, key, existed)) {
             self.changes.register_key(key.hash);
-            self.watches.clients_count += usize::from(transaction.watches_len() == 1);
+            self.transactions.watches.clients_count += usize::from(transaction.watches_len() == 1);
         }
     }
 
     /// Watches an existing key on behalf of the node itself, until [`Server::remove_internal_watch`].
     pub fn add_internal_watch(&mut self, db: usize, key: &HashedKey<'_>) -> Watch {
         self.changes.register_key(key.hash);
-        self.watches.add(db, key, true)
+        self.transactions.watches.add(db, key, true)
     }
 
     /// Removes a watch created by [`Server::add_internal_watch`].
     pub fn remove_internal_watch(&mut self, watch: &Watch) {
-        self.watches.remove(watch);
+        self.transactions.watches.remove(watch);
         self.changes.unregister_key(watch.name.hash);
     }
 
@@ -43,10 +46,10 @@ impl Server {
             && let Some(watch) = transaction.pop_watch()
         {
             count += 1;
-            self.watches.remove(&watch);
+            self.transactions.watches.remove(&watch);
             self.changes.unregister_key(watch.name.hash);
         }
-        self.watches.clients_count -= usize::from(count > 0 && transaction.watches_len() == 0);
+        self.transactions.watches.clients_count -= usize::from(count > 0 && transaction.watches_len() == 0);
         count
     }
 
@@ -55,7 +58,7 @@ impl Server {
         session.flags.remove(SessionFlags::MULTI);
         if let Some(mut transaction) = session.transaction.take() {
             self.unwatch(&mut transaction);
-            self.spare_transaction.put(transaction);
+            self.transactions.spare.put(transaction);
         }
     }
 }

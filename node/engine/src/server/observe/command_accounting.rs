@@ -28,8 +28,8 @@ pub struct FinishedCommand<'a> {
 pub fn on_command_finished(server: &mut Server, session: &mut Session, command: &FinishedCommand<'_>) {
     session.last_command = Some(command.spec);
     session.commands_total += 1;
-    server.stats.commands_processed += 1;
-    if let Some(count) = server.stats.commands_by_database.get_mut(session.db) {
+    server.monitoring.stats.commands_processed += 1;
+    if let Some(count) = server.monitoring.stats.commands_by_database.get_mut(session.db) {
         *count += 1;
     }
     let mut us = ticks_to_us(command.ticks);
@@ -40,7 +40,7 @@ pub fn on_command_finished(server: &mut Server, session: &mut Session, command: 
         // Count the time for which the client sleeps as execution time.
         us += until_us.saturating_sub(server.now.monotonic_us) as f64;
     }
-    let stats = server.stats.command(command.id);
+    let stats = server.monitoring.stats.command(command.id);
     stats.calls += 1;
     stats.ticks += command.ticks;
     stats.failed += u64::from(command.failed);
@@ -52,7 +52,7 @@ pub fn on_command_finished(server: &mut Server, session: &mut Session, command: 
     if us >= config.slow_log.threshold as u64
         || command.reply_bytes >= config.large_reply_log.threshold as u64
         || command.args.may_reach_size(config.large_request_log.threshold as u64)
-        || server.inspects_all_commands
+        || server.monitoring.inspects_all_commands
     {
         inspect_command(server, session, command, us);
     }
@@ -77,7 +77,7 @@ fn inspect_command(server: &mut Server, session: &Session, command: &FinishedCom
     for (kind, value) in values {
         let limits = kind.limits(&server.config);
         if value >= limits.threshold as u64 {
-            let log = server.command_logs.get_mut(kind);
+            let log = server.monitoring.command_logs.get_mut(kind);
             log.push(limits.max_len, unix_s, value, session, command.spec, command.args);
         }
     }
@@ -89,7 +89,7 @@ mod tests {
     use crate::testing::Node;
 
     fn log_entries(node: &Node, kind: LogKind) -> Vec<String> {
-        let entries = node.core.server.command_logs.get(kind).entries();
+        let entries = node.core.server.monitoring.command_logs.get(kind).entries();
         entries.map(|entry| String::from_utf8(entry.args.join(&b' ')).unwrap()).collect()
     }
 
@@ -101,7 +101,8 @@ mod tests {
         node.run("CLIENT SETNAME me");
         node.run("GET k");
         assert_eq!(log_entries(&node, LogKind::Slow), ["GET k", "CLIENT SETNAME me"]);
-        let newest = node.core.server.command_logs.get(LogKind::Slow).entries().next().unwrap().clone();
+        let newest =
+            node.core.server.monitoring.command_logs.get(LogKind::Slow).entries().next().unwrap().clone();
         assert_eq!((newest.id, newest.client_name), (3, b"me".to_vec()));
         node.run("CONFIG SET slowlog-log-slower-than -1");
         node.run("GET k");
@@ -119,7 +120,8 @@ mod tests {
         let settings = "CONFIG SET commandlog-reply-larger-than 14 commandlog-request-larger-than 34";
         assert_eq!(log_entries(&node, LogKind::LargeRequest), ["SET k 12345678", settings]);
         assert_eq!(log_entries(&node, LogKind::LargeReply), ["GET k"]);
-        let request = node.core.server.command_logs.get(LogKind::LargeRequest).entries().next().unwrap();
+        let request =
+            node.core.server.monitoring.command_logs.get(LogKind::LargeRequest).entries().next().unwrap();
         assert_eq!(request.value, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$8\r\n12345678\r\n".len() as u64);
     }
 

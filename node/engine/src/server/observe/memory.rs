@@ -40,8 +40,8 @@ impl MemoryUsage {
         let databases = keyspace.database_numbers().map(|index| keyspace.database(index));
         Self {
             used,
-            peak: server.stats.memory_peak_bytes.max(used),
-            startup: server.startup_bytes,
+            peak: server.monitoring.stats.memory_peak_bytes.max(used),
+            startup: server.memory.startup_bytes,
             clients: server.clients.others().map(|client| Client::memory_bytes(client) as u64).sum(),
             backlog,
             replicas: stream - backlog,

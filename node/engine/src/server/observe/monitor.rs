@@ -20,7 +20,7 @@ pub fn feed_monitors_before_script(
     args: Args<'_>,
 ) {
     // A suspended script that resumes was already reported when it started.
-    if spec.flags.contains(Flags::SKIP_MONITOR) && !server.scripts.is_busy() {
+    if spec.flags.contains(Flags::SKIP_MONITOR) && !server.scripting.scripts.is_busy() {
         feed(server, session, reply, spec, args);
     }
 }
@@ -43,11 +43,11 @@ fn feed(server: &mut Server, session: &Session, reply: &mut Reply, spec: &Comman
     if session.flags.contains(SessionFlags::MONITOR) {
         reply.raw(&line);
     }
-    let monitors = std::mem::take(&mut server.monitors);
+    let monitors = std::mem::take(&mut server.monitoring.monitors);
     for key in &monitors {
         server.send_unsolicited(*key, &line);
     }
-    server.monitors = monitors;
+    server.monitoring.monitors = monitors;
 }
 
 /// Formats `+<Unix time> [<database> <address>] "<arg>"
@@ -96,7 +96,7 @@ mod tests {
         let mut node = Node::standalone();
         let sockets = node.connect_extra_clients(1);
         let key = node.core.server.clients.keys()[0];
-        node.core.server.monitors.push(key);
+        node.core.server.monitoring.monitors.push(key);
         node.core.server.clients.get_mut(key).expect("the monitor should be connected").session.flags =
             SessionFlags::MONITOR;
         let drain_output = move |node: &mut Node| {
@@ -174,7 +174,7 @@ mod tests {
             sent_bytes += 1 << 20;
             assert!(sent_bytes <= limit_bytes + (2 << 20));
         }
-        assert_eq!(node.core.server.stats.output_buffer_limit_disconnections, 1);
+        assert_eq!(node.core.server.monitoring.stats.output_buffer_limit_disconnections, 1);
         assert_eq!(
             node.core.server.clients.others().map(|client| client.reply.queue.len()).sum::<usize>(),
             0

@@ -18,14 +18,14 @@ impl Server {
     /// before any later change is replicated.
     #[inline]
     pub fn replicate_effects(&mut self, keyspace: &Keyspace) {
-        if self.stream.is_enabled() && keyspace.effects.as_slice().len() > self.effects_replicated {
+        if self.stream.is_enabled() && keyspace.effects.as_slice().len() > self.stream.effects_replicated {
             self.replicate_new_effects(keyspace.effects.as_slice());
         }
     }
 
     #[cold]
     fn replicate_new_effects(&mut self, effects: &[Effect]) {
-        for effect in &effects[self.effects_replicated..] {
+        for effect in &effects[self.stream.effects_replicated..] {
             self.stream.begin_command();
             match effect {
                 Effect::Expired { db, key } => {
@@ -50,7 +50,7 @@ impl Server {
                 self.record_change(|| Some(key_slot(key)));
             }
         }
-        self.effects_replicated = effects.len();
+        self.stream.effects_replicated = effects.len();
     }
 
     /// Returns the command (DEL or UNLINK) that replicates a key's deletion by some other command.

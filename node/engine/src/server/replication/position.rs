@@ -18,7 +18,10 @@ impl Server {
             db: replication.upstream.as_ref().map(|_| self.replication.stream_db(&self.clients)),
             // A standalone node has no cluster map. It counts its starts as versions, so that its newest file
             // can be identified.
-            version: replication.version.version_at(self.stream.log.end()).max(u64::from(!self.is_member)),
+            version: replication
+                .version
+                .version_at(self.stream.log.end())
+                .max(u64::from(!self.ownership.is_member)),
             shard: replication.data_shard.clone(),
             id: replication.history.id.clone(),
             offset: self.position_offset(keyspace) as i64,
@@ -56,10 +59,10 @@ impl Server {
 
     /// Writes the replication position to the AOF after the replication id or data version has changed.
     pub fn on_position_changed(&mut self, keyspace: &mut Keyspace) {
-        if self.aof.is_enabled() {
+        if self.persistence.aof.is_enabled() {
             self.dispatch_changes(keyspace);
-            self.aof.flush_to_writer(&self.stream.log);
-            self.aof.write_position_marker(self.replication_info(keyspace));
+            self.persistence.aof.flush_to_writer(&self.stream.log);
+            self.persistence.aof.write_position_marker(self.replication_info(keyspace));
         }
     }
 }

@@ -32,7 +32,7 @@ impl Server {
     /// stream, because it copies its primary's stream.
     pub fn update_stream_enabled(&mut self, keyspace: &mut Keyspace) {
         let replicas = self.replication.has_backlog && !self.replication.is_replica();
-        let others = self.aof.is_enabled() || self.stream.tap().is_some();
+        let others = self.persistence.aof.is_enabled() || self.stream.tap().is_some();
         let wanted = replicas || (others && !self.replication.is_replica());
         if wanted && !self.stream.is_enabled() {
             self.stream.force_select();
@@ -86,9 +86,10 @@ impl Server {
     /// Trims the log before `offset`, except for data that the AOF still needs.
     fn trim_backlog(&mut self, offset: u64) {
         if self.replication.has_backlog {
-            let retain_from = self.aof.log_retention_offset().map_or(offset, |position| offset.min(position));
+            let retain_from =
+                self.persistence.aof.log_retention_offset().map_or(offset, |position| offset.min(position));
             self.stream.log.trim_before(retain_from);
-        } else if self.stream.tap().is_some() && !self.aof.is_enabled() {
+        } else if self.stream.tap().is_some() && !self.persistence.aof.is_enabled() {
             // The tap is the only consumer, and it has already copied what it needs.
             self.stream.log.trim_before(self.stream.log.end());
         }
@@ -105,13 +106,8 @@ impl Server {
         // A replica's stream must match its primary's. During a switchover the stream is frozen, because the
         // new primary stops reading once it has caught up and would then appear to be behind.
         let is_frozen =
-            self.replication.is_stream_ended || self.pauses.writes.contains(WritePause::SWITCHOVER);
+            self.replication.is_stream_ended || self.waiting.pauses.writes.contains(WritePause::SWITCHOVER);
         !self.replication.is_replica() && !is_frozen
-    }
-
-    /// Schedules the plain port's settings to be sent at the end of this iteration, if they are due.
-    pub fn schedule_port_settings(&mut self) {
-        self.replication.acknowledgement_wanted |= self.replication.port_settings.is_unsent();
     }
 
     #[cold]
@@ -170,7 +166,7 @@ impl Server {
         self.replication.has_backlog = false;
         self.replication.history = History::new(new_replication_id(&mut self.rng));
         // Keep the data that has not been passed to the AOF writer yet.
-        let retain_from = self.aof.log_retention_offset().unwrap_or(self.stream.log.end());
+        let retain_from = self.persistence.aof.log_retention_offset().unwrap_or(self.stream.log.end());
         self.stream.log.trim_before(retain_from);
         self.update_stream_enabled(keyspace);
         self.on_position_changed(keyspace);

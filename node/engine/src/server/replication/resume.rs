@@ -27,7 +27,7 @@ impl Core {
         replication.notified_offset = server.stream.log.end();
         replication.progress.reset();
         replication.history = History::new(position.id);
-        let increments_version = !server.is_member && !replication.is_replica();
+        let increments_version = !server.ownership.is_member && !replication.is_replica();
         replication.version = DataVersion::new(position.version + u64::from(increments_version));
         replication.data_shard = position.shard;
         replication.streamless_since_changes =

@@ -33,7 +33,7 @@ impl Core {
         });
         server.replication.close_upstream(&mut server.clients);
         server.fail_export(&mut self.keyspace, "this node is no longer the primary of its shard");
-        server.imports.abort_all(&mut server.clients);
+        server.ownership.imports.abort_all(&mut server.clients);
         if !server.replication.is_replica() {
             server.dispatch_changes(&mut self.keyspace);
             server.replication.upstream_db = 0;
@@ -104,7 +104,7 @@ impl Core {
 
     /// Replaces the keyspace with the data received in a full sync.
     pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
-        self.server.libraries = sync.take_libraries();
+        self.server.scripting.libraries = sync.take_libraries();
         let FullSync { keyspace, replication_id, offset, .. } = sync;
         let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
         self.server.invalidate_history_offsets(offset);
@@ -154,7 +154,7 @@ impl Server {
     pub fn primary_address(&self) -> Option<(&str, u16)> {
         match &self.replication.upstream {
             Some(upstream) => Some((&upstream.host, upstream.port)),
-            None => self.topology.primary_of_replica(),
+            None => self.ownership.topology.primary_of_replica(),
         }
     }
 
@@ -198,9 +198,9 @@ impl Server {
                 self.clients.schedule_processing(key);
             }
         }
-        let waiting: Vec<ClientKey> = self.blocking.clients().collect();
+        let waiting: Vec<ClientKey> = self.waiting.blocking.clients().collect();
         for key in waiting {
-            self.blocking.schedule_unblock(key, UnblockReason::RoleChanged);
+            self.waiting.blocking.schedule_unblock(key, UnblockReason::RoleChanged);
         }
     }
 }
@@ -211,9 +211,9 @@ impl Server {
         let mut bytes = Vec::new();
         let (mut digits, mut synced_digits) = Default::default();
         let offset = itoa::Buffer::format(&mut digits, self.stream.log.end());
-        let synced = itoa::Buffer::format(&mut synced_digits, self.aof.synced_offset());
+        let synced = itoa::Buffer::format(&mut synced_digits, self.persistence.aof.synced_offset());
         let args: [&[u8]; 5] = [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes()];
-        let count = if self.aof.is_loadable() { 5 } else { 3 };
+        let count = if self.persistence.aof.is_loadable() { 5 } else { 3 };
         write_command(&mut bytes, args.into_iter().take(count));
         bytes
     }

@@ -7,10 +7,10 @@ const SECOND_US: u64 = 1_000_000;
 impl Core {
     /// Runs replication's part of a timer tick.
     pub fn replication_tick(&mut self) {
-        let Server { replication, clients, stream, heartbeat: life, config, now, .. } = &mut self.server;
+        let Server { replication, clients, stream, monitoring, config, now, .. } = &mut self.server;
         let now_us = now.monotonic_us;
         replication.update_progress(clients, &stream.log, config.hz, now_us);
-        life.set_up_to_date_offset(replication.progress.required_offset());
+        monitoring.heartbeat.set_up_to_date_offset(replication.progress.required_offset());
         if replication.version.advance(stream.log.end()) {
             self.server.on_position_changed(&mut self.keyspace);
         }

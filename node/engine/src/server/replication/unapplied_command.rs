@@ -10,7 +10,7 @@ impl Server {
     /// Describes a command that failed with `error`.
     pub fn describe_unapplied(&self, args: Args<'_>, error: &CommandError) -> UnappliedCommand {
         UnappliedCommand::new(
-            self.lookup_stored_command(args.get(0)),
+            self.commands.find_stored(args.get(0)),
             args,
             error,
             self.config.databases as usize,
@@ -24,7 +24,7 @@ impl Server {
         if !session.flags.contains(SessionFlags::PRIMARY) || session.is_script {
             return;
         }
-        self.stats.unapplied_commands += 1;
+        self.monitoring.stats.unapplied_commands += 1;
         if self.replication.unapplied_command.is_none() {
             self.replication.unapplied_command = Some(self.describe_unapplied(args, error));
         }

@@ -26,7 +26,10 @@ impl Core {
     #[inline]
     pub fn save_if_scheduled(&mut self) {
         let server = &self.server;
-        if server.saves.scheduled && !server.scripts.is_busy() && !server.loading.is_active() {
+        if server.persistence.saves.scheduled
+            && !server.scripting.scripts.is_busy()
+            && !server.persistence.loading.is_active()
+        {
             self.save_if_due();
         }
     }
@@ -35,19 +38,19 @@ impl Core {
     /// `has_traffic` is whether clients were just served.
     #[inline]
     pub fn advance_snapshot(&mut self, has_traffic: bool) -> bool {
-        self.server.snapshots.running.is_some() && self.run_snapshot_slice(has_traffic)
+        self.server.persistence.snapshots.running.is_some() && self.run_snapshot_slice(has_traffic)
     }
 
     #[cold]
     fn run_snapshot_slice(&mut self, has_traffic: bool) -> bool {
-        let Some(mut running) = self.server.snapshots.running.take() else { return false };
+        let Some(mut running) = self.server.persistence.snapshots.running.take() else { return false };
         let more = self.write_snapshot_slice(&mut running, has_traffic);
         match more {
             // A full sync is finished at this point. A file stays pending until the disk thread reports
             // completion.
             Ok(_) if running.complete && running.purpose == Purpose::Sync => false,
             Ok(more) => {
-                self.server.snapshots.running = Some(running);
+                self.server.persistence.snapshots.running = Some(running);
                 more
             }
             Err(error) => {
@@ -66,7 +69,7 @@ impl Core {
         }
         let start_us = monotonic_us();
         let share = self.server.config.snapshot_cpu_share;
-        let slice_us = self.server.snapshots.pacer.slice_us(start_us, share, has_traffic);
+        let slice_us = self.server.persistence.snapshots.pacer.slice_us(start_us, share, has_traffic);
         let mut now_us = start_us;
         let mut full = false;
         while now_us < start_us + slice_us {
@@ -77,16 +80,16 @@ impl Core {
             let delayed = self.server.config.rdb_key_save_delay != 0;
             let progress = self.keyspace.snapshot_step(if delayed { 1 } else { BYTES_PER_CLOCK_CHECK });
             if progress.large_value_completed {
-                self.server.snapshots.release_waiters(&mut self.server.clients);
+                self.server.persistence.snapshots.release_waiters(&mut self.server.clients);
             }
             if progress.complete {
                 running.complete = true;
                 let rest = self.keyspace.finish_snapshot();
-                self.server.snapshots.release_waiters(&mut self.server.clients);
+                self.server.persistence.snapshots.release_waiters(&mut self.server.clients);
                 match &mut running.sink {
                     Sink::File(file) => {
-                        file.write(&mut self.server.snapshots.disk, rest)?;
-                        file.publish(&mut self.server.snapshots.disk)?;
+                        file.write(&mut self.server.persistence.snapshots.disk, rest)?;
+                        file.publish(&mut self.server.persistence.snapshots.disk)?;
                     }
                     Sink::Replicas(replicas) => {
                         replicas.end(&mut self.server.clients, rest, self.server.now.monotonic_us)?
@@ -97,7 +100,7 @@ impl Core {
             self.flush_to_sink(&mut running.sink)?;
             now_us = monotonic_us();
         }
-        self.server.snapshots.pacer.charge(now_us - start_us);
+        self.server.persistence.snapshots.pacer.charge(now_us - start_us);
         // Entries that are about to change produce output even while the walk is paused.
         self.flush_to_sink(&mut running.sink)?;
         Ok(!full)
@@ -122,27 +125,29 @@ impl Core {
         }
         let chunks = self.keyspace.take_snapshot_output();
         match sink {
-            Sink::File(file) => file.write(&mut self.server.snapshots.disk, chunks),
+            Sink::File(file) => file.write(&mut self.server.persistence.snapshots.disk, chunks),
             Sink::Replicas(replicas) => replicas.write(&mut self.server.clients, chunks),
         }
     }
 
     /// Handles reports from the disk thread.
     pub fn handle_disk_reports(&mut self) {
-        for report in self.server.snapshots.disk.take_reports() {
+        for report in self.server.persistence.snapshots.disk.take_reports() {
             let is_current_snapshot =
-                self.server.snapshots.running.as_ref().is_some_and(|running| match &running.sink {
-                    Sink::File(file) => file.file == report.file,
-                    Sink::Replicas(_) => false,
+                self.server.persistence.snapshots.running.as_ref().is_some_and(|running| {
+                    match &running.sink {
+                        Sink::File(file) => file.file == report.file,
+                        Sink::Replicas(_) => false,
+                    }
                 });
             match report.outcome {
                 Outcome::Failed(error) if is_current_snapshot => {
-                    if let Some(running) = self.server.snapshots.running.take() {
+                    if let Some(running) = self.server.persistence.snapshots.running.take() {
                         self.fail_snapshot(running, error.to_string());
                     }
                 }
                 Outcome::Published(_) if is_current_snapshot => {
-                    let Some(running) = self.server.snapshots.running.take() else { continue };
+                    let Some(running) = self.server.persistence.snapshots.running.take() else { continue };
                     match running.purpose {
                         Purpose::Save => save::on_finished(&mut self.server, Ok(())),
                         Purpose::Rewrite => aof::on_snapshot_finished(&mut self.server, Ok(())),
@@ -168,12 +173,13 @@ impl Core {
 
 /// Cancels the running snapshot if it has this purpose. Returns whether it did.
 pub fn cancel_snapshot(keyspace: &mut Keyspace, server: &mut Server, purpose: Purpose) -> bool {
-    let Some(running) = server.snapshots.running.take_if(|running| running.purpose == purpose) else {
+    let Some(running) = server.persistence.snapshots.running.take_if(|running| running.purpose == purpose)
+    else {
         return false;
     };
     abort_snapshot(keyspace, server, &running);
     match purpose {
-        Purpose::Save => server.saves.cancel(&mut server.clients),
+        Purpose::Save => server.persistence.saves.cancel(&mut server.clients),
         Purpose::Rewrite => aof::on_snapshot_finished(server, Err("the rewrite was cancelled".to_owned())),
         Purpose::Sync => {}
     }
@@ -182,10 +188,10 @@ pub fn cancel_snapshot(keyspace: &mut Keyspace, server: &mut Server, purpose: Pu
 
 pub(super) fn abort_snapshot(keyspace: &mut Keyspace, server: &mut Server, running: &RunningSnapshot) {
     keyspace.abort_snapshot();
-    server.snapshots.release_waiters(&mut server.clients);
+    server.persistence.snapshots.release_waiters(&mut server.clients);
     match &running.sink {
         Sink::File(file) => {
-            if let Err(error) = file.abandon(&mut server.snapshots.disk) {
+            if let Err(error) = file.abandon(&mut server.persistence.snapshots.disk) {
                 log_lines::add(&error.to_string());
             }
         }
@@ -195,7 +201,7 @@ pub(super) fn abort_snapshot(keyspace: &mut Keyspace, server: &mut Server, runni
 
 fn is_full(sink: &Sink, server: &Server) -> bool {
     match sink {
-        Sink::File(file) => file.is_full(&server.snapshots.disk),
+        Sink::File(file) => file.is_full(&server.persistence.snapshots.disk),
         Sink::Replicas(replicas) => replicas.is_full(&server.clients),
     }
 }

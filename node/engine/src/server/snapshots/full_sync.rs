@@ -15,8 +15,9 @@ impl Core {
     #[inline]
     pub fn start_full_sync_if_due(&mut self) {
         if self.server.replication.has_waiting_replicas
-            && !self.server.scripts.is_busy()
-            && (self.server.snapshots.running.is_none() || self.server.saves.is_preemptible())
+            && !self.server.scripting.scripts.is_busy()
+            && (self.server.persistence.snapshots.running.is_none()
+                || self.server.persistence.saves.is_preemptible())
         {
             begin_if_due(&mut self.keyspace, &mut self.server);
         }
@@ -113,8 +114,8 @@ fn begin_full_sync(
     announce_full_resync(keyspace, server, &sink);
     let header = super::start::encode_full_header(keyspace, server, Purpose::Sync, format);
     keyspace.begin_snapshot_walk(header, server.config.maxmemory_policy);
-    server.snapshots.running = Some(RunningSnapshot::new(Purpose::Sync, Sink::Replicas(sink)));
-    server.snapshots.pacer.restart(server.now.monotonic_us);
+    server.persistence.snapshots.running = Some(RunningSnapshot::new(Purpose::Sync, Sink::Replicas(sink)));
+    server.persistence.snapshots.pacer.restart(server.now.monotonic_us);
 }
 
 /// Announces a snapshot at the current offset to the replicas (`+FULLRESYNC`).

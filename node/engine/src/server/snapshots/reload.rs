@@ -19,10 +19,10 @@ const CHUNK_BYTES: usize = 4 << 20;
 /// A message that describes the failure.
 pub fn save_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
     super::begin_bgsave(keyspace, server).map_err(|error| error.to_string())?;
-    let Some(running) = server.snapshots.running.take() else { return Ok(()) };
+    let Some(running) = server.persistence.snapshots.running.take() else { return Ok(()) };
     // A save always writes to a file.
     let Sink::File(file) = &running.sink else { return Ok(()) };
-    let result = write_snapshot_blocking(keyspace, &mut server.snapshots.disk, file)
+    let result = write_snapshot_blocking(keyspace, &mut server.persistence.snapshots.disk, file)
         .map_err(|error| error.to_string());
     if result.is_err() {
         super::driver::abort_snapshot(keyspace, server, &running);
@@ -75,6 +75,6 @@ pub fn load_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), Stri
     if result.is_err() {
         loader.abandon(keyspace);
     }
-    server.saves.mark_clean(keyspace.stats.dirty);
+    server.persistence.saves.mark_clean(keyspace.stats.dirty);
     result
 }

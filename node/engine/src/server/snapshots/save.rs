@@ -28,27 +28,27 @@ pub fn begin_bgsave_as(
     name: &str,
     cache: PageCachePolicy,
 ) -> Result<(), SaveError> {
-    if let Some(running) = &server.snapshots.running {
+    if let Some(running) = &server.persistence.snapshots.running {
         return Err(SaveError::Busy(running.purpose));
     }
     let now = server.now;
-    server.saves.record_attempt(now);
+    server.persistence.saves.record_attempt(now);
     let path = server.config.directory().join(name);
-    let locked = server.file_locks.lock_rdb(&server.config).map_err(io::Error::other);
+    let locked = server.persistence.file_locks.lock_rdb(&server.config).map_err(io::Error::other);
     locked.and_then(|()| begin_file_snapshot(keyspace, server, Purpose::Save, path, cache)).map_err(
         |error| {
-            server.saves.record_start_failure();
+            server.persistence.saves.record_start_failure();
             SaveError::Io(error)
         },
     )?;
-    server.saves.begin(now, keyspace.stats.dirty);
+    server.persistence.saves.begin(now, keyspace.stats.dirty);
     Ok(())
 }
 
 /// Starts a save if one is scheduled or a save point has been reached.
 pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
-    let saves = &server.saves;
-    if server.snapshots.running.is_some() || !saves.backoff_elapsed(server.now) {
+    let saves = &server.persistence.saves;
+    if server.persistence.snapshots.running.is_some() || !saves.backoff_elapsed(server.now) {
         return;
     }
     let is_scheduled = saves.scheduled;
@@ -60,7 +60,7 @@ pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     }
     match begin_bgsave(keyspace, server) {
         Ok(()) if is_scheduled => {}
-        Ok(()) => server.saves.allow_preemption(),
+        Ok(()) => server.persistence.saves.allow_preemption(),
         Err(SaveError::Io(error)) => log_failure(&error),
         Err(SaveError::Busy(_)) => {}
     }
@@ -68,20 +68,20 @@ pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
 
 /// Cancels a running automatic save, so that a full sync can start.
 pub(super) fn preempt_automatic_save(keyspace: &mut Keyspace, server: &mut Server) {
-    if server.saves.is_preemptible() {
+    if server.persistence.saves.is_preemptible() {
         cancel_snapshot(keyspace, server, Purpose::Save);
-        server.saves.record_preemption();
+        server.persistence.saves.record_preemption();
     }
 }
 
 /// Records the result of a save and replies to the clients that wait for it.
 pub(super) fn on_finished(server: &mut Server, result: Result<(), String>) {
     if let Err(error) = &result
-        && server.saves.is_running()
+        && server.persistence.saves.is_running()
     {
         log_failure(error);
     }
-    server.saves.end(&mut server.clients, result.is_ok(), server.now);
+    server.persistence.saves.end(&mut server.clients, result.is_ok(), server.now);
 }
 
 fn log_failure(error: &dyn fmt::Display) {

@@ -29,14 +29,14 @@ pub fn begin_file_snapshot(
         incremental_fsync: config.rdb_save_incremental_fsync,
         cache,
     };
-    let sink = FileSink::open(&mut server.snapshots.disk, settings)?;
+    let sink = FileSink::open(&mut server.persistence.snapshots.disk, settings)?;
     let format = if has_field_expiries(keyspace) { Format::Valkey80 } else { Format::Redis10 };
     keyspace.begin_snapshot_walk(
         encode_full_header(keyspace, server, purpose, format),
         server.config.maxmemory_policy,
     );
-    server.snapshots.running = Some(RunningSnapshot::new(purpose, Sink::File(sink)));
-    server.snapshots.pacer.restart(server.now.monotonic_us);
+    server.persistence.snapshots.running = Some(RunningSnapshot::new(purpose, Sink::File(sink)));
+    server.persistence.snapshots.pacer.restart(server.now.monotonic_us);
     Ok(())
 }
 
@@ -81,5 +81,5 @@ pub(super) fn encode_base_header(
 
 /// Encodes the function libraries, which precede the keys.
 pub(super) fn write_libraries(server: &Server, encoder: &mut Encoder) {
-    server.libraries.iter().for_each(|library| write_library(&library.code, encoder));
+    server.scripting.libraries.iter().for_each(|library| write_library(&library.code, encoder));
 }

@@ -46,7 +46,7 @@ fn server_in_directory(directory: &Path) -> (TestServer, TestClient) {
 
 /// Runs the event loop until the save has finished.
 fn wait_for_save(host: &mut TestServer) {
-    while host.core.server.saves.is_running() {
+    while host.core.server.persistence.saves.is_running() {
         host.wait();
     }
 }
@@ -67,8 +67,11 @@ fn save_replies_once_the_dump_exists_and_leaves_no_temp_file() {
     let dump = directory.read_dump();
     assert!(dump.starts_with(b"REDIS0010"));
     assert!(dump.windows(10).any(|window| window == b"\x03key\x05value"));
-    assert_eq!((host.core.server.saves.count, host.core.server.saves.last_succeeded), (1, true));
-    assert_eq!(host.core.server.saves.unsaved_changes(host.core.keyspace.stats.dirty), 0);
+    assert_eq!(
+        (host.core.server.persistence.saves.count, host.core.server.persistence.saves.last_succeeded),
+        (1, true)
+    );
+    assert_eq!(host.core.server.persistence.saves.unsaved_changes(host.core.keyspace.stats.dirty), 0);
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn save_excludes_changes_made_after_it_started() {
     let dump = directory.read_dump();
     let count = |needle: &[u8]| dump.windows(needle.len()).filter(|window| *window == needle).count();
     assert_eq!((count(b"before"), count(b"after")), (20_000, 0));
-    assert_eq!(host.core.server.saves.unsaved_changes(host.core.keyspace.stats.dirty), 3);
+    assert_eq!(host.core.server.persistence.saves.unsaved_changes(host.core.keyspace.stats.dirty), 3);
 }
 
 #[test]
@@ -154,7 +157,7 @@ fn failed_rename_leaves_no_temp_file() {
     let (mut host, mut wire) = server_in_directory(&directory.0);
     wire.send("SAVE");
     assert_eq!(host.wait_for_output(&mut wire), "-ERR\r\n");
-    host.core.server.snapshots = Snapshots::default();
+    host.core.server.persistence.snapshots = Snapshots::default();
     assert_eq!(directory.file_names(), ["dump.rdb"]);
 }
 
@@ -173,8 +176,8 @@ fn cancelled_save_keeps_the_old_dump_and_leaves_no_temp_file() {
          -ERR Background saving is currently not in progress or scheduled\r\n:1000001\r\n"
     );
     assert_eq!(host.run(&mut other, "RPUSH large new"), ":1000002\r\n");
-    assert!(host.core.server.saves.last_succeeded);
-    host.core.server.snapshots = Snapshots::default();
+    assert!(host.core.server.persistence.saves.last_succeeded);
+    host.core.server.persistence.snapshots = Snapshots::default();
     assert_eq!((directory.file_names(), directory.read_dump()), (vec!["dump.rdb".to_owned()], old));
 }
 
@@ -183,19 +186,19 @@ fn save_points_and_flushall_start_a_save_automatically() {
     let directory = Directory::new();
     let (mut host, mut wire) = server_in_directory(&directory.0);
     host.run(&mut wire, "CONFIG SET save \"10 2\"\nSET a 1\nSET b 2");
-    host.core.server.saves.last_saved_at = host.core.server.now;
+    host.core.server.persistence.saves.last_saved_at = host.core.server.now;
     host.core.tick();
-    assert!(!host.core.server.saves.is_running());
+    assert!(!host.core.server.persistence.saves.is_running());
     host.core.server.now.monotonic_us += 11_000_000;
     host.core.tick();
-    assert!(host.core.server.saves.is_running());
+    assert!(host.core.server.persistence.saves.is_running());
     wait_for_save(&mut host);
     let full = directory.read_dump().len();
     host.run(&mut wire, "FLUSHALL");
     host.core.tick();
     wait_for_save(&mut host);
     assert!(directory.read_dump().len() < full);
-    assert_eq!(host.core.server.saves.count, 2);
+    assert_eq!(host.core.server.persistence.saves.count, 2);
 }
 
 #[test]
@@ -233,17 +236,18 @@ fn automatic_save_is_preempted_by_a_full_sync_only_once() {
     let begin_save = |host: &mut TestServer| {
         host.core.server.now.monotonic_us += 2_000_000;
         host.core.tick();
-        assert!(host.core.server.saves.is_running());
+        assert!(host.core.server.persistence.saves.is_running());
     };
-    let purpose =
-        |host: &TestServer| host.core.server.snapshots.running.as_ref().map(|snapshot| snapshot.purpose);
+    let purpose = |host: &TestServer| {
+        host.core.server.persistence.snapshots.running.as_ref().map(|snapshot| snapshot.purpose)
+    };
     begin_save(&mut host);
     let mut replica = host.connect();
     host.run(&mut replica, "REPLCONF capa eof");
     host.run(&mut replica, "PSYNC ? -1");
     assert_eq!(purpose(&host), Some(Purpose::Sync));
     drop(replica);
-    host.core.server.snapshots.running = None;
+    host.core.server.persistence.snapshots.running = None;
     host.core.keyspace.abort_snapshot();
     begin_save(&mut host);
     let mut other = host.connect();
@@ -298,7 +302,7 @@ fn rdb_key_save_delay_slows_down_a_save() {
     for _ in 0..20 {
         host.run_until_idle();
     }
-    assert!(host.core.server.saves.is_running());
+    assert!(host.core.server.persistence.saves.is_running());
     assert_eq!(host.run(&mut wire, "SET a 2\nCONFIG SET rdb-key-save-delay 0"), "+OK\r\n+OK\r\n");
     wait_for_save(&mut host);
     assert_eq!(directory.file_names(), ["dump.rdb"]);
@@ -312,7 +316,7 @@ fn commands_pipelined_after_save_run_even_if_the_client_disconnects() {
     let mut client = host.connect_over_tcp();
     client.send("SAVE\nSET behind it\nPING");
     host.step();
-    assert!(host.core.server.saves.is_running());
+    assert!(host.core.server.persistence.saves.is_running());
     client.reset();
     wait_for_save(&mut host);
     host.run_until_idle();

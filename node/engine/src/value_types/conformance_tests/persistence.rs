@@ -67,7 +67,7 @@ fn save_under_writes(sample: &Sample) -> (Vec<u8>, Digest) {
     client.send("BGSAVE\nDEL {moved}large:ttl\nSET {moved}medium:ttl v\nPERSIST {moved}small:ttl");
     client.send_bytes(&modifications(sample, 0));
     host.run_until_idle();
-    while host.core.server.saves.is_running() {
+    while host.core.server.persistence.saves.is_running() {
         host.wait();
     }
     assert_ne!(Digest::of_keyspace(&host.core.keyspace), before);
@@ -231,7 +231,7 @@ fn aof_restores_values_from_both_base_formats_and_later_commands() {
             populate(&mut first, sample);
             run(&mut first, &args("BGREWRITEAOF"));
             crate::aof::tests::rewrite(&mut first);
-            assert!(first.core.server.aof.rewrites.last_succeeded);
+            assert!(first.core.server.persistence.aof.rewrites.last_succeeded);
             KEYS.iter().for_each(|(key, _)| drop(run(&mut first, &(sample.modify)(key, 0))));
             first.core.server.flush_aof();
             first.core.stop_aof();

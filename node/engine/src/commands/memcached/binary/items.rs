@@ -64,7 +64,7 @@ pub(super) fn get_and_touch(call: &mut Call<'_>, extra_args: Args<'_>) -> Comman
     let (request, key) = (Request::decode(extra_args), call.key(1));
     call.suppress_verbatim_replication();
     let is_found = fetch(call, &request, &key);
-    call.server.stats.memcached.count_get_and_touch(is_found);
+    call.server.monitoring.stats.memcached.count_get_and_touch(is_found);
     if is_found {
         set_exptime(call, &key, request.exptime_at(0));
     }
@@ -161,7 +161,7 @@ pub(super) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult
         return respond(call, Response::from_status(Status::Exists));
     }
     let is_removed = remove(call, &key);
-    call.server.stats.memcached.deletes.count(is_removed);
+    call.server.monitoring.stats.memcached.deletes.count(is_removed);
     if is_removed {
         request.reply_success(call)
     } else {

@@ -19,10 +19,10 @@ pub(in crate::commands::memcached) fn delete(call: &mut Call<'_>, extra_args: Ar
     let key = checked_key(call, 1)?;
     call.suppress_verbatim_replication();
     if options.remove_value || options.stale {
-        call.server.stats.memcached.sets_without_value += 1;
+        call.server.monitoring.stats.memcached.sets_without_value += 1;
     }
     let Some(entry) = call.keys.peek(&key) else {
-        call.server.stats.memcached.deletes.count(false);
+        call.server.monitoring.stats.memcached.deletes.count(false);
         return reply_status(call, extra_args, &options, b"NF");
     };
     let expiry_ms = entry.expiry_ms();
@@ -31,7 +31,7 @@ pub(in crate::commands::memcached) fn delete(call: &mut Call<'_>, extra_args: Ar
     }
     let cas = item_metadata(call, &key).unwrap_or_default().cas;
     if options.compare_cas.is_some_and(|number| number != cas || number == 0) {
-        call.server.stats.memcached.deletes.count(false);
+        call.server.monitoring.stats.memcached.deletes.count(false);
         return reply_status(call, extra_args, &options, b"EX");
     }
     if options.remove_value {
@@ -56,7 +56,7 @@ pub(in crate::commands::memcached) fn delete(call: &mut Call<'_>, extra_args: Ar
         }
     } else {
         let is_removed = remove(call, &key);
-        call.server.stats.memcached.deletes.count(is_removed);
+        call.server.monitoring.stats.memcached.deletes.count(is_removed);
     }
     if options.quiet { Ok(()) } else { reply_status(call, extra_args, &options, b"HD") }
 }

@@ -36,7 +36,7 @@ pub(in crate::commands::memcached) fn get(call: &mut Call<'_>, extra_args: Args<
         prior = PriorAccess { is_fetched: entry.is_fetched(), idle_s, is_new: false };
     }
     if options.vivify.is_some() {
-        call.server.stats.memcached.sets_without_value += 1;
+        call.server.monitoring.stats.memcached.sets_without_value += 1;
         if call.keys.find_unexpired(&key).is_none() {
             create_placeholder(call, &key, &options);
             prior.is_new = true;
@@ -68,7 +68,7 @@ pub(in crate::commands::memcached) fn get(call: &mut Call<'_>, extra_args: Args<
     let ResponseWriter { new_exptime, is_winner, .. } = response;
     call.keys.keyspace.stats.hits += u64::from(options.no_touch);
     if options.ttl.is_some() {
-        call.server.stats.memcached.count_get_and_touch(true);
+        call.server.monitoring.stats.memcached.count_get_and_touch(true);
     }
     if is_winner {
         set_item(call, &key, Item { state: item.state | ItemState::LEASED, ..item });

@@ -16,7 +16,7 @@ pub(in crate::commands::memcached) fn no_operation(
 /// me key [b]
 pub(in crate::commands::memcached) fn inspect(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let key = checked_key(call, 1)?;
-    call.server.stats.memcached.meta_debugs += 1;
+    call.server.monitoring.stats.memcached.meta_debugs += 1;
     let Some(entry) = call.keys.find_unexpired(&key) else { return reply_line(call, b"EN") };
     let line = format!(
         " exp={} la={} cas={} fetch={} cls=1 size={}",

@@ -155,7 +155,7 @@ fn blpop_timeout_reply_waits_until_an_earlier_pop_is_confirmed() {
     primary.confirm();
     primary.send("LPOP jobs", "");
     let mut worker = primary.send("BLPOP jobs 0.001", "");
-    while primary.host.core.server.blocking.clients().count() > 0 {
+    while primary.host.core.server.waiting.blocking.clients().count() > 0 {
         primary.host.wait();
     }
     assert_eq!(worker.received(), "");
@@ -320,7 +320,7 @@ fn switchover_pauses_reads_only_in_acknowledged_mode() {
             let mut primary = Primary::new();
             primary.send(&format!("CONFIG SET consistency {consistency}"), "+OK\r\n");
             let Core { keyspace, server, .. } = &mut primary.host.core;
-            server.pauses.pause_writes(WritePause::SWITCHOVER, keyspace);
+            server.waiting.pauses.pause_writes(WritePause::SWITCHOVER, keyspace);
             let mut client = primary.send("PING", "+PONG\r\n");
             let replies = primary.host.run(&mut client, lines).replace("+OK\r\n", "");
             assert_eq!(replies.is_empty(), is_paused, "{consistency}: {lines}");

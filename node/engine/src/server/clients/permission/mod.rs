@@ -42,10 +42,10 @@ impl Server {
         spec: &CommandSpec,
         flags: Flags,
     ) -> Result<(), CommandError> {
-        if !self.saves.last_succeeded && self.is_blocked_by_failed_save(flags, spec) {
+        if !self.persistence.saves.last_succeeded && self.is_blocked_by_failed_save(flags, spec) {
             return Err(CommandError::SAVE_FAILED);
         }
-        if self.aof.is_enabled() {
+        if self.persistence.aof.is_enabled() {
             self.check_aof_writable(spec, flags)?;
         }
         if needs_replication_check(self) {
@@ -58,11 +58,11 @@ impl Server {
         {
             return Err(subscribed_mode_error(spec));
         }
-        if self.loading.is_active() && !spec.flags.contains(Flags::LOADING) {
+        if self.persistence.loading.is_active() && !spec.flags.contains(Flags::LOADING) {
             return Err(CommandError::LOADING);
         }
-        if self.scripts.is_busy() && !spec.flags.contains(Flags::ALLOW_BUSY) {
-            return Err(self.scripts.busy_error());
+        if self.scripting.scripts.is_busy() && !spec.flags.contains(Flags::ALLOW_BUSY) {
+            return Err(self.scripting.scripts.busy_error());
         }
         Ok(())
     }
@@ -74,7 +74,7 @@ impl Server {
         is_write_or_ping(flags, spec)
             && config.stop_writes_on_bgsave_error
             && !config.save.is_empty()
-            && !self.topology.is_replica()
+            && !self.ownership.topology.is_replica()
     }
 
     /// Rejects writes while the AOF can't be written.
@@ -83,7 +83,7 @@ impl Server {
         if !is_write_or_ping(flags, spec) {
             return Ok(());
         }
-        match self.aof.failure() {
+        match self.persistence.aof.failure() {
             None => Ok(()),
             Some(reason) => {
                 Err(CommandError::new(format!("MISCONF Errors writing to the AOF file: {reason}")))

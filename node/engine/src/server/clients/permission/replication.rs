@@ -14,7 +14,7 @@ const UNCONFIRMED_DATA_ERROR: CommandError = CommandError::from_static(
 pub fn needs_replication_check(server: &Server) -> bool {
     server.replication.is_replica()
         || server.config.replication.min_replicas_to_write > 0
-        || server.lease.is_expired()
+        || server.ownership.lease.is_expired()
 }
 
 /// Checks that the replication state allows a command with these flags.
@@ -35,8 +35,8 @@ pub(super) fn check_replication_state(
         let may_read_stale = server.defers_read_replies()
             && flags.intersects(Flags::USES_DATA)
             && !session.flags.contains(SessionFlags::READONLY);
-        if server.lease.is_expired() && (writes || may_read_stale) {
-            return Err(server.lease.error());
+        if server.ownership.lease.is_expired() && (writes || may_read_stale) {
+            return Err(server.ownership.lease.error());
         }
         let required_replicas = usize::try_from(settings.min_replicas_to_write).unwrap_or(usize::MAX);
         if writes && server.count_good_replicas() < required_replicas {

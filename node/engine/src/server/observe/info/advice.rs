@@ -5,7 +5,7 @@ use super::fields::Fields;
 
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let (keys, server) = (&subject.keyspace.stats, subject.server);
-    let advisor = &server.advisor;
+    let advisor = &server.memory.advisor;
     if !advisor.applies_to(server.config.maxmemory_policy) {
         return;
     }
@@ -20,5 +20,5 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
             fields.add(format!("advice_hit_rate_memory_{:.0}", 100.0 * estimate.size_factor), rate);
         }
     }
-    fields.add("advice_time_us", server.stats.advisor_us);
+    fields.add("advice_time_us", server.monitoring.stats.advisor_us);
 }

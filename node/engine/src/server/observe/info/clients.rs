@@ -9,7 +9,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let largest = |bytes: fn(&crate::clients::Client) -> usize| {
         server.clients.others().map(bytes).max().unwrap_or_default()
     };
-    let pause = server.pauses.client.filter(|pause| pause.until_us > server.now.monotonic_us);
+    let pause = server.waiting.pauses.client.filter(|pause| pause.until_us > server.now.monotonic_us);
     let replicas = server.replication.replicas.len();
     fields.add("connected_clients", server.clients.len().saturating_sub(replicas));
     fields.add("cluster_connections", 0);
@@ -21,15 +21,19 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("client_recent_max_output_buffer", largest(|client| client.reply.queue.memory_bytes()));
     // As in Redis, paused clients count as blocked.
     let paused = server.clients.others().filter(|client| client.session.waiting == WaitReason::Pause).count();
-    fields.add("blocked_clients", server.blocking.clients_len() + server.replication.waits.len() + paused);
+    fields.add(
+        "blocked_clients",
+        server.waiting.blocking.clients_len() + server.replication.waits.len() + paused,
+    );
     fields.add("tracking_clients", server.tracking.client_count());
     fields.add("pubsub_clients", server.pubsub.clients_count);
-    fields.add("watching_clients", server.watches.clients_count);
-    let deadlines = server.blocking.clients_with_timeout_len() + server.replication.waits.deadline_count();
+    fields.add("watching_clients", server.transactions.watches.clients_count);
+    let deadlines =
+        server.waiting.blocking.clients_with_timeout_len() + server.replication.waits.deadline_count();
     fields.add("clients_in_timeout_table", deadlines);
-    fields.add("total_watched_keys", server.watches.len());
-    fields.add("total_blocking_keys", server.blocking.keys_len());
-    fields.add("total_blocking_keys_on_nokey", server.blocking.wake_on_delete_keys_len());
+    fields.add("total_watched_keys", server.transactions.watches.len());
+    fields.add("total_blocking_keys", server.waiting.blocking.keys_len());
+    fields.add("total_blocking_keys_on_nokey", server.waiting.blocking.wake_on_delete_keys_len());
     fields.add("paused_reason", pause.map_or("none", |_| "client_pause"));
     fields.add("paused_actions", pause.map_or("none", |pause| if pause.all { "all" } else { "write" }));
     let remaining_us = pause.map_or(0, |pause| pause.until_us - server.now.monotonic_us);

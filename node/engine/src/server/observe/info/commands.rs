@@ -22,7 +22,7 @@ pub(super) fn write_commandstats(subject: &InfoContext<'_>, fields: &mut Fields)
 }
 
 pub(super) fn write_errorstats(subject: &InfoContext<'_>, fields: &mut Fields) {
-    for (code, count) in &subject.server.stats.errors_by_code {
+    for (code, count) in &subject.server.monitoring.stats.errors_by_code {
         // As in Valkey, replace characters that would break the INFO format.
         let formatted =
             code.iter().map(|byte| if matches!(byte, b'#' | b':' | b'\n' | b'\r') { b'_' } else { *byte });

@@ -5,7 +5,7 @@ use super::fields::Fields;
 
 /// INFO databases: the number of commands per database. This section is specific to pycluster.
 pub(super) fn write_database_commands(subject: &InfoContext<'_>, fields: &mut Fields) {
-    for (index, count) in subject.server.stats.commands_by_database.iter().enumerate() {
+    for (index, count) in subject.server.monitoring.stats.commands_by_database.iter().enumerate() {
         if *count > 0 {
             fields.add(format!("db{index}_commands"), count);
         }

@@ -49,22 +49,22 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add_all(&["mem_cluster_slot_import", "mem_cluster_slot_export", "mem_aof_buffer"], 0);
     fields.add("mem_allocator", "slabs+libc");
     fields.add("mem_overhead_db_hashtable_rehashing", 0);
-    fields.add("active_defrag_running", server.defragmentation.percent);
+    fields.add("active_defrag_running", server.memory.defragmentation.percent);
     fields.add("lazyfree_pending_objects", subject.keyspace.lazy_free_pending());
     fields.add("lazyfreed_objects", subject.keyspace.stats.freed_lazily);
 }
 
 /// Adds the memory used by scripts and functions: their Lua VMs and their source code.
 fn add_script_memory(fields: &mut Fields, server: &Server) {
-    let (scripts, functions) = (&server.scripts, &server.functions);
+    let (scripts, functions) = (&server.scripting.scripts, &server.scripting.functions);
     let vm_bytes = [scripts.interpreter_bytes() as u64, functions.interpreter_bytes() as u64];
-    let source_bytes = [scripts.cached_bytes() as u64, server.libraries.code_bytes() as u64];
+    let source_bytes = [scripts.cached_bytes() as u64, server.scripting.libraries.code_bytes() as u64];
     fields.add_all(&["used_memory_lua", "used_memory_vm_eval"], vm_bytes[0]);
     fields.add("used_memory_lua_human", format_memory(vm_bytes[0]));
     fields.add("used_memory_scripts_eval", source_bytes[0]);
     fields.add("number_of_cached_scripts", scripts.count());
     fields.add("number_of_functions", functions.count());
-    fields.add("number_of_libraries", server.libraries.len());
+    fields.add("number_of_libraries", server.scripting.libraries.len());
     fields.add("used_memory_vm_functions", vm_bytes[1]);
     fields.add_bytes("used_memory_vm_total", vm_bytes[0] + vm_bytes[1]);
     fields.add("used_memory_functions", source_bytes[1]);

@@ -86,8 +86,8 @@ fn write_link(server: &Server, fields: &mut Fields) {
         let idle_s = upstream.map_or(0, |upstream| seconds_since(upstream.last_received_us));
         fields.add("master_sync_last_io_seconds_ago", idle_s);
     }
-    if server.stats.unapplied_commands > 0 {
-        fields.add("master_commands_not_run", server.stats.unapplied_commands);
+    if server.monitoring.stats.unapplied_commands > 0 {
+        fields.add("master_commands_not_run", server.monitoring.stats.unapplied_commands);
     }
     if let Some(error) = &server.replication.link_error {
         fields.add("master_link_problem", &error.text);

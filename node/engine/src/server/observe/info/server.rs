@@ -12,8 +12,8 @@ const LRU_CLOCK_MASK: i64 = 0xff_ffff;
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
     let mode = if server.identity.cluster { "cluster" } else { "standalone" };
-    let uptime_s = (server.now.monotonic_us - server.started.monotonic_us) / 1_000_000;
-    let port = server.ports.first().copied().unwrap_or_default();
+    let uptime_s = (server.now.monotonic_us - server.lifecycle.started.monotonic_us) / 1_000_000;
+    let port = server.listeners.ports.first().copied().unwrap_or_default();
     fields.add("redis_version", server.config.redis_version);
     fields.add("server_name", SERVER_NAME);
     // Valkey clients detect features by this version, and fail to start without it.
@@ -32,7 +32,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("process_id", std::process::id());
     fields.add("process_supervised", "no");
     fields.add("run_id", &server.identity.run_id);
-    if server.is_member && !server.identity.cluster {
+    if server.ownership.is_member && !server.identity.cluster {
         // CLUSTER MYID is not available outside cluster mode.
         fields.add("node_id", &server.identity.node_id);
     }
@@ -43,10 +43,10 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add_all(&["hz", "configured_hz", "clients_hz"], server.config.hz);
     fields.add("lru_clock", (server.now.unix_us / 1_000_000) & LRU_CLOCK_MASK);
     fields.add("executable", process::executable());
-    fields.add("config_file", &server.config_file);
+    fields.add("config_file", &server.lifecycle.config_file);
     fields.add("io_threads_active", 0);
     fields.add("availability_zone", server.config.get("availability-zone").unwrap_or_default());
-    if let Some(deadline_us) = server.shutdown_deadline_us {
+    if let Some(deadline_us) = server.lifecycle.shutdown_deadline_us {
         let remaining_us = deadline_us.saturating_sub(server.now.monotonic_us);
         fields.add("shutdown_in_milliseconds", remaining_us / 1_000);
     }

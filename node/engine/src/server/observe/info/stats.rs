@@ -6,7 +6,7 @@ use crate::clients::SubscriptionKind;
 use crate::clock::ticks_to_us;
 
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
-    let stats = &subject.server.stats;
+    let stats = &subject.server.monitoring.stats;
     let keys = &subject.keyspace.stats;
     let [commands_rate, in_rate, out_rate, repl_in_rate, repl_out_rate, batch_rate, batch_us_rate] =
         stats.rates.per_second();
@@ -38,7 +38,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("expire_cycle_cpu_milliseconds", stats.expiry.used_us / 1_000);
     fields.add("evicted_keys", keys.evicted);
     fields.add("evicted_clients", stats.clients_evicted);
-    fields.add("evicted_scripts", subject.server.scripts.evicted);
+    fields.add("evicted_scripts", subject.server.scripting.scripts.evicted);
     fields.add("total_eviction_exceeded_time", stats.eviction.total_exceeded_ms(subject.server.now));
     fields.add("current_eviction_exceeded_time", stats.eviction.current_exceeded_ms(subject.server.now));
     fields.add("keyspace_hits", keys.hits);
@@ -52,7 +52,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
         0,
     );
     let moved = subject.keyspace.defragmentation_stats();
-    let pace = &subject.server.defragmentation;
+    let pace = &subject.server.memory.defragmentation;
     let now_us = subject.server.now.monotonic_us;
     fields.add("active_defrag_hits", moved.hits);
     fields.add_all(&["active_defrag_misses", "active_defrag_key_misses"], moved.key_misses);
@@ -117,7 +117,7 @@ fn estimate_expired_fraction(subject: &InfoContext<'_>) -> f64 {
 
 /// INFO debug, which is only reported when requested by name.
 pub(super) fn write_debug(subject: &InfoContext<'_>, fields: &mut Fields) {
-    let times = &subject.server.stats.batch_times;
+    let times = &subject.server.monitoring.stats.batch_times;
     // The AOF is written by a separate thread, so it takes no event-loop time.
     fields.add("eventloop_duration_aof_sum", 0);
     fields.add("eventloop_duration_cron_sum", times.ticks_us);
