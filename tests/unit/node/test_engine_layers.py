@@ -53,11 +53,36 @@ EXCEPTIONS = {
     ): "some commands take other commands as arguments, whose secrets must be redacted too",
 }
 
+# The files and folders of `keyspace/`, bottom layer first. Each may import only the names before it.
+KEYSPACE_LAYERS = (
+    # The representation of values and entries.
+    "prefetch value hasher item header entry entry_builder cell encoding",
+    # State that is independent of the tables.
+    "access_log deadlines defragment_state expiry_lag protection_state scheduled_flushes effects",
+    # Hash tables, and the ownership of their entries.
+    "segment table store entry_mut entry_table snapshot",
+    # Databases.
+    "database databases database_mut space",
+    # The view that commands use.
+    "keys edit extension",
+    # Operations on the entire keyspace.
+    "expire_fields expire expire_local snapshot_walk defragment protection memcached_state",
+)
+KEYSPACE_ORDER = " ".join(KEYSPACE_LAYERS).split()
+# Copy-on-write is mutually recursive: the store passes removed entries and tables to the snapshot, which
+# later frees them through the store.
+KEYSPACE_EXCEPTIONS = {("store", "snapshot")}
+
+
+def production_code(file: Path) -> str:
+    """Return a file's source without its tests and comments."""
+    code = re.split(r"#\[cfg\(test\)\]\n(?:pub\(super\) )?mod \w+ \{", file.read_text())[0]
+    return re.sub(r"//.*", "", code)
+
 
 def imports(file: Path) -> Iterator[str]:
     """Yield the top-level modules that a file references, excluding its tests."""
-    code = re.split(r"#\[cfg\(test\)\]\n(?:pub\(super\) )?mod \w+ \{", file.read_text())[0]
-    yield from re.findall(r"\bcrate::(\w+)", re.sub(r"//.*", "", code))
+    yield from re.findall(r"\bcrate::(\w+)", production_code(file))
 
 
 def is_test(path: Path) -> bool:
@@ -84,3 +109,18 @@ def test_every_module_is_assigned_to_a_layer() -> None:
 
 def test_layering_exceptions_are_still_needed() -> None:
     assert all(module in set(imports(SOURCE / path)) for path, module in EXCEPTIONS)
+
+
+def test_keyspace_modules_import_only_earlier_modules() -> None:
+    root = SOURCE / "keyspace"
+    paths = [file.relative_to(root) for file in root.rglob("*.rs") if file != root / "mod.rs"]
+    modules = {path: path.with_suffix("").parts[0] for path in paths if not is_test(path)}
+    assert set(modules.values()) == set(KEYSPACE_ORDER)
+    upward = set()
+    for path, module in modules.items():
+        allowed = KEYSPACE_ORDER[: KEYSPACE_ORDER.index(module) + 1]
+        # A name that `mod.rs` re-exports hides its module, so such an import is reported too.
+        prefixes = f"crate::keyspace::|{'super::' * len(path.parts)}"
+        imported = re.findall(rf"\b(?:{prefixes})(\w+|\W)", production_code(root / path))
+        upward |= {(module, name) for name in imported if name not in allowed}
+    assert upward == KEYSPACE_EXCEPTIONS

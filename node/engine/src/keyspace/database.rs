@@ -6,17 +6,13 @@ pub use expiry::TtlSample;
 
 use std::collections::BTreeSet;
 
-use super::deadlines::{FieldDeadlines, SlotDeadlines};
+use super::deadlines::{FieldDeadlines, GROUP_COUNT, GROUP_SLOTS, SlotDeadlines};
 use super::entry::EntryRef;
 use super::entry_table::EntryTable;
 use super::prefetch::prefetch;
 use super::value::HashedKey;
 use crate::clock::Rng;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
-
-/// Slots per group. Key counts are summed per group, so that empty ranges of slots can be skipped.
-pub(super) const GROUP_SLOTS: usize = 128;
-pub(super) const GROUP_COUNT: usize = SLOT_COUNT as usize / GROUP_SLOTS;
 
 /// The low bits of a cursor hold the slot, and the remaining bits the position in that slot's table.
 const SLOT_BITS: u32 = 14;

@@ -8,8 +8,11 @@
 
 use std::collections::BTreeSet;
 
-use super::database::{GROUP_COUNT, GROUP_SLOTS};
 use crate::slot::{SLOT_COUNT, SlotIndex};
+
+/// Slots per group. Deadlines and key counts are kept per group, so that ranges of slots can be skipped.
+pub(super) const GROUP_SLOTS: usize = 128;
+pub(super) const GROUP_COUNT: usize = SLOT_COUNT as usize / GROUP_SLOTS;
 
 /// Sentinel expiry time that means "never".
 pub const NEVER_MS: i64 = i64::MAX;

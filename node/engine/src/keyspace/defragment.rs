@@ -2,6 +2,7 @@
 //!
 //! A cell contains its entry's address, so entries that are not moved are never read.
 
+use super::defragment_state::{Defragmentation, DefragmentationStats, Stage};
 use super::space::Keyspace;
 use crate::memory::{DrainSelection, shared_slabs};
 use crate::slot::{SLOT_COUNT, SlotIndex};
@@ -13,43 +14,6 @@ const BATCH_SLOTS: usize = 256;
 /// If a round could not reclaim some fragmentation, another round starts only after that fragmentation has
 /// grown by `1 / RETRY_GROWTH_DIVISOR`.
 const RETRY_GROWTH_DIVISOR: u64 = 8;
-
-/// Defragmentation counters since startup.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DefragmentationStats {
-    /// Number of blocks moved.
-    pub hits: u64,
-    /// Number of keys whose entry was moved. `key_misses` counts those that were left in place.
-    pub key_hits: u64,
-    pub key_misses: u64,
-}
-
-/// The phase of a defragmentation round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    SelectSlabs,
-    Move,
-    End,
-}
-
-/// State of the current round, and the result of the previous one.
-#[derive(Default)]
-pub(super) struct Defragmentation {
-    stage: Option<Stage>,
-    /// Where to resume: database, slot and position in the slot's table.
-    position: (usize, usize, u64),
-    /// Large collections from the last segment whose blocks still have to be checked. `collection_cursor` is
-    /// the cursor within the last of these collections.
-    collections: Vec<Box<[u8]>>,
-    collection_cursor: u128,
-    /// Unused bytes that the previous round could not reclaim.
-    unreclaimed_bytes: u64,
-    /// Value of `stats.hits` when the current round started. `unused_before` is the unused bytes at that
-    /// time.
-    hits_before: u64,
-    unused_before: u64,
-    pub stats: DefragmentationStats,
-}
 
 impl Keyspace {
     /// Returns the allocated and the unused bytes of all slabs in use, including those that hold streams.

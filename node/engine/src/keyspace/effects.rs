@@ -1,7 +1,7 @@
 //! Side effects on keys, such as expiry and eviction, that commands do not report themselves.
 
 use super::access_log::AccessLog;
-use super::protection::NewCandidates;
+use super::protection_state::{NEW_CANDIDATES_MAX, NewCandidates};
 
 /// A keyspace event that is not reported by the command itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +78,28 @@ impl Effects {
         self.track_candidate(db, key);
         if self.track_creations {
             self.pending.push(Effect::Created { db, key: key.into() });
+        }
+    }
+
+    /// Records a key that may have become evictable, if new candidates are being tracked.
+    #[inline]
+    pub(super) fn track_candidate(&mut self, db: usize, key: &[u8]) {
+        if self.new_candidates.is_some() {
+            self.push_candidate(db, key);
+        }
+    }
+
+    #[cold]
+    fn push_candidate(&mut self, db: usize, key: &[u8]) {
+        let Some(candidates) =
+            self.new_candidates.as_deref_mut().filter(|candidates| !candidates.protected.matches(key))
+        else {
+            return;
+        };
+        if candidates.keys.len() == NEW_CANDIDATES_MAX {
+            self.new_candidates = None;
+        } else {
+            candidates.keys.push((db, key.into()));
         }
     }
 

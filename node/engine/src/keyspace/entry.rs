@@ -8,14 +8,12 @@ use std::marker::PhantomData;
 use std::ptr::NonNull;
 use std::sync::Arc;
 
-use super::header::{Encoding, HEADER_BYTES, Header};
+use super::header::{EXPIRY_BYTES, Encoding, HEADER_BYTES, Header, LONG_KEY_LENGTH_BYTES};
 use super::item::Item;
 use super::prefetch::prefetch;
 use super::value::{Collection, Value, ValueType};
 use crate::collections::Object;
 
-pub(super) const EXPIRY_BYTES: usize = 8;
-pub(super) const LONG_KEY_LENGTH_BYTES: usize = 4;
 pub(super) const INT_BYTES: usize = 8;
 pub(super) const POINTER_BYTES: usize = size_of::<usize>();
 const _: () =

@@ -3,8 +3,8 @@
 use std::ptr::NonNull;
 use std::sync::Arc;
 
-use super::entry::{EntryRef, INT_BYTES, LONG_KEY_LENGTH_BYTES, Layout, POINTER_BYTES, item_offset};
-use super::header::{Encoding, Epoch, HEADER_BYTES, Header};
+use super::entry::{EntryRef, INT_BYTES, Layout, POINTER_BYTES, item_offset};
+use super::header::{Encoding, Epoch, HEADER_BYTES, Header, LONG_KEY_LENGTH_BYTES};
 use super::item::Item;
 use super::value::{NewValue, Value, ValueType};
 use crate::collections::Object;

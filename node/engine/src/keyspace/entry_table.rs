@@ -4,7 +4,7 @@ use std::ptr::NonNull;
 
 use super::cell::Cell;
 use super::deadlines::NEVER_MS;
-use super::defragment::DefragmentationStats;
+use super::defragment_state::DefragmentationStats;
 use super::entry::EntryRef;
 use super::entry_builder::EntryBuilder;
 use super::entry_mut::{EntryBox, EntryMut};

@@ -1,6 +1,5 @@
 //! The eight-byte header at the start of every entry.
 
-use super::entry::{EXPIRY_BYTES, LONG_KEY_LENGTH_BYTES};
 use super::item::Item;
 use super::value::ValueType;
 
@@ -27,6 +26,8 @@ pub(super) enum Encoding {
 pub(super) struct Header(u64);
 
 pub(super) const HEADER_BYTES: usize = size_of::<Header>();
+pub(super) const EXPIRY_BYTES: usize = 8;
+pub(super) const LONG_KEY_LENGTH_BYTES: usize = 4;
 
 /// Maximum key length that fits in the header.
 pub(super) const SHORT_KEY_BYTES_MAX: usize = u8::MAX as usize;

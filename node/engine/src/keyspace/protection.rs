@@ -4,55 +4,13 @@
 //! where the previous search stopped. If the search finds nothing, only keys that are created or given a TTL
 //! later can be evictable. Those keys are recorded as they appear, so a fruitless search is not repeated.
 
-use super::effects::Effects;
 use super::entry::EntryRef;
+use super::protection_state::NewCandidates;
 use super::space::Keyspace;
 use crate::evict::ProtectedPatterns;
 
 /// Keys examined per scan step of a search.
 const SEARCH_BATCH_KEYS: usize = 64;
-/// Maximum number of new candidates recorded. Beyond this, random sampling finds candidates just as well.
-const NEW_CANDIDATES_MAX: usize = 1_024;
-
-/// The protected patterns, and the progress of the search for unprotected keys.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Protection {
-    protected: ProtectedPatterns,
-    /// The database and cursor at which the search resumes.
-    position: (usize, u64),
-}
-
-/// Keys that were created or given a TTL since a search found no evictable key.
-#[derive(Debug, Default)]
-pub(super) struct NewCandidates {
-    protected: ProtectedPatterns,
-    volatile_only: bool,
-    keys: Vec<(usize, Box<[u8]>)>,
-}
-
-impl Effects {
-    /// Records a key that may have become evictable, if new candidates are being tracked.
-    #[inline]
-    pub(super) fn track_candidate(&mut self, db: usize, key: &[u8]) {
-        if self.new_candidates.is_some() {
-            self.push_candidate(db, key);
-        }
-    }
-
-    #[cold]
-    fn push_candidate(&mut self, db: usize, key: &[u8]) {
-        let Some(candidates) =
-            self.new_candidates.as_deref_mut().filter(|candidates| !candidates.protected.matches(key))
-        else {
-            return;
-        };
-        if candidates.keys.len() == NEW_CANDIDATES_MAX {
-            self.new_candidates = None;
-        } else {
-            candidates.keys.push((db, key.into()));
-        }
-    }
-}
 
 impl Keyspace {
     /// Sets the patterns of keys that must not be evicted.

@@ -5,17 +5,17 @@ use super::database::Database;
 use super::database_mut::{DatabaseMut, copy_entry};
 use super::databases::Databases;
 use super::deadlines::NEVER_MS;
-use super::defragment::Defragmentation;
+use super::defragment_state::Defragmentation;
 use super::effects::{Effect, Effects};
 use super::entry::EntryRef;
 use super::entry_table::EntryTable;
 use super::expiry_lag::LagHistogram;
 use super::hasher::KeyHasher;
 use super::item::{CasGenerator, Item};
-use super::memcached_state::ScheduledFlushes;
-use super::protection::Protection;
+use super::protection_state::Protection;
+use super::scheduled_flushes::ScheduledFlushes;
 use super::store::Store;
-use super::value::HashedKey;
+use super::value::{HashedKey, NewValue};
 use crate::collections::{Object, ObjectMut};
 use crate::evict::AccessClock;
 use crate::slot::SlotSet;
@@ -335,6 +335,13 @@ impl Keyspace {
     /// Frees an object that is not stored under any key, lazily if it is large.
     pub fn dispose(&mut self, object: Object) {
         self.store.dispose(Box::new(object));
+    }
+
+    /// Frees a value that will not be stored after all.
+    pub fn dispose_value(&mut self, value: NewValue<'_>) {
+        if let NewValue::Object(object) = value {
+            self.store.dispose(object);
+        }
     }
 
     /// Frees a part that was trimmed off a collection: immediately if it is small, otherwise incrementally.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::space::Keyspace;
 use crate::collections::Object;
 use crate::collections::extension::ExtensionType;
 use crate::slot::SlotIndex;
@@ -115,13 +114,6 @@ impl NewValue<'_> {
             Self::Bytes(bytes) | Self::Raw(bytes) | Self::Packed { bytes, .. } => bytes.len(),
             Self::Large(bytes) => bytes.len(),
             Self::Object(object) => object.memory_bytes(),
-        }
-    }
-
-    /// Frees a value that will not be stored after all.
-    pub fn dispose(self, keyspace: &mut Keyspace) {
-        if let Self::Object(object) = self {
-            keyspace.dispose(*object);
         }
     }
 }

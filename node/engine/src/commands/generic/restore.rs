@@ -89,7 +89,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
             BuiltValue::Expired => return Ok(false),
         };
         if is_expired || value.len_bytes() as u64 > bytes_max {
-            value.dispose(keyspace);
+            keyspace.dispose_value(value);
             return if is_expired { Ok(false) } else { Err(CommandError::OUT_OF_MEMORY) };
         }
         let mut database = keyspace.database_mut(db);

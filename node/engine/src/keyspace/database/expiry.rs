@@ -2,7 +2,8 @@
 
 use super::Database;
 use crate::keyspace::deadlines::NEVER_MS;
-use crate::keyspace::{EntryRef, HashedKey};
+use crate::keyspace::entry::EntryRef;
+use crate::keyspace::value::HashedKey;
 use crate::slot::SlotIndex;
 
 /// TTL statistics from a sample of a database's volatile keys.

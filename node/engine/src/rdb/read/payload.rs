@@ -69,7 +69,7 @@ pub fn read_payload<R>(
             let is_valid = extras.iter().all(|field| apply_stream_extras(&mut built, field).is_some());
             match built {
                 BuiltValue::Value(value) if !is_valid => {
-                    value.dispose(keyspace);
+                    keyspace.dispose_value(value);
                     Err(PayloadError::Format)
                 }
                 built => Ok(store(keyspace, built, Item::default())),

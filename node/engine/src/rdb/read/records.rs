@@ -115,7 +115,7 @@ impl KeySink {
         let keyspace = target.keyspace();
         if expiry_ms.is_some_and(|expiry_ms| expiry_ms < self.options.expired_before_ms) {
             self.counts.expired += 1;
-            value.dispose(keyspace);
+            keyspace.dispose_value(value);
             return Ok(());
         }
         let type_name = value.type_name();
