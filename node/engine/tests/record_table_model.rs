@@ -16,7 +16,6 @@ enum Operation {
     InsertIfMissing { key: u16 },
     SetExpiry { key: u16, expiry_ms: Option<i64> },
     Remove { key: u16 },
-    Pop,
     Duplicate,
     FreeSome { budget: usize },
 }
@@ -34,7 +33,6 @@ fn operations() -> impl Strategy<Value = Operation> {
         4 => key.clone().prop_map(|key| Operation::InsertIfMissing { key }),
         3 => (key.clone(), expiry_ms).prop_map(|(key, expiry_ms)| Operation::SetExpiry { key, expiry_ms }),
         3 => key.prop_map(|key| Operation::Remove { key }),
-        1 => Just(Operation::Pop),
         1 => prop_oneof![
             9 => Just(Operation::Duplicate),
             1 => (0..2_000usize).prop_map(|budget| Operation::FreeSome { budget }),
@@ -77,13 +75,6 @@ fn apply_patches(
             let name = key_bytes(*key);
             let value = table.remove_with(slabs, &name, |field| (field.value.to_vec(), field.expiry_ms));
             assert_eq!(value, model.remove(&name));
-        }
-        Operation::Pop => {
-            let name = table.pop_with(slabs, |field| field.name.to_vec());
-            assert_eq!(name.is_none(), model.is_empty());
-            if let Some(name) = name {
-                assert!(model.remove(&name).is_some());
-            }
         }
         Operation::Duplicate => {
             let copy = table.duplicate(slabs);

@@ -2,13 +2,14 @@
 //! base.
 
 use crate::clock::Now;
+use crate::replication::exponential_delay;
 
 /// After this many consecutive failures, automatic rewrites back off exponentially.
 const BACKOFF_AFTER_FAILURES: u64 = 3;
-const BACKOFF_INITIAL_S: i64 = 60;
-const BACKOFF_MAX_S: i64 = 3_600;
+const BACKOFF_INITIAL_S: u64 = 60;
+const BACKOFF_MAX_S: u64 = 3_600;
 /// The delay between attempts before the exponential backoff starts.
-const RETRY_DELAY_S: i64 = 1;
+const RETRY_DELAY_S: u64 = 1;
 
 /// The state and statistics of AOF rewrites.
 #[derive(Debug)]
@@ -83,11 +84,10 @@ impl RewriteState {
             0 => return true,
             failures if failures < BACKOFF_AFTER_FAILURES => RETRY_DELAY_S,
             failures => {
-                let doublings = (failures - BACKOFF_AFTER_FAILURES).min(16);
-                (BACKOFF_INITIAL_S << doublings).min(BACKOFF_MAX_S)
+                exponential_delay(BACKOFF_INITIAL_S, BACKOFF_MAX_S, failures - BACKOFF_AFTER_FAILURES)
             }
         };
-        now.seconds_since(self.last_started_at) >= delay_s
+        now.seconds_since(self.last_started_at) >= delay_s as i64
     }
 
     /// Records the outcome of the running rewrite.

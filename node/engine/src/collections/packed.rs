@@ -2,11 +2,10 @@
 //! length.
 //!
 //! A hash is packed as alternating fields and values, and a set is packed as its members. The element count
-//! is not stored, because a search scans the sequence anyway. Modifications are expressed as [`Splice`]s,
-//! which the keyspace applies to the entry.
+//! is not stored, because a search scans the sequence anyway. Modifications are expressed as
+//! [`Splice`](crate::keyspace::Splice)s, which the keyspace applies to the entry.
 
 use super::length::{LengthPrefix, length_prefix_size, read_length};
-use crate::keyspace::Splice;
 
 /// An element and its byte range in the sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,21 +15,6 @@ pub struct Element<'a> {
     pub start: usize,
     /// Offset of the next element.
     pub end: usize,
-}
-
-impl Element<'_> {
-    /// Returns the splice that removes the element.
-    #[inline]
-    pub fn removal_splice(&self) -> Splice<'static> {
-        Splice { at: self.start, remove: self.end - self.start, insert: &[] }
-    }
-
-    /// Returns the splice that replaces the element. `insert` is the new element's [`LengthPrefix`] followed
-    /// by its bytes.
-    #[inline]
-    pub fn replacement_splice<'p>(&self, insert: &'p [&'p [u8]]) -> Splice<'p> {
-        Splice { at: self.start, remove: self.end - self.start, insert }
-    }
 }
 
 /// Returns the encoded size of an element of `length` bytes.
@@ -62,12 +46,6 @@ pub fn element_at(packed: &[u8], at: usize) -> Option<Element<'_>> {
 #[inline]
 pub fn elements(packed: &[u8]) -> Elements<'_> {
     Elements { packed, at: 0 }
-}
-
-/// Iterates from offset `at`, which must be an element boundary.
-#[inline]
-pub fn elements_from(packed: &[u8], at: usize) -> Elements<'_> {
-    Elements { packed, at }
 }
 
 /// Counts the elements by scanning the entire sequence.
@@ -162,7 +140,6 @@ mod tests {
             for (index, element) in list.iter().enumerate() {
                 let found = nth(&bytes, index).unwrap();
                 prop_assert_eq!(found.bytes, element);
-                prop_assert_eq!(elements_from(&bytes, found.start).next(), Some(found));
             }
             prop_assert_eq!(nth(&bytes, list.len()), None);
         }
@@ -178,27 +155,6 @@ mod tests {
             let first = fields.iter().position(|field| **field == needle).ok_or(fields.len());
             let bytes = packed(pairs);
             prop_assert_eq!(find(&bytes, &needle, 2), first.map(|index| nth(&bytes, 2 * index).unwrap()));
-        }
-
-        #[test]
-        fn splices_match_the_same_edit_on_a_vec(
-            mut list in elements_strategy(),
-            index in 0..20usize,
-            new in prop::option::of(prop::collection::vec(any::<u8>(), 0..300)),
-        ) {
-            let mut bytes = packed(&list);
-            let index = index.min(list.len());
-            let prefix = LengthPrefix::new(new.as_ref().map_or(0, Vec::len));
-            let pieces = new.as_ref().map(|new| [prefix.as_bytes(), new]);
-            let insert: &[&[u8]] = pieces.as_ref().map_or(&[], |pieces| pieces);
-            let splice = match nth(&bytes, index) {
-                Some(old) if insert.is_empty() => old.removal_splice(),
-                Some(old) => old.replacement_splice(insert),
-                None => Splice { at: bytes.len(), remove: 0, insert },
-            };
-            bytes.splice(splice.at..splice.at + splice.remove, splice.insert.concat());
-            list.splice(index..(index + 1).min(list.len()), new);
-            prop_assert_eq!(bytes, packed(&list));
         }
     }
 }

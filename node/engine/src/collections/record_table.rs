@@ -222,21 +222,6 @@ impl<R: Record> RecordTable<R> {
         Some(result)
     }
 
-    /// Removes an arbitrary record, passing it to `inspect` before it is freed. Returns `None` if the table
-    /// is empty.
-    pub fn pop_with<T>(
-        &mut self,
-        slabs: &mut SlabAllocator,
-        inspect: impl FnOnce(R::View<'_>) -> T,
-    ) -> Option<T> {
-        let cell = self.table.pop(slabs)?;
-        // SAFETY: the cell was just popped from the table, and its record stays live until `free_record`
-        // below. The view cannot escape the callback.
-        let result = inspect(unsafe { R::read(cell) });
-        self.free_record(slabs, cell);
-        Some(result)
-    }
-
     /// Frees up to `budget` records. Returns true when the table is empty. The table remains usable between
     /// steps.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {

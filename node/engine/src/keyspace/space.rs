@@ -344,11 +344,6 @@ impl Keyspace {
         }
     }
 
-    /// Frees a part that was trimmed off a collection: immediately if it is small, otherwise incrementally.
-    pub fn free_trimmed_part(&mut self, object: Object) {
-        self.store.dispose(Box::new(object));
-    }
-
     /// Whether [`free_step`](Self::free_step) has work to do.
     #[inline]
     pub fn has_lazy_free_pending(&self) -> bool {

@@ -73,11 +73,6 @@ impl OutputFinisher {
         self.checksum.as_ref().map_or(0, Crc64::value).to_le_bytes()
     }
 
-    /// Resets the checksum for the next payload.
-    pub fn reset_checksum(&mut self) {
-        self.checksum = self.checksum.take().map(|_| Crc64::new());
-    }
-
     fn compress_strings(&mut self, chunk: &Chunk, out: &mut Vec<u8>) {
         let mut at = 0;
         for span in &chunk.strings {

@@ -1,7 +1,7 @@
 //! Constants of the RDB format: value types, record opcodes and length encodings.
 //!
 //! A file consists of a [`MAGIC`] and a version, records that each start with an opcode or a value type, and
-//! [`OP_EOF`] followed by a checksum. Numbers are little-endian, except in [lengths](length_bytes).
+//! [`OP_EOF`] followed by a checksum. Numbers are little-endian, except in [lengths](EncodedLength).
 
 /// The magic string of Redis, and of Valkey up to version 8. A four-digit version follows.
 pub const MAGIC: &[u8; 5] = b"REDIS";
@@ -215,16 +215,6 @@ impl EncodedLength {
     }
 }
 
-/// Returns the encoded size of a length.
-pub const fn length_bytes(length: u64) -> usize {
-    match length {
-        0..=0x3f => 1,
-        0x40..=0x3fff => 2,
-        0x4000..=0xffff_ffff => 5,
-        _ => 9,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -242,7 +232,6 @@ mod tests {
             (u64::MAX, &[0x81, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
         ] {
             assert_eq!(EncodedLength::new(length).as_bytes(), bytes);
-            assert_eq!(length_bytes(length), bytes.len());
         }
     }
 }

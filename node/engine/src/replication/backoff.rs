@@ -11,6 +11,11 @@ const TRACKED_REPLICAS_MAX: usize = 100;
 /// Number of consecutive failures after which backoff starts and a message is logged.
 const BACKOFF_AFTER_FAILURES: u32 = 2;
 
+/// Returns `initial` doubled `doublings` times, but at most `max`.
+pub fn exponential_delay(initial: u64, max: u64, doublings: u64) -> u64 {
+    initial.saturating_mul(1 << doublings.min(63)).min(max)
+}
+
 /// The consecutive failed full syncs of one replica.
 #[derive(Debug)]
 struct FailedSyncs {
@@ -59,8 +64,9 @@ impl FullSyncBackoff {
         self.0.retain(|attempts| now_us.saturating_sub(attempts.last_failure_us) < RESET_AFTER_US);
         let attempts = self.0.iter_mut().find(|attempts| attempts.replica == replica)?;
         let should_back_off = attempts.failures >= BACKOFF_AFTER_FAILURES;
-        let doublings = attempts.failures.saturating_sub(BACKOFF_AFTER_FAILURES).min(u64::BITS / 4);
-        let delay_us = if should_back_off { (DELAY_MIN_US << doublings).min(DELAY_MAX_US) } else { 0 };
+        let doublings = attempts.failures.saturating_sub(BACKOFF_AFTER_FAILURES).into();
+        let delay_us =
+            if should_back_off { exponential_delay(DELAY_MIN_US, DELAY_MAX_US, doublings) } else { 0 };
         let should_log = should_back_off && !std::mem::replace(&mut attempts.is_reported, should_back_off);
         Some(Backoff { failures: attempts.failures, delay_us, should_log })
     }

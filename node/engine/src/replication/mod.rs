@@ -25,6 +25,7 @@ mod upstream;
 mod waits;
 
 pub use crate::rdb::write::is_replication_id;
+pub use backoff::exponential_delay;
 pub use change_offsets::{ChangeOffsets, UNASSIGNED_OFFSET};
 pub use data_version::DataVersion;
 pub use extended_commands::{EXTENDED_COMMANDS_CAPABILITY, is_extended_command, ping_padding};

@@ -128,11 +128,6 @@ pub fn find<'a>(bytes: &'a [u8], member: &[u8]) -> Option<PackedMember<'a>> {
     members(bytes).find(|found| found.scored.member == member)
 }
 
-/// Returns the number of members and the length of the longest one.
-pub fn count_and_max_length(bytes: &[u8]) -> (usize, usize) {
-    members(bytes).fold((0, 0), |(count, longest), found| (count + 1, longest.max(found.scored.member.len())))
-}
-
 /// Counts the members.
 pub fn count(bytes: &[u8]) -> usize {
     members(bytes).count()

@@ -9,19 +9,17 @@ use crate::commands::call::{Call, CommandResult};
 fn exists(call: &mut Call<'_>) -> CommandResult {
     // Count a keyspace hit or miss, but do not update the key's LRU/LFU data.
     call.keys.touch = false;
-    let mut found = 0;
-    for index in 1..call.args.len() {
-        let key = call.key(index);
-        found += i64::from(call.keys.read(&key).is_some());
-    }
-    call.reply.integer(found);
-    Ok(())
+    count_existing(call)
 }
 
 /// TOUCH key [key ...]
 fn touch(call: &mut Call<'_>) -> CommandResult {
     // TOUCH updates the LRU/LFU data even under CLIENT NO-TOUCH.
     call.keys.touch = true;
+    count_existing(call)
+}
+
+fn count_existing(call: &mut Call<'_>) -> CommandResult {
     let mut found = 0;
     for index in 1..call.args.len() {
         let key = call.key(index);

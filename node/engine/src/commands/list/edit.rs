@@ -292,7 +292,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         let removed = list.remove_range(slabs, start, count);
         self.may_have_shrunk = list.is_one_node();
         if !removed.is_empty() {
-            self.keys.keyspace.free_trimmed_part(Object::List(removed));
+            self.keys.keyspace.dispose(Object::List(removed));
         }
     }
 

@@ -24,7 +24,6 @@ pub use file::{
 
 use super::encoder::{Encoder, Format};
 use super::opcode::{TYPE_MODULE, TYPE_STRING};
-use crate::collections::Object;
 use crate::keyspace::{Collection, EntryRef, Value, ValueType};
 
 /// An object that `OBJECT ENCODING` reports as a listpack or intset is written in that encoding if it uses at
@@ -46,11 +45,6 @@ impl<'a> Content<'a> {
             ValueType::String => Self::String(entry.value()),
             value_type => Self::Collection(value_type, entry.collection()),
         }
-    }
-
-    /// Wraps an object that has been detached from its entry.
-    pub fn from_object(object: &'a Object) -> Self {
-        Self::Collection(object.value_type(), Collection::Object(object))
     }
 }
 
