@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import shutil
 import socket
 import subprocess
 import tempfile
@@ -11,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pycluster.bench.servers import STOP_TIMEOUT_S, BenchError, stop
+from pycluster.bench.servers import STOP_TIMEOUT_S, BenchError, require_program, stop
 
 CHROMIUM_FLAGS = (
     "--headless",
@@ -90,10 +89,7 @@ class Browser:
 
 def find_chromium() -> str:
     """Return the path of Chromium, or raise `BenchError` if it is not installed."""
-    program = shutil.which("chromium")
-    if program is None:
-        raise BenchError("chromium is not installed (Debian: apt-get install chromium)")
-    return program
+    return require_program("chromium", "chromium")
 
 
 @contextlib.contextmanager

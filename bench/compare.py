@@ -4,47 +4,17 @@ import json
 from pathlib import Path
 
 import click
-from rich.console import Console
 from rich.markup import escape
 
 from pycluster.bench import results, servers
-from pycluster.bench.definitions.kinds import (
-    AnyBenchmark,
-    ClosedLoop,
-    ClusterStart,
-    ConsolePage,
-    EvictionAdvice,
-    MemcachedFailover,
-    MetricsCost,
-    OpenLoop,
-    PlainFailover,
-    PlainPort,
-    PlainRelay,
-    RequestLoad,
-    RollingRestart,
-    SyncReplication,
-)
+from pycluster.bench.definitions.kinds import Benchmark, PyclusterBenchmark
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
-from pycluster.bench.runners.measure import Cores, choose_cores, measure
+from pycluster.bench.runners.measure import measure
+from pycluster.bench.runners.setup import Cores, choose_cores
 from pycluster.bench.servers import ServerKind
 
 ROUNDS_DEFAULT = 5
 ROUNDS_QUICK = 2
-# Output width in columns when writing to a file or pipe.
-OUTPUT_WIDTH = 160
-PYCLUSTER_ONLY_BENCHMARKS = (
-    SyncReplication,
-    EvictionAdvice,
-    ClusterStart,
-    ConsolePage,
-    MemcachedFailover,
-    MetricsCost,
-    PlainFailover,
-    PlainPort,
-    PlainRelay,
-    RollingRestart,
-)
-"""Benchmark types for features that only pycluster has."""
 
 
 class UnknownBenchmarkError(click.ClickException):
@@ -119,7 +89,7 @@ def main(
       scripts/bench --only get --quick
       scripts/bench --all --json results.json
     """
-    console, progress = _console(), _console(stderr=True)
+    console, progress = results.wide_console(), results.wide_console(stderr=True)
     if list_rows:
         for benchmark in BENCHMARKS:
             console.print(
@@ -168,23 +138,15 @@ def main(
 
 
 def _run_benchmark(
-    benchmark: AnyBenchmark, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
+    benchmark: Benchmark, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
 ) -> results.RowResult:
     """Run one benchmark. Benchmarks of pycluster-only features run without a peer."""
-    if isinstance(benchmark, PYCLUSTER_ONLY_BENCHMARKS):
+    if isinstance(benchmark, PyclusterBenchmark):
         kinds = kinds[:1]
         if kinds[0].name != "pycluster":
             raise servers.BenchError("this row can only be measured with pycluster")
-    if not isinstance(benchmark, ClosedLoop | OpenLoop | RequestLoad):
-        rounds = min(rounds, benchmark.fresh_rounds_max)
     by_server = measure(benchmark, kinds, rounds=rounds, quick=quick, cores=cores)
     return results.build_row_result(benchmark, *by_server)
-
-
-def _console(*, stderr: bool = False) -> Console:
-    """Return a console that is wide enough for the table even if the output is not a terminal."""
-    console = Console(stderr=stderr, highlight=False)
-    return console if console.is_terminal else Console(stderr=stderr, highlight=False, width=OUTPUT_WIDTH)
 
 
 def _summary_line(row: results.RowResult) -> str:

@@ -14,13 +14,8 @@ import click
 from pycluster.bench.compare import UnknownBenchmarkError
 from pycluster.bench.definitions.kinds import ClosedLoop, RequestLoad
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
-from pycluster.bench.runners.measure import (
-    Cores,
-    Measurements,
-    choose_cores,
-    measure_running_servers,
-    start_server,
-)
+from pycluster.bench.runners.measure import measure_running_servers, start_server
+from pycluster.bench.runners.setup import Cores, Measurements, choose_cores
 from pycluster.bench.servers import BenchError, ServerKind, send_inline, server_kind
 from pycluster.runtime import clock
 

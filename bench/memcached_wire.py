@@ -2,7 +2,6 @@
 
 import socket
 from collections.abc import Iterable
-from types import TracebackType
 from typing import Self
 
 from pycluster.bench.servers import BenchError
@@ -48,9 +47,7 @@ class MemcachedConnection:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self._input.close()
         self._socket.close()
 

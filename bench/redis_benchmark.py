@@ -2,12 +2,12 @@
 
 import csv
 import io
-import shutil
 import subprocess
 
 import attrs
 
-from pycluster.bench.servers import BenchError
+from pycluster.bench.definitions.kinds import KEY_RANGE
+from pycluster.bench.servers import BenchError, require_program
 
 TIMEOUT_S = 300.0
 
@@ -26,10 +26,10 @@ def run(
     *,
     command: tuple[str, ...],
     requests: int,
-    clients: int,
-    pipeline: int,
-    value_size: int,
-    key_range: int | None,
+    clients: int = 50,
+    pipeline: int = 16,
+    value_size: int = 100,
+    key_range: int | None = KEY_RANGE,
     login: tuple[str, str] | None = None,
     options: tuple[str, ...] = (),
 ) -> ClosedLoopResult:
@@ -40,9 +40,7 @@ def run(
     Raises:
         BenchError: redis-benchmark is not installed, failed, or took longer than ``TIMEOUT_S``.
     """
-    program = shutil.which("redis-benchmark")
-    if program is None:
-        raise BenchError("redis-benchmark is not installed (Debian: apt-get install redis-tools)")
+    program = require_program("redis-benchmark", "redis-tools")
     flags = ["-p", port, "-n", requests, "-c", clients, "-P", pipeline, "-d", value_size, "--csv"]
     if key_range is not None:
         flags += ["-r", key_range]

@@ -8,11 +8,15 @@ from pathlib import Path
 from typing import Literal, Self, TypeAlias
 
 import attrs
+from rich.console import Console
 from rich.table import Table
 
 from pycluster.bench.definitions.kinds import Benchmark, Metric
-from pycluster.bench.runners.measure import Measurements
+from pycluster.bench.runners.setup import Measurements
 from pycluster.runtime import clock
+
+# Output width in columns when writing to a file or pipe.
+OUTPUT_WIDTH = 160
 
 Verdict: TypeAlias = Literal["target", "floor", "missed", ""]
 _VERDICT_STYLES: dict[Verdict, str] = {"target": "green", "floor": "yellow", "missed": "bold red", "": ""}
@@ -235,3 +239,9 @@ def to_json(comparison: Comparison) -> dict[str, object]:
         for row in comparison.rows
     ]
     return {**attrs.asdict(comparison, filter=lambda attribute, _: attribute.name != "rows"), "rows": rows}
+
+
+def wide_console(width: int = OUTPUT_WIDTH, *, stderr: bool = False) -> Console:
+    """Return a console that is wide enough for the table even if the output is not a terminal."""
+    console = Console(stderr=stderr, highlight=False)
+    return console if console.is_terminal else Console(stderr=stderr, highlight=False, width=width)

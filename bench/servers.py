@@ -7,15 +7,15 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.polling import poll
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 if TYPE_CHECKING:
     from pycluster.bench.tls_port import TlsPort
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 # Disable persistence, so that only the in-memory data path is compared.
 NO_PERSISTENCE_OPTIONS = ("--save", "", "--appendonly", "no")
 # Some startups load a 2 GB snapshot.
-START_TIMEOUT_MS = 60_000
+START_TIMEOUT_S = 60.0
+WAIT_TIMEOUT_S = 300.0
 STOP_TIMEOUT_S = 10.0
-POLL_INTERVAL_S = 0.005
-PORT_MIN, PORT_SPREAD = 24_000, 4_000
+START_POLL_INTERVAL_S, POLL_INTERVAL_S = 0.005, 0.01
 # Use the first of these fields that INFO contains: Valkey and pycluster also report a Redis version for old
 # clients.
 VERSION_FIELDS = ("pycluster_version", "valkey_version", "redis_version")
@@ -43,10 +43,6 @@ class ServerKind:
 
     name: str
     argv: tuple[str, ...]
-
-    def command(self, port: int, options: Iterable[str] = NO_PERSISTENCE_OPTIONS) -> list[str]:
-        """Return the command line that starts this server on ``port``."""
-        return [*self.argv, "--port", str(port), *options]
 
 
 @attrs.frozen(kw_only=True)
@@ -73,7 +69,7 @@ def server_kind(name: str) -> ServerKind:
     program = shutil.which(name)
     if program is None:
         raise BenchError(f"cannot find the executable {name}")
-    return ServerKind(name=Path(name).name, argv=(program,))
+    return ServerKind(name=Path(name).name, argv=(str(Path(program).absolute()),))
 
 
 def pycluster_command() -> tuple[str, ...]:
@@ -129,35 +125,61 @@ def running_server(
         directory: The working directory. If None, a temporary one is used.
 
     Raises:
-        BenchError: The server exited or did not respond within ``START_TIMEOUT_MS``, or another server took
+        BenchError: The server exited or did not respond within ``START_TIMEOUT_S``, or another server took
             its port.
     """
-    # A port looks free until its server binds it, so offset the search by pid to keep concurrent runs apart.
-    port = find_free_ports(1, start=PORT_MIN + os.getpid() % PORT_SPREAD)
+    port = find_free_port_range(1)
+    argv = [*kind.argv, "--port", str(port), *NO_PERSISTENCE_OPTIONS, *options]
+    with running_process(
+        kind.name, argv, lambda: send_inline(port, b"PING") == b"+PONG", core=core, directory=directory
+    ) as pid:
+        serving_pid = info(port, "server").get("process_id", str(pid))
+        if serving_pid != str(pid):
+            raise BenchError(
+                f"port {port} is served by process {serving_pid}, not by the {kind.name} that was "
+                "just started"
+            )
+        yield Server(kind=kind, port=port, pid=pid)
+
+
+@contextlib.contextmanager
+def running_process(
+    name: str,
+    argv: list[str],
+    is_ready: Callable[[], bool],
+    *,
+    core: int | None,
+    directory: Path | None = None,
+) -> Iterator[int]:
+    """Start a process, yield its pid once ``is_ready`` returns true, and stop it when the block exits.
+
+    Raises:
+        BenchError: The process exited or ``START_TIMEOUT_S`` elapsed. Includes the tail of its output.
+    """
     with contextlib.ExitStack() as stack:
-        if directory is None:
-            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pycluster-bench-")))
-        log = directory / "output"
+        log = (directory or stack.enter_context(temporary_directory())) / "output"
         with log.open("wb") as output, pinned_to_core(core):
             # The child inherits the affinity, so none of its threads can start on another core.
-            argv = kind.command(port, [*NO_PERSISTENCE_OPTIONS, *options])
-            process = subprocess.Popen(argv, cwd=directory, stdout=output, stderr=output)
-        try:
-            wait_until(
-                lambda: send_inline(port, b"PING") == b"+PONG",
-                what=f"{kind.name} to serve",
-                process=process,
-                log=log,
-            )
-            serving_pid = info(port, "server").get("process_id", str(process.pid))
-            if serving_pid != str(process.pid):
-                raise BenchError(
-                    f"port {port} is served by process {serving_pid}, not by the {kind.name} that was "
-                    "just started"
-                )
-            yield Server(kind=kind, port=port, pid=process.pid)
-        finally:
-            stop(process)
+            process = subprocess.Popen(argv, cwd=log.parent, stdout=output, stderr=output)
+        stack.callback(stop, process)
+        for _ in poll(START_TIMEOUT_S, START_POLL_INTERVAL_S):
+            if is_ready():
+                yield process.pid
+                return
+            if process.poll() is not None:
+                break
+        lines = log.read_text(errors="replace").split("\n")
+        log_tail = " / ".join(line.strip() for line in lines[-6:] if line.strip())
+        status = process.returncode
+        state = "timed out" if status is None else f"the process exited with status {status}"
+        raise BenchError(f"waiting for {name} to serve: {state}: {log_tail}")
+
+
+@contextlib.contextmanager
+def temporary_directory() -> Iterator[Path]:
+    """Create a directory that is removed when the block exits."""
+    with tempfile.TemporaryDirectory(prefix="pycluster-bench-") as name:
+        yield Path(name)
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
@@ -170,24 +192,10 @@ def stop(process: subprocess.Popen[bytes]) -> None:
         process.wait()
 
 
-def wait_until(ready: Callable[[], bool], *, what: str, process: subprocess.Popen[bytes], log: Path) -> None:
-    """Poll until ``ready`` returns true, as long as ``process`` is running.
-
-    Raises:
-        BenchError: The process exited or ``START_TIMEOUT_MS`` elapsed. Includes the tail of its output.
-    """
-    deadline_ms = clock.monotonic_ms() + START_TIMEOUT_MS
-    while not ready():
-        if process.poll() is not None or clock.monotonic_ms() > deadline_ms:
-            lines = log.read_text(errors="replace").split("\n") if log.exists() else []
-            log_tail = " / ".join(line.strip() for line in lines[-6:] if line.strip())
-            state = (
-                f"the process exited with status {process.returncode}"
-                if process.returncode is not None
-                else "timed out"
-            )
-            raise BenchError(f"waiting for {what}: {state}: {log_tail}")
-        time.sleep(POLL_INTERVAL_S)
+def wait_for(is_ready: Callable[[], bool], *, what: str) -> None:
+    """Poll until ``is_ready`` returns true. Raises `BenchError` after ``WAIT_TIMEOUT_S``."""
+    if not any(is_ready() for _ in poll(WAIT_TIMEOUT_S, POLL_INTERVAL_S)):
+        raise BenchError(f"timed out waiting for {what} after {WAIT_TIMEOUT_S:.0f} s")
 
 
 def send_inline(port: int, *args: bytes) -> bytes:
@@ -205,6 +213,23 @@ def info(port: int, section: str) -> dict[str, str]:
     return parse_info_fields(send_inline(port, b"INFO", section.encode()).decode(errors="replace"))
 
 
+def is_serving_slots(port: int) -> bool:
+    """Return whether a cluster node reports that all slots are served."""
+    return b"cluster_state:ok" in send_inline(port, b"CLUSTER", b"INFO")
+
+
+def server_pid(port: int) -> int:
+    """Return the pid of the process that serves ``port``."""
+    return int(info(port, "server")["process_id"])
+
+
+def require_program(name: str, debian_package: str) -> str:
+    """Return the path of a program, or raise `BenchError` if it is not installed."""
+    if (program := shutil.which(name)) is None:
+        raise BenchError(f"{name} is not installed (Debian: apt-get install {debian_package})")
+    return program
+
+
 def query_server_version(kind: ServerKind) -> str:
     """Start the server and return the name and version it reports, such as ``valkey 9.1.0``.
 
@@ -219,28 +244,3 @@ def query_server_version(kind: ServerKind) -> str:
         fields = info(server.port, "server")
     version = next((fields[name] for name in VERSION_FIELDS if name in fields), "")
     return f"{kind.name} {version}".strip()
-
-
-def find_free_ports(count: int, *, start: int = PORT_MIN, end: int = 32_000) -> int:
-    """Return the first of ``count`` consecutive loopback ports that are currently free.
-
-    Raises:
-        BenchError: There is no such range between ``start`` and ``end``.
-    """
-    first = start
-    while first + count <= end:
-        taken = next((port for port in range(first, first + count) if not _is_port_free(port)), None)
-        if taken is None:
-            return first
-        first = taken + 1
-    raise BenchError(f"cannot find {count} consecutive free ports between {start} and {end}")
-
-
-def _is_port_free(port: int) -> bool:
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True

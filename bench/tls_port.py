@@ -1,16 +1,13 @@
 """A server's additional TLS port, with its certificate and the server and client options."""
 
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Self
 
 import attrs
 
-from pycluster.bench.servers import BenchError, find_free_ports
-
-# The server's plaintext port is chosen later, from a different range.
-FIRST_PORT, LAST_PORT = 23_000, 24_000
+from pycluster.bench.servers import BenchError, require_program
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 
 @attrs.frozen(kw_only=True)
@@ -28,13 +25,9 @@ class TlsPort:
         Raises:
             BenchError: openssl is not installed, or failed.
         """
-        program = shutil.which("openssl")
-        if program is None:
-            raise BenchError("openssl is not installed (Debian: apt-get install openssl)")
+        program = require_program("openssl", "openssl")
         tls_port = cls(
-            port=find_free_ports(1, start=FIRST_PORT, end=LAST_PORT),
-            certificate=directory / "tls.crt",
-            key=directory / "tls.key",
+            port=find_free_port_range(1), certificate=directory / "tls.crt", key=directory / "tls.key"
         )
         key_options = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2")
         name = ("-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost")

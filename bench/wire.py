@@ -1,7 +1,9 @@
 """A minimal RESP connection that sends pre-encoded requests and counts or checks the replies."""
 
+import itertools
 import socket
 from collections.abc import Iterable
+from typing import Self
 
 import hiredis
 
@@ -25,6 +27,12 @@ class Connection:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._reader = hiredis.Reader()
         self._received_bytes = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
 
     def fileno(self) -> int:
         """Return the socket's file descriptor."""
@@ -79,6 +87,13 @@ class Connection:
             self.send(encode(command))
             self.receive(1)
 
+    def run_batches(self, requests: Iterable[bytes], batch_size: int) -> None:
+        """Send encoded commands in pipelines of ``batch_size``, waiting for the replies of each pipeline."""
+        remaining = iter(requests)
+        while batch := list(itertools.islice(remaining, batch_size)):
+            self.send(b"".join(batch))
+            self.receive(len(batch))
+
     def call(self, request: bytes) -> object:
         """Send one command and return its reply, which may be a ``hiredis.ReplyError``."""
         self.send(request)
@@ -105,6 +120,12 @@ class Connection:
             raise BenchError("the server closed the connection")
         self._received_bytes += len(data)
         return data
+
+
+def execute(port: int, *commands: Command) -> None:
+    """Run commands on a new connection. Raises `BenchError` if one fails."""
+    with Connection(port) as connection:
+        connection.run(commands)
 
 
 def encode(command: Command) -> bytes:

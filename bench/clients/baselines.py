@@ -10,7 +10,7 @@ import time
 from pycluster.bench.clients.loads import KEYS, VALUE, Load, Node
 from pycluster.bench.clients.unix_socket import ROUNDS
 from pycluster.bench.processes import cpu_ns
-from pycluster.bench.runners.cluster.failover import primary_and_replica
+from pycluster.bench.runners.cluster.lifecycle import primary_and_replica
 from pycluster.client import AsyncCluster, Cluster
 
 REQUEST = f"*2\r\n$3\r\nGET\r\n${len(KEYS[0])}\r\n{KEYS[0]}\r\n".encode()

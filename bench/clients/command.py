@@ -12,13 +12,12 @@ from pycluster.bench.clients.loads import CONCURRENT_TASKS, KEYS, LOADS, PIPELIN
 from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 from pycluster.bench.compare import UnknownBenchmarkError
-from pycluster.bench.definitions.kinds import Benchmark, Better, Limits, Metric
-from pycluster.bench.runners.cluster.failover import running_cluster
-from pycluster.bench.runners.measure import choose_cores
+from pycluster.bench.definitions.kinds import Benchmark, Metric, absolute, throughput
+from pycluster.bench.runners.cluster.lifecycle import running_cluster
+from pycluster.bench.runners.setup import choose_cores
 from pycluster.client import Cluster
 
 ROUNDS_DEFAULT = 5
-OUTPUT_WIDTH = 160
 
 
 @attrs.frozen(kw_only=True)
@@ -28,111 +27,59 @@ class ClientBenchmark(Benchmark):
     operations: int
 
 
-def _define_benchmark(
-    name: str,
-    title: str,
-    figure: str,
-    unit: str,
-    operations: int,
-    limits: tuple[float, float] | tuple[None, None],
-    kind: Limits = "ratio",
-) -> ClientBenchmark:
-    better: Better = "higher" if unit == "op/s" else "lower"
-    floor, target = limits
-    figures = (Metric(name=figure, unit=unit, better=better, limits=kind, floor=floor, target=target),)
-    return ClientBenchmark(name=name, title=title, figures=figures, operations=operations)
+def _row(name: str, title: str, metric: Metric, operations: int) -> ClientBenchmark:
+    return ClientBenchmark(name=f"client-{name}", title=title, figures=(metric,), operations=operations)
+
+
+def _relative(name: str, unit: str, floor: float, target: float) -> Metric:
+    return Metric(name=name, unit=unit, floor=floor, target=target)
+
+
+_CPU = "client's cpu"
+_UNIX_TITLE = "GET over a Unix socket, relative to TCP"
 
 
 BENCHMARKS = (
-    _define_benchmark("client-get", "GET, blocking", "client's cpu", "us", 5_000, (0.4, 0.3)),
-    _define_benchmark(
-        "client-pipeline", "pipeline of 1,000 GETs over all slots", "time", "ms", 20, (0.33, 0.2)
-    ),
-    _define_benchmark("client-mget", "MGET of 1,000 keys over all slots", "time", "ms", 20, (0.33, 0.17)),
-    _define_benchmark(
-        "client-async-get", "GET, asyncio, one task", "client's cpu", "us", 5_000, (24, 18), "value"
-    ),
-    _define_benchmark(
-        "client-async-bare",
+    _row("get", "GET, blocking", _relative(_CPU, "us", 0.4, 0.3), 5_000),
+    _row("pipeline", "pipeline of 1,000 GETs over all slots", _relative("time", "ms", 0.33, 0.2), 20),
+    _row("mget", "MGET of 1,000 keys over all slots", _relative("time", "ms", 0.33, 0.17), 20),
+    _row("async-get", "GET, asyncio, one task", absolute(_CPU, "us", 24, 18), 5_000),
+    _row(
+        "async-bare",
         "GET, asyncio, one task, over TCP, relative to a bare asyncio protocol",
-        "client's cpu",
-        "x",
+        absolute(_CPU, "x", None, None),
         10_000,
-        (None, None),
-        "value",
     ),
-    _define_benchmark(
-        "client-async-pipeline",
+    _row(
+        "async-pipeline",
         f"a command in a pipeline of {PIPELINE_DEPTH} GETs, asyncio",
-        "client's cpu",
-        "us",
+        absolute(_CPU, "us", 4, 3),
         200,
-        (4, 3),
-        "value",
     ),
-    _define_benchmark(
-        "client-asyncio", f"GET, asyncio, {CONCURRENT_TASKS} tasks", "throughput", "op/s", 20_000, (1.2, 2)
-    ),
-    _define_benchmark(
-        "client-trio", f"GET, trio, {CONCURRENT_TASKS} tasks", "throughput", "op/s", 20_000, (1.5, 3)
-    ),
-    _define_benchmark("client-cached", "@cached, hit in the cluster", "time", "us", 5_000, (1, 0.5)),
-    _define_benchmark(
-        "client-near", "@cached, hit in the in-process near cache", "cpu", "us", 100_000, (5, 1), "value"
-    ),
-    _define_benchmark(
-        "client-misses",
+    _row("asyncio", f"GET, asyncio, {CONCURRENT_TASKS} tasks", throughput(1.2, 2), 20_000),
+    _row("trio", f"GET, trio, {CONCURRENT_TASKS} tasks", throughput(1.5, 3), 20_000),
+    _row("cached", "@cached, hit in the cluster", _relative("time", "us", 1, 0.5), 5_000),
+    _row("near", "@cached, hit in the in-process near cache", absolute("cpu", "us", 5, 1), 100_000),
+    _row(
+        "misses",
         f"{CALLERS} concurrent misses on one key in {PROCESSES} processes",
-        "the loader is called",
-        "times",
+        absolute("the loader is called", "times", 1, 1),
         10,
-        (1, 1),
-        "value",
     ),
-    _define_benchmark(
-        "client-ring",
+    _row(
+        "ring",
         f"excess keys on the fullest of {RING_NODES} servers in a hash ring",
-        "keys",
-        "%",
+        absolute("keys", "%", 15, 12),
         100_000,
-        (15, 12),
-        "value",
     ),
-    _define_benchmark(
-        "client-unix-server",
-        "GET over a Unix socket, relative to TCP",
-        "server's cpu",
-        "x",
-        20_000,
-        (0.6, 0.5),
-        "value",
-    ),
-    _define_benchmark(
-        "client-unix-cpu",
-        "GET over a Unix socket, relative to TCP",
-        "client's cpu",
-        "x",
-        20_000,
-        (0.85, 0.75),
-        "value",
-    ),
-    _define_benchmark(
-        "client-unix-time",
-        "GET over a Unix socket, relative to TCP",
-        "round trip",
-        "x",
-        20_000,
-        (0.9, 0.8),
-        "value",
-    ),
-    _define_benchmark(
-        "client-unix-bare",
+    _row("unix-server", _UNIX_TITLE, absolute("server's cpu", "x", 0.6, 0.5), 20_000),
+    _row("unix-cpu", _UNIX_TITLE, absolute(_CPU, "x", 0.85, 0.75), 20_000),
+    _row("unix-time", _UNIX_TITLE, absolute("round trip", "x", 0.9, 0.8), 20_000),
+    _row(
+        "unix-bare",
         "Unix socket relative to TCP, with a server that only sends a fixed reply",
-        "server's cpu",
-        "x",
+        absolute("server's cpu", "x", None, None),
         20_000,
-        (None, None),
-        "value",
     ),
 )
 
@@ -154,9 +101,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
       scripts/bench client
       scripts/bench client --only client-get --quick
     """
-    console = Console(highlight=False)
-    if not console.is_terminal:
-        console = Console(highlight=False, width=OUTPUT_WIDTH)
+    console = results.wide_console()
     for name in only:
         if not any(benchmark.name.startswith(name) for benchmark in BENCHMARKS):
             names = ", ".join(benchmark.name for benchmark in BENCHMARKS)

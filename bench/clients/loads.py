@@ -1,8 +1,9 @@
 """Workloads of the client benchmarks: one function per client library and benchmark."""
 
-import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from functools import partial
 from typing import Any, TypeAlias
 
 import anyio
@@ -64,8 +65,9 @@ def _run_pipeline(client: Any) -> None:
     assert len(pipeline.execute()) == len(KEYS)
 
 
-async def _concurrent_throughput(get: Callable[[str], Awaitable[Any]], count: int) -> float:
+async def _concurrent_throughput(client: Any, count: int) -> float:
     """Return the combined operations per second of ``CONCURRENT_TASKS`` concurrent tasks."""
+    get = client.get
 
     async def work(first: int) -> None:
         for number in range(first, first + count // CONCURRENT_TASKS):
@@ -79,13 +81,6 @@ async def _concurrent_throughput(get: Callable[[str], Awaitable[Any]], count: in
     return count / (time.perf_counter() - start)
 
 
-Operation: TypeAlias = Callable[[Any], Awaitable[Any]]
-
-
-def _get_async(client: Any) -> Awaitable[Any]:
-    return client.get(KEYS[0])  # type: ignore[no-any-return]
-
-
 async def _run_pipeline_async(client: Any) -> None:
     pipeline = client.pipeline()
     for key in KEYS[:PIPELINE_DEPTH]:
@@ -93,7 +88,9 @@ async def _run_pipeline_async(client: Any) -> None:
     assert len(await pipeline.execute()) == PIPELINE_DEPTH
 
 
-async def _sequential_cpu_us(client: Any, operation: Operation, count: int, commands: int) -> float:
+async def _sequential_cpu_us(
+    operation: Callable[[Any], Any], commands: int, client: Any, count: int
+) -> float:
     """Return the CPU time per command in microseconds, using a single task."""
     await operation(client)  # connects to the nodes
     start = time.process_time()
@@ -102,70 +99,52 @@ async def _sequential_cpu_us(client: Any, operation: Operation, count: int, comm
     return (time.process_time() - start) / count / commands * 1e6
 
 
-def _pycluster_single_task_load(operation: Operation, commands: int = 1) -> Load:
+def async_load(
+    connect: Callable[[Node], AbstractAsyncContextManager[Any]],
+    measure: Callable[[Any, int], Awaitable[float]],
+    backend: str = "asyncio",
+) -> Load:
+    """Build a workload that connects an async client and passes it to ``measure`` with the count."""
+
     async def main(node: Node, count: int) -> float:
-        async with AsyncCluster(*node) as client:
-            return await _sequential_cpu_us(client, operation, count, commands)
-
-    return lambda node, count: asyncio.run(main(node, count))
-
-
-def _redis_py_single_task_load(operation: Operation, commands: int = 1) -> Load:
-    async def main(node: Node, count: int) -> float:
-        from redis.asyncio.cluster import RedisCluster
-
-        client: Any = RedisCluster(host=node[0], port=node[1])
-        try:
-            return await _sequential_cpu_us(client, operation, count, commands)
-        finally:
-            await client.aclose()
-
-    return lambda node, count: asyncio.run(main(node, count))
-
-
-def _pycluster_async_load(backend: str) -> Load:
-    async def main(node: Node, count: int) -> float:
-        async with AsyncCluster(*node) as client:
-            return await _concurrent_throughput(client.get, count)
+        async with connect(node) as client:
+            return await measure(client, count)
 
     return lambda node, count: anyio.run(main, node, count, backend=backend)
 
 
-def _redis_py_async_throughput(node: Node, count: int) -> float:
+def connect_async(node: Node) -> Any:
+    """Return our async client."""
+    return AsyncCluster(*node)
+
+
+def _connect_async_redis_py(node: Node) -> Any:
     from redis.asyncio.cluster import RedisCluster
 
-    async def main() -> float:
-        client: Any = RedisCluster(host=node[0], port=node[1])
-        try:
-            return await _concurrent_throughput(client.get, count)
-        finally:
-            await client.aclose()
-
-    return asyncio.run(main())
+    return aclosing(RedisCluster(host=node[0], port=node[1]))
 
 
-def _coredis_load(backend: str) -> Load:
-    async def main(node: Node, count: int) -> float:
-        import coredis  # type: ignore[import-not-found, unused-ignore]
+def _connect_coredis(node: Node) -> Any:
+    import coredis  # type: ignore[import-not-found, unused-ignore]
 
-        async with coredis.RedisCluster(*node) as client:
-            return await _concurrent_throughput(client.get, count)
-
-    return lambda node, count: anyio.run(main, node, count, backend=backend)
+    return coredis.RedisCluster(*node)
 
 
-def _glide_throughput(node: Node, count: int) -> float:
+@asynccontextmanager
+async def _connect_glide(node: Node) -> AsyncIterator[Any]:
     import glide  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
-    async def main() -> float:
-        settings = glide.GlideClusterClientConfiguration([glide.NodeAddress(*node)])
-        client = await glide.GlideClusterClient.create(settings)
-        try:
-            return await _concurrent_throughput(client.get, count)
-        finally:
-            await client.close()
+    settings = glide.GlideClusterClientConfiguration([glide.NodeAddress(*node)])
+    client = await glide.GlideClusterClient.create(settings)
+    try:
+        yield client
+    finally:
+        await client.close()
 
-    return asyncio.run(main())
+
+def _single_task_loads(operation: Callable[[Any], Any], commands: int) -> tuple[Load, dict[str, Load]]:
+    measure = partial(_sequential_cpu_us, operation, commands)
+    return async_load(connect_async, measure), {"redis-py": async_load(_connect_async_redis_py, measure)}
 
 
 _CPU, _TIME = time.process_time, time.perf_counter
@@ -187,22 +166,19 @@ LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
             )
         },
     ),
-    "client-async-get": (
-        _pycluster_single_task_load(_get_async),
-        {"redis-py": _redis_py_single_task_load(_get_async)},
-    ),
-    "client-async-pipeline": (
-        _pycluster_single_task_load(_run_pipeline_async, PIPELINE_DEPTH),
-        {"redis-py": _redis_py_single_task_load(_run_pipeline_async, PIPELINE_DEPTH)},
-    ),
+    "client-async-get": _single_task_loads(_get, 1),
+    "client-async-pipeline": _single_task_loads(_run_pipeline_async, PIPELINE_DEPTH),
     "client-asyncio": (
-        _pycluster_async_load("asyncio"),
+        async_load(connect_async, _concurrent_throughput),
         {
-            "redis-py": _redis_py_async_throughput,
-            "coredis": _coredis_load("asyncio"),
-            "valkey-glide": _glide_throughput,
+            "redis-py": async_load(_connect_async_redis_py, _concurrent_throughput),
+            "coredis": async_load(_connect_coredis, _concurrent_throughput),
+            "valkey-glide": async_load(_connect_glide, _concurrent_throughput),
         },
     ),
-    "client-trio": (_pycluster_async_load("trio"), {"coredis": _coredis_load("trio")}),
+    "client-trio": (
+        async_load(connect_async, _concurrent_throughput, "trio"),
+        {"coredis": async_load(_connect_coredis, _concurrent_throughput, "trio")},
+    ),
 }
 """Maps a benchmark name to our client's workload and the workloads of the other clients."""

@@ -9,7 +9,7 @@ from typing import Any
 
 import anyio
 
-from pycluster.bench.clients.loads import Load, Node
+from pycluster.bench.clients.loads import Load, Node, async_load, connect_async
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, Ring
 
@@ -32,14 +32,8 @@ async def _hit_latency_us(function: Callable[[int], Awaitable[Any]], count: int)
     return (time.perf_counter() - start) / count * 1e6
 
 
-def _pycluster_hit_us(node: Node, count: int) -> float:
-    async def main() -> float:
-        async with AsyncCluster(*node) as cluster:
-            return await _hit_latency_us(
-                AsyncCache(cluster, prefix="bench:").cached(600)(_load_profile), count
-            )
-
-    return asyncio.run(main())
+async def _pycluster_hit_us(cluster: AsyncCluster[bytes], count: int) -> float:
+    return await _hit_latency_us(AsyncCache(cluster, prefix="bench:").cached(600)(_load_profile), count)
 
 
 def _cashews_hit_us(node: Node, count: int) -> float:
@@ -120,7 +114,7 @@ def _ring_imbalance(node: Node, count: int) -> float:
 
 
 PATTERN_LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
-    "client-cached": (_pycluster_hit_us, {"cashews": _cashews_hit_us}),
+    "client-cached": (async_load(connect_async, _pycluster_hit_us), {"cashews": _cashews_hit_us}),
     "client-near": (_near_cache_hit_us, {}),
     "client-misses": (_max_loader_calls, {}),
     "client-ring": (_ring_imbalance, {}),

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from pycluster.bench.clients.loads import KEYS, Load, Node
 from pycluster.bench.processes import cpu_ns
-from pycluster.bench.runners.cluster.failover import primary_and_replica
-from pycluster.bench.servers import info
+from pycluster.bench.runners.cluster.lifecycle import primary_and_replica
+from pycluster.bench.servers import server_pid
 from pycluster.client import Cluster
 
 ROUNDS = 10
@@ -23,7 +23,7 @@ def _unix_to_tcp_ratio(make_clock: Callable[[int], Callable[[], int]]) -> Load:
         unix_client, tcp_client = Cluster(*node), Cluster(*node, unix_sockets=False)
         with unix_client, tcp_client:
             primary, _replica = primary_and_replica(unix_client, KEYS[0])
-            read_clock = make_clock(int(info(primary.port, "server")["process_id"]))
+            read_clock = make_clock(server_pid(primary.port))
             elapsed_ns = {unix_client: 0, tcp_client: 0}
             for client in (unix_client, tcp_client) * ROUNDS:
                 client.get(KEYS[0])

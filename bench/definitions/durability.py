@@ -2,8 +2,9 @@
 
 from pycluster.bench.definitions.kinds import (
     KEY_RANGE,
-    AnyBenchmark,
+    LATENCIES,
     Backup,
+    Benchmark,
     ClosedLoop,
     FullSync,
     Metric,
@@ -11,6 +12,9 @@ from pycluster.bench.definitions.kinds import (
     SaveAndLoad,
     SaveUnderWrites,
     SyncReplication,
+    absolute,
+    cpu_per_op,
+    throughput,
 )
 
 _FSYNC_EVERYSEC_OPTIONS = ("--appendonly", "yes", "--appendfsync", "everysec")
@@ -25,12 +29,7 @@ def _set_benchmark(
     return ClosedLoop(
         name=name,
         title=f"SET 100 B, pipeline {pipeline}, 50 clients, {title}",
-        figures=(
-            Metric(name="throughput", unit="op/s", better="higher", floor=1.0, target=target),
-            Metric(name="cpu per op", unit="us"),
-            Metric(name="p50", unit="us"),
-            Metric(name="p99", unit="us"),
-        ),
+        figures=(throughput(1.0, target), cpu_per_op(), *LATENCIES),
         command=("-t", "set"),
         pipeline=pipeline,
         value_size=100,
@@ -42,14 +41,14 @@ def _set_benchmark(
     )
 
 
-DURABILITY_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+DURABILITY_BENCHMARKS: tuple[Benchmark, ...] = (
     SaveAndLoad(
         name="save-load",
         title="BGSAVE of 2 GB, then a restart from the snapshot",
         figures=(
             Metric(name="save", unit="MB/s", better="higher", floor=1.0, target=1.5),
             Metric(name="load", unit="MB/s", better="higher", floor=1.0, target=1.5),
-            Metric(name="longest stall", unit="ms", limits="value", floor=5.0, target=2.0),
+            absolute("longest stall", "ms", 5.0, 2.0),
             Metric(name="file size", unit="MB"),
         ),
     ),
@@ -66,7 +65,7 @@ DURABILITY_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         title="pycluster backup of 2 GB, compared with the peer's BGSAVE",
         figures=(
             Metric(name="speed", unit="MB/s", better="higher", floor=1.0, target=1.5),
-            Metric(name="longest GET", unit="ms", limits="value", floor=5.0, target=2.0),
+            absolute("longest GET", "ms", 5.0, 2.0),
             Metric(name="size", unit="MB"),
         ),
         fresh_rounds_max=1,
@@ -81,8 +80,8 @@ DURABILITY_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         name="replica-cost",
         title="primary CPU time for SET 100 B, pipeline 16, 50 clients, with one replica",
         figures=(
-            Metric(name="cpu per op", unit="us", floor=0.8, target=0.6),
-            Metric(name="by that without", unit="x", limits="value", floor=1.5, target=1.2),
+            cpu_per_op(0.8, 0.6),
+            absolute("by that without", "x", 1.5, 1.2),
             Metric(name="cpu per op without", unit="us"),
         ),
     ),
@@ -96,7 +95,7 @@ DURABILITY_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         "replication",
         figures=(
             Metric(name="share", unit="x", better="higher", limits="value", floor=0.5, target=0.7),
-            Metric(name="throughput", unit="op/s", better="higher"),
+            throughput(),
         ),
     ),
 )

@@ -31,6 +31,24 @@ class Metric:
     is_documented: bool = False
 
 
+def absolute(name: str, unit: str, floor: float | None, target: float | None) -> Metric:
+    """Define a metric whose limits apply to its value. Lower is better."""
+    return Metric(name=name, unit=unit, limits="value", floor=floor, target=target)
+
+
+def cpu_per_op(floor: float | None = None, target: float | None = None) -> Metric:
+    """Define the server's CPU time per operation, with limits relative to the peer."""
+    return Metric(name="cpu per op", unit="us", floor=floor, target=target)
+
+
+def throughput(floor: float | None = None, target: float | None = None) -> Metric:
+    """Define the operations per second, with limits relative to the peer."""
+    return Metric(name="throughput", unit="op/s", better="higher", floor=floor, target=target)
+
+
+LATENCIES = (Metric(name="p50", unit="us"), Metric(name="p99", unit="us"))
+
+
 @attrs.frozen(kw_only=True)
 class Benchmark:
     """Base class of all benchmarks. ``extra`` benchmarks run only when named, or with ``--all``.
@@ -44,6 +62,11 @@ class Benchmark:
     figures: tuple[Metric, ...]
     extra: bool = False
     fresh_rounds_max: int = 3
+
+
+@attrs.frozen(kw_only=True)
+class PyclusterBenchmark(Benchmark):
+    """A benchmark of a feature that only pycluster has. It runs without a peer."""
 
 
 @attrs.frozen(kw_only=True)
@@ -106,8 +129,8 @@ class MemoryPerKey(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class ClusterStart(Benchmark):
-    """Time for ``pycluster up`` in a new directory until all nodes serve, then their idle cost. No peer."""
+class ClusterStart(PyclusterBenchmark):
+    """Time for ``pycluster up`` in a new directory until all nodes serve, then their idle cost."""
 
     nodes: int
     replicas: int
@@ -239,7 +262,7 @@ class FullSync(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class SyncReplication(Benchmark):
+class SyncReplication(PyclusterBenchmark):
     """SET throughput with 50 clients and one replica: synchronous relative to asynchronous replication."""
 
     requests: int = 250_000
@@ -285,7 +308,7 @@ class SlotMigration(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class PlainPort(Benchmark):
+class PlainPort(PyclusterBenchmark):
     """redis-benchmark against a cluster's plain port, compared with a standalone node."""
 
     command: Literal["get", "set"]
@@ -323,7 +346,7 @@ class MemcachedHits(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class MemcachedFailover(Benchmark):
+class MemcachedFailover(PyclusterBenchmark):
     """Downtime for pymemcache clients on a cluster's memcached port when the primary is killed."""
 
     times: int = 50
@@ -331,7 +354,7 @@ class MemcachedFailover(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class PlainRelay(Benchmark):
+class PlainRelay(PyclusterBenchmark):
     """redis-benchmark against a plain port, through another host's relay compared with a direct
     connection.
     """
@@ -341,7 +364,7 @@ class PlainRelay(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class PlainFailover(Benchmark):
+class PlainFailover(PyclusterBenchmark):
     """Downtime for redis-py clients on a plain port when its primary is killed."""
 
     times: int = 50
@@ -357,10 +380,8 @@ class LargeValue(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class RollingRestart(Benchmark):
-    """``pycluster restart --rolling`` of ``nodes`` nodes, half of them replicas, holding ``fill_bytes``. No
-    peer.
-    """
+class RollingRestart(PyclusterBenchmark):
+    """``pycluster restart --rolling`` of ``nodes`` nodes, half of them replicas, holding ``fill_bytes``."""
 
     nodes: int = 6
     fill_bytes: int = 1_000_000_000
@@ -389,7 +410,7 @@ class FullCache(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class EvictionAdvice(Benchmark):
+class EvictionAdvice(PyclusterBenchmark):
     """Error of the hit rate that `INFO advice` predicts for another policy. Measured over the second half of
     a trace.
     """
@@ -438,8 +459,8 @@ class ReplicaCost(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class MetricsCost(Benchmark):
-    """CPU cost of a scrape every second plus an open console, after the load of ``get-100-p16``. No peer.
+class MetricsCost(PyclusterBenchmark):
+    """CPU cost of a scrape every second plus an open console, after the load of ``get-100-p16``.
 
     The console requests its lists every six seconds, which is once per ``watched_s``.
     """
@@ -452,49 +473,13 @@ class MetricsCost(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class ConsolePage(Benchmark):
-    """Load a cluster's console in ``loads`` new tabs of headless Chromium. No peer."""
+class ConsolePage(PyclusterBenchmark):
+    """Load a cluster's console in ``loads`` new tabs of headless Chromium."""
 
     nodes: int = 6
     loads: int = 5
     loads_quick: int = 1
 
 
-FreshServerBenchmark: TypeAlias = (
-    MemoryPerKey
-    | MemoryChurn
-    | ClusterStart
-    | ServerStart
-    | IdleNode
-    | CollectionMemory
-    | CollectionStall
-    | ExpiryLag
-    | ExpiryStorm
-    | SaveAndLoad
-    | SaveUnderWrites
-    | FullSync
-    | SyncReplication
-    | CrossNodePublish
-    | Failover
-    | SlotMigration
-    | LargeValue
-    | FullCache
-    | EvictionAdvice
-    | WriteStorm
-    | RollingRestart
-    | PlainPort
-    | MemcachedLoad
-    | MemcachedItems
-    | MemcachedHits
-    | MemcachedFailover
-    | PlainRelay
-    | PlainFailover
-    | Backup
-    | LargeGet
-    | ReplicaCost
-    | MetricsCost
-    | ConsolePage
-)
-"""Benchmarks that need a fresh server for every round."""
-
-AnyBenchmark: TypeAlias = ClosedLoop | OpenLoop | RequestLoad | FreshServerBenchmark
+SteadyLoad: TypeAlias = ClosedLoop | OpenLoop | RequestLoad
+"""Benchmarks whose rounds share one server. All other benchmarks start fresh servers for every round."""

@@ -3,12 +3,16 @@
 from typing import Literal
 
 from pycluster.bench.definitions.kinds import (
-    AnyBenchmark,
+    LATENCIES,
+    Benchmark,
     MemcachedFailover,
     MemcachedHits,
     MemcachedItems,
     MemcachedLoad,
     Metric,
+    absolute,
+    cpu_per_op,
+    throughput,
 )
 
 
@@ -19,12 +23,7 @@ def _load_benchmark(
     return MemcachedLoad(
         name=f"memcached-{command}-p{pipeline}",
         title=f"memcached {command}, 100 B, pipeline {pipeline}, 50 clients, random keys",
-        figures=(
-            Metric(name="cpu per op", unit="us", floor=floor, target=target),
-            Metric(name="throughput", unit="op/s", better="higher"),
-            Metric(name="p50", unit="us"),
-            Metric(name="p99", unit="us"),
-        ),
+        figures=(cpu_per_op(floor, target), throughput(), *LATENCIES),
         extra=True,
         command=command,
         pipeline=pipeline,
@@ -33,7 +32,7 @@ def _load_benchmark(
     )
 
 
-MEMCACHED_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+MEMCACHED_BENCHMARKS: tuple[Benchmark, ...] = (
     *(_load_benchmark(command, 1, floor=1.0, target=0.7) for command in ("get", "set")),
     *(_load_benchmark(command, 16, floor=1.0, target=0.7) for command in ("get", "set")),
     *(_load_benchmark(command, 16, floor=0.8, target=0.5) for command in ("mg", "ms")),
@@ -58,10 +57,7 @@ MEMCACHED_BENCHMARKS: tuple[AnyBenchmark, ...] = (
     MemcachedFailover(
         name="memcached-kill",
         title="pymemcache clients on a cluster's memcached port, primary killed",
-        figures=(
-            Metric(name="longest wait", unit="ms", limits="value", floor=500, target=60),
-            Metric(name="median wait", unit="ms"),
-        ),
+        figures=(absolute("longest wait", "ms", 500, 60), Metric(name="median wait", unit="ms")),
         extra=True,
     ),
 )

@@ -1,13 +1,13 @@
 """Benchmarks of ``/metrics`` and the console."""
 
-from pycluster.bench.definitions.kinds import AnyBenchmark, ConsolePage, Metric, MetricsCost
+from pycluster.bench.definitions.kinds import Benchmark, ConsolePage, Metric, MetricsCost, absolute
 
-MONITORING_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+MONITORING_BENCHMARKS: tuple[Benchmark, ...] = (
     MetricsCost(
         name="metrics-cost",
         title="CPU cost of scraping /metrics every second with an open console, in percent of a core",
         figures=(
-            Metric(name="node's cpu", unit="%", limits="value", floor=2.0, target=0.3),
+            absolute("node's cpu", "%", 2.0, 0.3),
             Metric(name="metrics process's cpu", unit="%", is_documented=True),
             Metric(name="node's cpu at rest", unit="%"),
         ),
@@ -17,8 +17,8 @@ MONITORING_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         name="console",
         title="console of a six-node cluster in headless Chromium, over loopback",
         figures=(
-            Metric(name="page", unit="kB", limits="value", floor=150, target=60),
-            Metric(name="first contentful paint", unit="ms", limits="value", floor=500, target=150),
+            absolute("page", "kB", 150, 60),
+            absolute("first contentful paint", "ms", 500, 150),
             Metric(name="in a browser just started", unit="ms"),
             Metric(name="data", unit="kB"),
         ),

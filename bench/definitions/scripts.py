@@ -2,7 +2,8 @@
 
 import hashlib
 
-from pycluster.bench.definitions.kinds import AnyBenchmark, Command, Metric, RequestLoad
+from pycluster.bench.definitions.kinds import Benchmark, Command, RequestLoad
+from pycluster.bench.definitions.structures import request_benchmark
 
 _SET_AND_GET_SCRIPT = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
 # As in redis-py's locks: release the lock only if the token still matches.
@@ -17,24 +18,12 @@ def _script_benchmark(
     """Define a benchmark that calls a preloaded script. The argument ``SHA`` is replaced by its digest."""
     # SHA-1 only identifies the script and has no security role.
     digest = hashlib.sha1(script.encode(), usedforsecurity=False).hexdigest()
-    return RequestLoad(
-        name=name,
-        title=title,
-        figures=(
-            Metric(name="cpu per op", unit="us", floor=1.1, target=target),
-            Metric(name="throughput", unit="op/s", better="higher"),
-        ),
-        operation=tuple(tuple(digest if arg == "SHA" else arg for arg in command) for command in operation),
-        prepare=(("SCRIPT", "LOAD", script),),
-        pipeline=pipeline,
-        operations=200_000,
-        operations_quick=20_000,
-        subscribe=(),
-        subscribers=0,
-    )
+    commands = (tuple(digest if arg == "SHA" else arg for arg in command) for command in operation)
+    prepare = (("SCRIPT", "LOAD", script),)
+    return request_benchmark(name, title, *commands, prepare=prepare, pipeline=pipeline, target=target)
 
 
-SCRIPT_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+SCRIPT_BENCHMARKS: tuple[Benchmark, ...] = (
     _script_benchmark(
         "evalsha-p16",
         "EVALSHA of a script that runs SET and GET, pipeline 16",

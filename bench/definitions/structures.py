@@ -4,7 +4,8 @@ import attrs
 
 from pycluster.bench.definitions.kinds import (
     KEY_RANGE,
-    AnyBenchmark,
+    LATENCIES,
+    Benchmark,
     ClosedLoop,
     CollectionMemory,
     CollectionStall,
@@ -13,6 +14,9 @@ from pycluster.bench.definitions.kinds import (
     Metric,
     RequestLoad,
     Structure,
+    absolute,
+    cpu_per_op,
+    throughput,
 )
 
 _WRITE_LIMITS = (1.0, 0.8)
@@ -24,12 +28,7 @@ def _write_benchmark(test: str, title: str) -> ClosedLoop:
     return ClosedLoop(
         name=f"{test}-p16",
         title=f"{title}, pipeline 16, 50 clients",
-        figures=(
-            Metric(name="cpu per op", unit="us", floor=_WRITE_LIMITS[0], target=_WRITE_LIMITS[1]),
-            Metric(name="throughput", unit="op/s", better="higher"),
-            Metric(name="p50", unit="us"),
-            Metric(name="p99", unit="us"),
-        ),
+        figures=(cpu_per_op(*_WRITE_LIMITS), throughput(), *LATENCIES),
         command=("-t", test),
         pipeline=16,
         value_size=16,
@@ -40,7 +39,7 @@ def _write_benchmark(test: str, title: str) -> ClosedLoop:
     )
 
 
-def _request_benchmark(
+def request_benchmark(
     name: str,
     title: str,
     *operation: Command,
@@ -49,14 +48,13 @@ def _request_benchmark(
     operations: int = 200_000,
     subscribe: Command = (),
     subscribers: int = 0,
+    target: float = _READ_LIMITS[1],
 ) -> RequestLoad:
+    """Define a benchmark of the commands in ``operation``. ``target`` applies to the CPU time."""
     return RequestLoad(
         name=name,
         title=title,
-        figures=(
-            Metric(name="cpu per op", unit="us", floor=_READ_LIMITS[0], target=_READ_LIMITS[1]),
-            Metric(name="throughput", unit="op/s", better="higher"),
-        ),
+        figures=(cpu_per_op(_READ_LIMITS[0], target), throughput()),
         operation=operation,
         prepare=prepare,
         pipeline=pipeline,
@@ -79,7 +77,7 @@ def _memory_benchmark(
     return CollectionMemory(
         name=f"memory-{structure}",
         title=f"RSS overhead beyond the payload, {title}",
-        figures=(Metric(name="overhead", unit="B", limits="value", floor=limits[0], target=limits[1]),),
+        figures=(absolute("overhead", "B", *limits),),
         structure=structure,
         keys=sizes[0],
         members=sizes[1],
@@ -91,10 +89,7 @@ def _stall_benchmark(structure: Structure) -> CollectionStall:
     return CollectionStall(
         name=f"stall-{structure}",
         title=f"maximum latency of another client while a {structure} of 10,000,000 members changes",
-        figures=tuple(
-            Metric(name=phase, unit="ms", limits="value", floor=3.0, target=1.0)
-            for phase in ("grow", "shrink", "delete")
-        ),
+        figures=tuple(absolute(phase, "ms", 3.0, 1.0) for phase in ("grow", "shrink", "delete")),
         structure=structure,
     )
 
@@ -103,28 +98,28 @@ _MEMBERS = tuple(f"member:{index:03}" for index in range(100))
 _FIELD_VALUE_ARGS = tuple(word for index in range(10) for word in (f"field:{index}", "x" * 16))
 _SCORE_MEMBER_ARGS = tuple(word for index, member in enumerate(_MEMBERS) for word in (str(index), member))
 
-COLLECTION_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+COLLECTION_BENCHMARKS: tuple[Benchmark, ...] = (
     _write_benchmark("hset", "HSET of one of 100,000 fields"),
     _write_benchmark("sadd", "SADD of one of 100,000 members"),
     _write_benchmark("zadd", "ZADD of one of 100,000 members"),
     _write_benchmark("lpush", "LPUSH of 16 B"),
     _write_benchmark("incr", "INCR of one of 100,000 counters"),
-    _request_benchmark(
+    request_benchmark(
         "lrange-100", "LRANGE of 100 items", ("LRANGE", "k", "0", "99"), prepare=(("RPUSH", "k", *_MEMBERS),)
     ),
-    _request_benchmark(
+    request_benchmark(
         "hgetall-10", "HGETALL of 10 fields", ("HGETALL", "k"), prepare=(("HSET", "k", *_FIELD_VALUE_ARGS),)
     ),
-    _request_benchmark(
+    request_benchmark(
         "zrange-100",
         "ZRANGE of 100 members",
         ("ZRANGE", "k", "0", "99"),
         prepare=(("ZADD", "k", *_SCORE_MEMBER_ARGS),),
     ),
-    _request_benchmark(
+    request_benchmark(
         "xadd", "XADD of one field", ("XADD", "k", "MAXLEN", "~", "100000", "*", "field", "x" * 16)
     ),
-    _request_benchmark(
+    request_benchmark(
         "multi-5",
         "MULTI, five SETs, EXEC",
         ("MULTI",),
@@ -132,7 +127,7 @@ COLLECTION_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         ("EXEC",),
         operations=50_000,
     ),
-    _request_benchmark(
+    request_benchmark(
         "publish-100",
         "PUBLISH of 64 B to 100 subscribers",
         ("PUBLISH", "news", "x" * 64),
@@ -162,9 +157,6 @@ COLLECTION_BENCHMARKS: tuple[AnyBenchmark, ...] = (
     LargeGet(
         name="stall-large-get",
         title="maximum latency of another client during a GET of 500 MB",
-        figures=(
-            Metric(name="longest wait", unit="ms", limits="value", floor=3.0, target=1.0),
-            Metric(name="read", unit="MB/s", better="higher"),
-        ),
+        figures=(absolute("longest wait", "ms", 3.0, 1.0), Metric(name="read", unit="MB/s", better="higher")),
     ),
 )

@@ -1,7 +1,7 @@
 """The table of all benchmarks, with the floor and target of each metric.
 
 To add a benchmark, add an entry to :data:`BENCHMARKS` or to the table for its topic. A new benchmark type
-needs a class in ``kinds.py`` and a runner in ``runners/``.
+needs a class in ``kinds.py`` and a runner in ``runners/``, listed in ``runners/measure.py``.
 """
 
 from typing import Literal
@@ -11,7 +11,8 @@ import attrs
 from pycluster.bench.definitions.durability import DURABILITY_BENCHMARKS
 from pycluster.bench.definitions.kinds import (
     KEY_RANGE,
-    AnyBenchmark,
+    LATENCIES,
+    Benchmark,
     ClosedLoop,
     ClusterStart,
     CrossNodePublish,
@@ -33,6 +34,9 @@ from pycluster.bench.definitions.kinds import (
     ServerStart,
     SlotMigration,
     WriteStorm,
+    absolute,
+    cpu_per_op,
+    throughput,
 )
 from pycluster.bench.definitions.memcached import MEMCACHED_BENCHMARKS
 from pycluster.bench.definitions.monitoring import MONITORING_BENCHMARKS
@@ -46,28 +50,17 @@ def _closed_loop_benchmark(
     pipeline: int,
     *,
     cpu: tuple[float, float] | None = None,
-    throughput: tuple[float, float] | None = None,
+    rate: tuple[float, float] | None = None,
     one_key: bool = False,
 ) -> ClosedLoop:
-    """Define a GET or SET benchmark. ``cpu`` and ``throughput`` are (floor, target) ratios to the peer."""
+    """Define a GET or SET benchmark. ``cpu`` and ``rate`` are (floor, target) ratios to the peer."""
     value_size, size_name = value
     requests = 2_000_000 if pipeline > 1 else 250_000
     return ClosedLoop(
         name=f"{verb}-{size_name}-p{pipeline}" + ("-one-key" if one_key else ""),
         title=f"{verb.upper()} {value_size} B, pipeline {pipeline}, 50 clients, "
         + ("one key" if one_key else f"{KEY_RANGE:,} random keys"),
-        figures=(
-            Metric(name="cpu per op", unit="us", floor=cpu and cpu[0], target=cpu and cpu[1]),
-            Metric(
-                name="throughput",
-                unit="op/s",
-                better="higher",
-                floor=throughput and throughput[0],
-                target=throughput and throughput[1],
-            ),
-            Metric(name="p50", unit="us"),
-            Metric(name="p99", unit="us"),
-        ),
+        figures=(cpu_per_op(*cpu or ()), throughput(*rate or ()), *LATENCIES),
         extra=one_key,
         command=("-t", verb),
         pipeline=pipeline,
@@ -87,7 +80,7 @@ def _open_loop_benchmark(rate: int) -> OpenLoop:
             Metric(name="p99", unit="us", floor=1.0, target=0.5),
             Metric(name="p99.9", unit="us"),
             Metric(name="p99.99", unit="us"),
-            Metric(name="cpu per op", unit="us"),
+            cpu_per_op(),
             Metric(name="rate reached", unit="op/s", better="higher"),
             Metric(name="generator late p99", unit="us"),
         ),
@@ -109,9 +102,7 @@ def _memory_benchmark(
     return MemoryPerKey(
         name=f"memory-{name}",
         title=f"RSS overhead beyond key and value, {title}, {keys:,} keys",
-        figures=(
-            Metric(name="overhead per key", unit="B", limits="value", floor=limits[0], target=limits[1]),
-        ),
+        figures=(absolute("overhead per key", "B", *limits),),
         keys=keys,
         key_size=sizes[0],
         value_size=sizes[1],
@@ -134,8 +125,8 @@ def _failover_benchmark(
         name=f"failover-{name}",
         title=title,
         figures=(
-            Metric(name="longest gap", unit="ms", limits="value", floor=worst[0], target=worst[1]),
-            Metric(name="median gap", unit="ms", limits="value", floor=median[0], target=median[1]),
+            absolute("longest gap", "ms", *worst),
+            absolute("median gap", "ms", *median),
             Metric(name="writes lost a time", unit="writes"),
         ),
         extra=True,
@@ -149,10 +140,7 @@ def _full_cache_benchmark(policy: str) -> FullCache:
     return FullCache(
         name=f"set-full-{policy}",
         title=f"SET of new keys, 100 B, pipeline 16, 50 clients, a full cache with allkeys-{policy}",
-        figures=(
-            Metric(name="cpu per op", unit="us", floor=1.0, target=0.7),
-            Metric(name="by an empty one", unit="x", limits="value", floor=1.6, target=1.25),
-        ),
+        figures=(cpu_per_op(1.0, 0.7), absolute("by an empty one", "x", 1.6, 1.25)),
         extra=True,
         policy=f"allkeys-{policy}",
     )
@@ -177,7 +165,7 @@ def _plain_port_benchmark(command: Literal["get", "set"]) -> PlainPort:
         title=f"{command.upper()} on a cluster's plain port, relative to a standalone node",
         figures=(
             Metric(name="throughput", unit="x", better="higher", limits="value", floor=1.0, target=1.0),
-            Metric(name="cpu per op", unit="x", limits="value", floor=1.0, target=1.0),
+            absolute("cpu per op", "x", 1.0, 1.0),
         ),
         extra=True,
         command=command,
@@ -190,7 +178,7 @@ def _tls_benchmark(verb: Literal["get", "set"], value: tuple[int, str], pipeline
     Without pipelining the client is the bottleneck, so throughput has no limits in that case.
     """
     row = _closed_loop_benchmark(
-        verb, value, pipeline, cpu=(1.0, 0.75), throughput=(1.0, 1.3) if pipeline > 1 else None
+        verb, value, pipeline, cpu=(1.0, 0.75), rate=(1.0, 1.3) if pipeline > 1 else None
     )
     return attrs.evolve(row, name=f"tls-{row.name}", title=f"{row.title}, over TLS", extra=True, tls=True)
 
@@ -200,13 +188,10 @@ _SMALL, _LARGE = (100, "100"), (1024, "1k")
 _MEMORY_MB_LIMITS = (40.0, 20.0)
 _CPU_PERCENT_LIMITS = (1.0, 0.3)
 
-BENCHMARKS: tuple[AnyBenchmark, ...] = (
-    *(
-        _closed_loop_benchmark(verb, _SMALL, 16, cpu=(1.0, 0.65), throughput=(1.0, 1.3))
-        for verb in ("get", "set")
-    ),
+BENCHMARKS: tuple[Benchmark, ...] = (
+    *(_closed_loop_benchmark(verb, _SMALL, 16, cpu=(1.0, 0.65), rate=(1.0, 1.3)) for verb in ("get", "set")),
     *(_closed_loop_benchmark(verb, _SMALL, 1, cpu=(1.05, 0.9)) for verb in ("get", "set")),
-    *(_closed_loop_benchmark(verb, _LARGE, 16, throughput=(1.0, 1.2)) for verb in ("get", "set")),
+    *(_closed_loop_benchmark(verb, _LARGE, 16, rate=(1.0, 1.2)) for verb in ("get", "set")),
     *(_closed_loop_benchmark(verb, _SMALL, 16, one_key=True) for verb in ("get", "set")),
     *(_closed_loop_benchmark(verb, _SMALL, 1, one_key=True) for verb in ("get", "set")),
     *(_closed_loop_benchmark(verb, _LARGE, 16, one_key=True) for verb in ("get", "set")),
@@ -219,12 +204,7 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
     ClosedLoop(
         name="tracking",
         title="GET 100 B with client tracking, 100 clients, about 1 % writes",
-        figures=(
-            Metric(name="throughput", unit="op/s", better="higher", floor=1.0, target=1.2),
-            Metric(name="cpu per op", unit="us"),
-            Metric(name="p50", unit="us"),
-            Metric(name="p99", unit="us"),
-        ),
+        figures=(throughput(1.0, 1.2), cpu_per_op(), *LATENCIES),
         command=("-3", "--enable-tracking", "-t", "get"),
         pipeline=1,
         value_size=100,
@@ -242,33 +222,21 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
     ExpiryLag(
         name="expiry-lag",
         title="delay of expiry notifications, 1,000,000 keys expiring within 100 s",
-        figures=(
-            Metric(name="p50", unit="ms"),
-            Metric(name="p99", unit="ms", limits="value", floor=100, target=10),
-        ),
+        figures=(Metric(name="p50", unit="ms"), absolute("p99", "ms", 100, 10)),
     ),
     ExpiryStorm(
         name="expiry-storm",
         title="1,000,000 keys that expire in the same second",
-        figures=(
-            Metric(name="longest GET", unit="ms", limits="value", floor=5, target=2),
-            Metric(name="until all are gone", unit="s"),
-        ),
+        figures=(absolute("longest GET", "ms", 5, 2), Metric(name="until all are gone", unit="s")),
     ),
     ClusterStart(
         name="up-6",
         title="pycluster up --nodes 6 --replicas 1",
         figures=(
-            Metric(name="until all serve", unit="s", limits="value", floor=3.0, target=1.0),
-            Metric(name="idle node PSS", unit="MB", limits="value", floor=10.0, target=6.0),
-            Metric(name="idle node RSS", unit="MB", limits="value", floor=24.0, target=14.0),
-            Metric(
-                name="idle node CPU",
-                unit="%",
-                limits="value",
-                floor=_CPU_PERCENT_LIMITS[0],
-                target=_CPU_PERCENT_LIMITS[1],
-            ),
+            absolute("until all serve", "s", 3.0, 1.0),
+            absolute("idle node PSS", "MB", 10.0, 6.0),
+            absolute("idle node RSS", "MB", 24.0, 14.0),
+            absolute("idle node CPU", "%", *_CPU_PERCENT_LIMITS),
         ),
         nodes=6,
         replicas=1,
@@ -276,23 +244,15 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
     ServerStart(
         name="server-start",
         title="pycluster-server, redis-server: from start to first PONG",
-        figures=(Metric(name="until PONG", unit="ms", limits="value", floor=300, target=100),),
+        figures=(absolute("until PONG", "ms", 300, 100),),
     ),
     IdleNode(
         name="idle",
         title="an idle standalone server",
         figures=(
-            Metric(
-                name="RSS", unit="MB", limits="value", floor=_MEMORY_MB_LIMITS[0], target=_MEMORY_MB_LIMITS[1]
-            ),
+            absolute("RSS", "MB", *_MEMORY_MB_LIMITS),
             Metric(name="PSS", unit="MB"),
-            Metric(
-                name="CPU",
-                unit="%",
-                limits="value",
-                floor=_CPU_PERCENT_LIMITS[0],
-                target=_CPU_PERCENT_LIMITS[1],
-            ),
+            absolute("CPU", "%", *_CPU_PERCENT_LIMITS),
         ),
     ),
     CrossNodePublish(
@@ -318,10 +278,7 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
     MemoryChurn(
         name="memory-churn",
         title="RSS relative to used memory after replacing half of the keys with other sizes 24 times",
-        figures=(
-            Metric(name="resident by used", unit="x", limits="value", floor=1.4, target=1.15),
-            Metric(name="used", unit="MB"),
-        ),
+        figures=(absolute("resident by used", "x", 1.4, 1.15), Metric(name="used", unit="MB")),
         extra=True,
     ),
     *(_full_cache_benchmark(policy) for policy in ("lru", "lfu", "s3fifo", "wtinylfu")),
@@ -330,37 +287,28 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
         name="advice",
         title="hit rate that a full cache predicts for another policy, compared with the actual hit rate",
         figures=(
-            *(
-                Metric(name=f"off by, {trace}", unit="points", limits="value", floor=3, target=1)
-                for trace in ("Zipf", "scans")
-            ),
-            Metric(name="cpu", unit="%", limits="value", floor=2, target=0.5),
+            *(absolute(f"off by, {trace}", "points", 3, 1) for trace in ("Zipf", "scans")),
+            absolute("cpu", "%", 2, 0.5),
         ),
         extra=True,
     ),
     WriteStorm(
         name="write-storm",
         title="100 clients write 1 MiB values to a full cache of 256 MiB",
-        figures=(
-            Metric(name="above maxmemory", unit="%", limits="value", floor=5, target=1),
-            Metric(name="refused", unit="writes", limits="value", floor=0, target=0),
-        ),
+        figures=(absolute("above maxmemory", "%", 5, 1), absolute("refused", "writes", 0, 0)),
         extra=True,
     ),
     SlotMigration(
         name="slot-move",
         title="5,000 slots with 10 MB migrated to another primary, under load",
-        figures=(
-            Metric(name="longest pause", unit="ms", limits="value", floor=50, target=10),
-            Metric(name="median pause", unit="ms", limits="value", floor=50, target=10),
-        ),
+        figures=(absolute("longest pause", "ms", 50, 10), absolute("median pause", "ms", 50, 10)),
         extra=True,
     ),
     *(
         LargeValue(
             name=f"large-value-{megabytes}mb",
             title=f"time to replicate a value of {megabytes} MB",
-            figures=(Metric(name="whole again", unit="s", limits="value", floor=floor, target=target),),
+            figures=(absolute("whole again", "s", floor, target),),
             extra=True,
             size_bytes=megabytes * 1_000_000,
         )
@@ -369,7 +317,7 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
     RollingRestart(
         name="restart-rolling",
         title="restart --rolling of six nodes with 1 GB",
-        figures=(Metric(name="time", unit="s", limits="value", floor=60, target=15),),
+        figures=(absolute("time", "s", 60, 15),),
         extra=True,
     ),
     _plain_port_benchmark("get"),
@@ -393,9 +341,9 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
         name="plain-kill",
         title="redis-py clients on a plain port, primary killed",
         figures=(
-            Metric(name="longest wait", unit="ms", limits="value", floor=1_000, target=150),
+            absolute("longest wait", "ms", 1_000, 150),
             Metric(name="median wait", unit="ms"),
-            Metric(name="turned away", unit="connections", limits="value", floor=0, target=0),
+            absolute("turned away", "connections", 0, 0),
             Metric(name="cut behind a command", unit="connections"),
             Metric(name="new connections", unit="connections", better="higher"),
         ),
@@ -411,24 +359,18 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
 )
 
 
-def select_benchmarks(names: tuple[str, ...], *, extra: bool = False) -> tuple[AnyBenchmark, ...]:
+def select_benchmarks(names: tuple[str, ...], *, extra: bool = False) -> tuple[Benchmark, ...]:
     """Return the benchmarks that match these names or name prefixes, or all but the extras if none is given.
 
     Raises:
         ValueError: A name matches no benchmark.
     """
-    for name in names:
-        if not any(benchmark.name.startswith(name) for benchmark in BENCHMARKS):
-            raise ValueError(f"unknown row {name}: run `scripts/bench --list` to see the names")
-    if not names:
-        return tuple(benchmark for benchmark in BENCHMARKS if extra or not benchmark.extra)
     chosen: set[str] = set()
-    for name in names:
-        matches = [benchmark.name for benchmark in BENCHMARKS if benchmark.name.startswith(name)]
-        regular = [
-            benchmark.name for benchmark in BENCHMARKS if benchmark.name in matches and not benchmark.extra
-        ]
+    for name in names or ("",):
+        matches = [benchmark for benchmark in BENCHMARKS if benchmark.name.startswith(name)]
+        if not matches:
+            raise ValueError(f"unknown row {name}: run `scripts/bench --list` to see the names")
         # An extra benchmark is selected by its full name, or by a prefix that matches no regular benchmark.
-        chosen.update(matches if extra else regular or ({name} & set(matches)) or matches)
-        chosen.update({name} & set(matches))
+        preferred = [each for each in matches if extra or not each.extra or each.name == name]
+        chosen.update(each.name for each in preferred or matches)
     return tuple(benchmark for benchmark in BENCHMARKS if benchmark.name in chosen)

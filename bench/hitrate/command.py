@@ -14,6 +14,7 @@ from pycluster.bench.hitrate.replay import ServerCache
 from pycluster.bench.hitrate.results import ReplayResult, build_table, save_plot
 from pycluster.bench.hitrate.simulators import LIBCACHESIM_POLICIES, Caffeine, SimulatedCache
 from pycluster.bench.hitrate.traces import Trace, fixed_traces, mixed_traces
+from pycluster.bench.results import wide_console
 from pycluster.bench.servers import BenchError
 
 _OUTPUT_WIDTH = 200
@@ -73,9 +74,7 @@ def main(
         raise click.UsageError("--picture must be an .svg or .png file")
     if picture is not None and find_spec("matplotlib") is None:
         raise click.UsageError("--picture requires matplotlib: pip install matplotlib")
-    console = Console(highlight=False)
-    if not console.is_terminal:
-        console = Console(highlight=False, width=_OUTPUT_WIDTH)
+    console = wide_console(_OUTPUT_WIDTH)
     caches = _installed_caches(
         [cache for cache in CACHES if not only or any(_name_matches(cache.name, part) for part in only)],
         console,

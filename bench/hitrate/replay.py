@@ -1,18 +1,14 @@
 """Replay traces against real servers with a memory limit."""
 
-import contextlib
 import hashlib
-import threading
 import time
-from collections.abc import Iterator
 
 import attrs
 
 from pycluster.bench.hitrate.traces import Trace
-from pycluster.bench.servers import Server, info, running_server, server_kind
+from pycluster.bench.servers import info, running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 
-_START_LOCK = threading.Lock()
 _SERVER_OPTIONS = ("--bind", "127.0.0.1")
 # Requests per script call. Eviction runs before each script, not during it.
 _KEYS_PER_SCRIPT_CALL = 10
@@ -62,25 +58,13 @@ class ServerCache:
         Raises:
             BenchError: The server failed to start or rejected a request.
         """
-        with _running_server("pycluster") as server:
+        with running_server(server_kind("pycluster"), core=None, options=_SERVER_OPTIONS) as server:
             capacity_bytes = measure_capacity(connect(server.port), server.port, trace, entries)
-        with _running_server(self.server) as server:
+        with running_server(server_kind(self.server), core=None, options=_SERVER_OPTIONS) as server:
             connection = connect(server.port)
             set_memory_limit(connection, server.port, capacity_bytes, self.policy)
             duration_s = _PACED_REPLAY_DURATION_S if self.policy.endswith(_PACED_POLICIES) else 0.0
             return replay(connection, trace, duration_s=duration_s)
-
-
-@contextlib.contextmanager
-def _running_server(name: str) -> Iterator[Server]:
-    """Run a server for the duration of the block. Safe to call from several threads at once."""
-    with contextlib.ExitStack() as stack:
-        # Concurrent searches for a free port would pick the same one.
-        with _START_LOCK:
-            server = stack.enter_context(
-                running_server(server_kind(name), core=None, options=_SERVER_OPTIONS)
-            )
-        yield server
 
 
 def connect(port: int) -> Connection:

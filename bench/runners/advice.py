@@ -6,7 +6,8 @@ from pycluster.bench import processes
 from pycluster.bench.definitions.kinds import EvictionAdvice
 from pycluster.bench.hitrate.replay import connect, replay, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys
-from pycluster.bench.servers import BenchError, ServerKind, info, running_server
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import BenchError, info
 
 # Neither policy depends on a clock, so the replay speed does not matter.
 POLICIES = ("allkeys-s3fifo", "allkeys-wtinylfu")
@@ -21,20 +22,18 @@ class PolicyResult:
     cpu_share: float
 
 
-def measure_advice(
-    benchmark: EvictionAdvice, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
+def measure_advice(benchmark: EvictionAdvice, setup: Setup) -> Measurements:
     """Replay traces under both policies, and compare each prediction with the other policy's actual hit
     rate.
     """
-    requests = benchmark.requests_quick if quick else benchmark.requests
+    requests = benchmark.requests_quick if setup.quick else benchmark.requests
     zipf = zipf_keys(1.0, benchmark.keys, requests)
     scans = scanned_zipf(0.9, keys=requests // 8, requests=requests)
     metrics, cpu_shares = dict[str, float](), list[float]()
     for name, keys in (("off by, Zipf", zipf), ("off by, scans", scans)):
         trace = Trace(name, name, keys, (0,), value_size=benchmark.value_size)
         one, other = (
-            _replay_under_policy(benchmark, kind, trace, policy, predicted_policy, core)
+            _replay_under_policy(benchmark, setup, trace, policy, predicted_policy)
             for policy, predicted_policy in (POLICIES, POLICIES[::-1])
         )
         metrics[name] = max(abs(one.estimate - other.hit_rate), abs(other.estimate - one.hit_rate))
@@ -43,15 +42,10 @@ def measure_advice(
 
 
 def _replay_under_policy(
-    benchmark: EvictionAdvice,
-    kind: ServerKind,
-    trace: Trace,
-    policy: str,
-    predicted_policy: str,
-    core: int | None,
+    benchmark: EvictionAdvice, setup: Setup, trace: Trace, policy: str, predicted_policy: str
 ) -> PolicyResult:
     half = len(trace.keys) // 2
-    with running_server(kind, core=core) as server:
+    with setup.server() as server:
         connection = connect(server.port)
         set_memory_limit(connection, server.port, benchmark.maxmemory_bytes, policy)
         before_ns = processes.cpu_ns(server.pid)

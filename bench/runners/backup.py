@@ -1,42 +1,39 @@
 """Runner for ``pycluster backup``, compared with the peer's BGSAVE."""
 
 import subprocess
-import tempfile
 import time
 from pathlib import Path
 
 from pycluster.bench.definitions.kinds import Backup
 from pycluster.bench.fill import fill_dataset
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.runners.durability import MEGABYTE, SAVE_TIMEOUT_S, time_bgsave
+from pycluster.bench.runners.durability import MEGABYTE, time_bgsave_with_probe
+from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import (
+    WAIT_TIMEOUT_S,
     BenchError,
     Server,
-    ServerKind,
     pinned_to_core,
     pycluster_command,
-    running_server,
     send_inline,
     stop,
+    temporary_directory,
 )
 
 
-def measure_backup(benchmark: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def measure_backup(benchmark: Backup, setup: Setup) -> Measurements:
     """Run one round on a fresh server. Our backup command, like the peer's fork, shares the server's core.
 
     Raises:
-        BenchError: The server or the command failed, or took longer than ``SAVE_TIMEOUT_S``.
+        BenchError: The server or the command failed, or took longer than ``WAIT_TIMEOUT_S``.
     """
-    with (
-        tempfile.TemporaryDirectory(prefix="pycluster-bench-") as parent,
-        running_server(kind, core=core, directory=Path(parent)) as server,
-    ):
-        payload_bytes = fill_dataset(server.port, benchmark.dataset, quick=quick)
-        if kind.name == "pycluster":
-            elapsed_s, wait_ms = _time_backup_command(server, Path(parent, "backup"), core)
+    with temporary_directory() as directory, setup.server(directory=directory) as server:
+        payload_bytes = fill_dataset(server.port, benchmark.dataset, quick=setup.quick)
+        if setup.kind.name == "pycluster":
+            elapsed_s, wait_ms = _time_backup_command(server, directory / "backup", setup.cores.server)
         else:
-            elapsed_s, wait_ms = _time_bgsave(server)
-        size_bytes = sum(file.stat().st_size for file in Path(parent).rglob("*.rdb"))
+            elapsed_s, wait_ms = time_bgsave_with_probe(server)
+        size_bytes = sum(file.stat().st_size for file in directory.rglob("*.rdb"))
     return {
         "speed": payload_bytes / MEGABYTE / elapsed_s,
         "longest GET": wait_ms,
@@ -55,13 +52,13 @@ def _time_backup_command(server: Server, folder: Path, core: int | None) -> tupl
         process = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
     def wait() -> None:
-        output = process.communicate(timeout=SAVE_TIMEOUT_S)[0]
+        output = process.communicate(timeout=WAIT_TIMEOUT_S)[0]
         results.append((time.monotonic(), output))
 
     try:
         wait_ms = longest_wait_ms(server.port, wait)
     except subprocess.TimeoutExpired as exc:
-        raise BenchError(f"the backup took longer than {SAVE_TIMEOUT_S:.0f} s") from exc
+        raise BenchError(f"the backup took longer than {WAIT_TIMEOUT_S:.0f} s") from exc
     finally:
         stop(process)
     end_s, command_output = results[0]
@@ -72,10 +69,3 @@ def _time_backup_command(server: Server, folder: Path, core: int | None) -> tupl
             f"{command_output.decode(errors='replace').strip()}"
         )
     return end_s - start_s, wait_ms
-
-
-def _time_bgsave(server: Server) -> tuple[float, float]:
-    """Run BGSAVE. Return its duration in seconds and another client's maximum latency in ms."""
-    elapsed_s: list[float] = []
-    wait_ms = longest_wait_ms(server.port, lambda: elapsed_s.append(time_bgsave(server)))
-    return elapsed_s[0], wait_ms

@@ -4,7 +4,8 @@ from statistics import fmean
 
 from pycluster.bench import _loadgen, processes
 from pycluster.bench.definitions.kinds import FullCache
-from pycluster.bench.servers import BenchError, Server, ServerKind, running_server
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import BenchError, Server
 
 # Large enough that a random key almost never repeats, so every key is new.
 KEY_RANGE = 1_000_000_000
@@ -17,19 +18,14 @@ PEER_POLICY = "allkeys-lru"
 """Peers run this policy, which is the baseline for every measured policy."""
 
 
-def measure_full_cache(
-    benchmark: FullCache, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
+def measure_full_cache(benchmark: FullCache, setup: Setup) -> Measurements:
     """Compare writes of new keys to an empty cache and to a cache that has been filled twice over."""
-    policy = benchmark.policy if kind.name == "pycluster" else PEER_POLICY
-    limit_bytes = benchmark.maxmemory_bytes_quick if quick else benchmark.maxmemory_bytes
+    policy = benchmark.policy if setup.kind.name == "pycluster" else PEER_POLICY
+    limit_bytes = benchmark.maxmemory_bytes_quick if setup.quick else benchmark.maxmemory_bytes
     # Few enough keys to fit without eviction, whatever the server's per-key overhead.
     ops = limit_bytes // (2 * (KEY_BYTES + benchmark.value_size))
     options = ("--maxmemory", str(limit_bytes), "--maxmemory-policy", policy)
-    with (
-        running_server(kind, core=core, options=options) as empty,
-        running_server(kind, core=core, options=options) as full,
-    ):
+    with setup.server(*options) as empty, setup.server(*options) as full:
         _measure_write_cpu_us(full, benchmark, ops=4 * ops, seed=PASSES_PER_ROUND + 1)
         samples = [
             [

@@ -1,14 +1,14 @@
 """Runners for key expiry."""
 
-import contextlib
 import random
 import select
 import time
 
 from pycluster.bench.definitions.kinds import ExpiryLag, ExpiryStorm
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.servers import BenchError, Server
-from pycluster.bench.wire import Connection
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import BenchError
+from pycluster.bench.wire import Connection, execute
 from pycluster.runtime import clock
 
 KEYS_PER_BATCH = 1_000
@@ -19,20 +19,20 @@ POLL_INTERVAL_S = 0.05
 EXPIRED_EVENT_CHANNEL = "__keyevent@0__:expired"
 
 
-def measure_expiry_lag(benchmark: ExpiryLag, server: Server, *, quick: bool) -> dict[str, float]:
+def measure_expiry_lag(benchmark: ExpiryLag, setup: Setup) -> Measurements:
     """Spread expiry times evenly and measure how late a subscriber receives each notification.
 
     Raises:
         BenchError: The fill was too slow, or no key expired.
     """
-    keys = benchmark.keys_quick if quick else benchmark.keys
-    with contextlib.closing(Connection(server.port)) as subscriber:
-        with contextlib.closing(Connection(server.port)) as connection:
-            connection.run((("CONFIG", "SET", "notify-keyspace-events", "Ex"),))
-            subscriber.run((("SUBSCRIBE", EXPIRED_EVENT_CHANNEL),))
+    keys = benchmark.keys_quick if setup.quick else benchmark.keys
+    with setup.server() as server, Connection(server.port) as subscriber:
+        execute(server.port, ("CONFIG", "SET", "notify-keyspace-events", "Ex"))
+        subscriber.run((("SUBSCRIBE", EXPIRED_EVENT_CHANNEL),))
+        with Connection(server.port) as connection:
             start_ms = _fill(connection, keys, spread_s=benchmark.spread_s)
         lags_ms = _collect_lags(
-            subscriber, start_ms + 1_000 * (benchmark.heard_quick_s if quick else benchmark.heard_s)
+            subscriber, start_ms + 1_000 * (benchmark.heard_quick_s if setup.quick else benchmark.heard_s)
         )
     if not lags_ms:
         raise BenchError(f"{server.kind.name} sent no expiry notifications")
@@ -40,14 +40,14 @@ def measure_expiry_lag(benchmark: ExpiryLag, server: Server, *, quick: bool) -> 
     return {"p50": lags_ms[len(lags_ms) // 2], "p99": lags_ms[len(lags_ms) * 99 // 100]}
 
 
-def measure_expiry_storm(benchmark: ExpiryStorm, server: Server, *, quick: bool) -> dict[str, float]:
+def measure_expiry_storm(benchmark: ExpiryStorm, setup: Setup) -> Measurements:
     """Expire all keys within one second while another client sends GETs.
 
     Raises:
         BenchError: The fill was too slow, or keys remain long after their expiry time.
     """
-    with contextlib.closing(Connection(server.port)) as connection:
-        start_ms = _fill(connection, benchmark.keys_quick if quick else benchmark.keys, spread_s=1.0)
+    with setup.server() as server, Connection(server.port) as connection:
+        start_ms = _fill(connection, benchmark.keys_quick if setup.quick else benchmark.keys, spread_s=1.0)
         connection.run((("SET", "key:000000000000", "x"),))
         all_expired_ms = 0
 
@@ -70,15 +70,11 @@ def _fill(connection: Connection, keys: int, *, spread_s: float) -> int:
     """Write keys whose names contain their expiry time. Return the Unix time in ms at which expiry starts."""
     start_ms = clock.unix_ms() + 1_000 + 1_000 * keys // FILL_KEYS_PER_S
     rng = random.Random(keys)
-    for first in range(0, keys, KEYS_PER_BATCH):
-        batch = []
-        for index in range(first, min(first + KEYS_PER_BATCH, keys)):
-            expiry_ms = start_ms + int(rng.random() * 1_000 * spread_s)
-            batch.append(
-                f"*5\r\n$3\r\nSET\r\n$22\r\n{expiry_ms}:{index:08}\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$13\r\n{expiry_ms}\r\n"
-            )
-        connection.send("".join(batch).encode())
-        connection.receive(len(batch))
+    expiries_ms = (start_ms + int(rng.random() * 1_000 * spread_s) for _ in range(keys))
+    template = b"*5\r\n$3\r\nSET\r\n$22\r\n%d:%08d\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$13\r\n%d\r\n"
+    connection.run_batches(
+        (template % (at, index, at) for index, at in enumerate(expiries_ms)), KEYS_PER_BATCH
+    )
     if clock.unix_ms() > start_ms:
         raise BenchError(f"writing {keys:,} keys took longer than {keys / FILL_KEYS_PER_S:.0f} s")
     return start_ms

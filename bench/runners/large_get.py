@@ -1,11 +1,10 @@
 """Runner for the latency of other clients while one client reads a very large value."""
 
-import contextlib
 import time
 
 from pycluster.bench.definitions.kinds import LargeGet
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.servers import Server
+from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.wire import Connection, encode
 
 CHUNK_BYTES = 1_000_000
@@ -13,16 +12,16 @@ SETTLE_S = 0.5
 """Time for the server to free its receive buffer, so that this cost is not attributed to the GET."""
 
 
-def measure_large_get(benchmark: LargeGet, server: Server, *, quick: bool) -> dict[str, float]:
+def measure_large_get(benchmark: LargeGet, setup: Setup) -> Measurements:
     """Store the large value, then read it once while another client keeps reading a small one.
 
     Raises:
         BenchError: A command failed.
     """
-    size_bytes = benchmark.size_bytes_quick if quick else benchmark.size_bytes
+    size_bytes = benchmark.size_bytes_quick if setup.quick else benchmark.size_bytes
     header = b"$%d\r\n" % size_bytes
     elapsed_s: list[float] = []
-    with contextlib.closing(Connection(server.port)) as connection:
+    with setup.server() as server, Connection(server.port) as connection:
         connection.run((("SET", "key:000000000000", "x"),))
         connection.send(b"*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n" + header)
         for sent_bytes in range(0, size_bytes, CHUNK_BYTES):

@@ -1,22 +1,14 @@
 """Run one round of closed-loop or open-loop load against a running server."""
 
 import contextlib
-import threading
-from collections.abc import Iterator
 
 from pycluster.bench import _loadgen, processes, redis_benchmark
-from pycluster.bench.definitions.kinds import (
-    ClosedLoop,
-    OpenLoop,
-    RequestLoad,
-)
+from pycluster.bench.definitions.kinds import ClosedLoop, OpenLoop, RequestLoad, SteadyLoad
 from pycluster.bench.fill import fill
+from pycluster.bench.runners.setup import background_load
 from pycluster.bench.runners.structures import measure_request_load
-from pycluster.bench.servers import (
-    BenchError,
-    Server,
-)
-from pycluster.bench.wire import Connection
+from pycluster.bench.servers import BenchError, Server
+from pycluster.bench.wire import execute
 
 WRITES_DURATION_S = 0.5
 """Duration of each burst of the background writer, between checks of its stop event."""
@@ -25,23 +17,11 @@ ACL_CREDENTIALS = ("loader", "secret")
 """User name and password for benchmarks that run as an ACL user."""
 
 
-def prepare_server(benchmark: ClosedLoop | OpenLoop | RequestLoad, server: Server) -> None:
+def prepare_server(benchmark: SteadyLoad, server: Server) -> None:
     """Populate the keys that the benchmark reads, and create its ACL user if it needs one."""
     if isinstance(benchmark, ClosedLoop) and benchmark.rules:
-        with contextlib.closing(Connection(server.port)) as connection:
-            connection.run(
-                [
-                    (
-                        "ACL",
-                        "SETUSER",
-                        ACL_CREDENTIALS[0],
-                        "reset",
-                        "on",
-                        f">{ACL_CREDENTIALS[1]}",
-                        *benchmark.rules,
-                    )
-                ]
-            )
+        user, password = ACL_CREDENTIALS
+        execute(server.port, ("ACL", "SETUSER", user, "reset", "on", f">{password}", *benchmark.rules))
     match benchmark:
         case RequestLoad() | ClosedLoop(fill=False):
             return
@@ -64,9 +44,7 @@ def prepare_server(benchmark: ClosedLoop | OpenLoop | RequestLoad, server: Serve
             )
 
 
-def run_load(
-    benchmark: ClosedLoop | OpenLoop | RequestLoad, server: Server, *, quick: bool
-) -> dict[str, float]:
+def run_load(benchmark: SteadyLoad, server: Server, *, quick: bool) -> dict[str, float]:
     """Run one round against a running server and return its metrics, including the server's CPU time."""
     if isinstance(benchmark, RequestLoad):
         return measure_request_load(benchmark, server, quick=quick)
@@ -121,34 +99,22 @@ def run_load(
     return metrics
 
 
-@contextlib.contextmanager
-def _background_writes(benchmark: ClosedLoop, server: Server) -> Iterator[None]:
+def _background_writes(benchmark: ClosedLoop, server: Server) -> contextlib.AbstractContextManager[None]:
     """Write to the keys in the background at ``writes_per_s``, if the benchmark sets it."""
     keys = benchmark.key_range
     if not benchmark.writes_per_s or keys is None:
-        yield
-        return
-    done = threading.Event()
-
-    def write() -> None:
-        while not done.is_set():
-            _loadgen.run(
-                "127.0.0.1",
-                server.port,
-                rate=benchmark.writes_per_s,
-                connections=1,
-                keys=keys,
-                duration_s=WRITES_DURATION_S,
-                key_size=16,
-                value_size=benchmark.value_size,
-                reads=0,
-                writes=1,
-            )
-
-    writer = threading.Thread(target=write)
-    writer.start()
-    try:
-        yield
-    finally:
-        done.set()
-        writer.join()
+        return contextlib.nullcontext()
+    return background_load(
+        lambda: _loadgen.run(
+            "127.0.0.1",
+            server.port,
+            rate=benchmark.writes_per_s,
+            connections=1,
+            keys=keys,
+            duration_s=WRITES_DURATION_S,
+            key_size=16,
+            value_size=benchmark.value_size,
+            reads=0,
+            writes=1,
+        )
+    )

@@ -1,10 +1,7 @@
 """Runners for the memcached protocol, on a standalone node and on single-threaded memcached."""
 
 import contextlib
-import subprocess
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 
 import attrs
 
@@ -12,16 +9,9 @@ from pycluster.bench import _loadgen, processes
 from pycluster.bench.definitions.kinds import KEY_RANGE, MemcachedHits, MemcachedItems, MemcachedLoad
 from pycluster.bench.hitrate.traces import mixed_bytes, scanned_zipf
 from pycluster.bench.memcached_wire import MemcachedConnection
-from pycluster.bench.servers import (
-    BenchError,
-    ServerKind,
-    find_free_ports,
-    pinned_to_core,
-    running_server,
-    send_inline,
-    stop,
-    wait_until,
-)
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import BenchError, Server, running_process, send_inline
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 MEMORY_MB = 1_024
 """Enough to hold all values of a load without eviction."""
@@ -30,32 +20,22 @@ KEYS_PER_BATCH = 50
 VALUE = b"v" * 1_000
 
 
-@attrs.frozen
-class _MemcachedServer:
-    """The port and pid of a server that speaks the memcached protocol."""
-
-    port: int
-    pid: int
-
-
-def measure_memcached_load(
-    benchmark: MemcachedLoad, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
+def measure_memcached_load(benchmark: MemcachedLoad, setup: Setup) -> Measurements:
     """Run one round on a fresh, prefilled server and return its metrics, including the server's CPU time."""
     reads = benchmark.command in ("get", "mg")
     is_meta = benchmark.command in ("mg", "ms")
-    with _running_server(kind, core=core, memory_mb=MEMORY_MB) as server:
+    with _running_server(setup, MEMORY_MB) as server:
         filled = _loadgen.run(
             "127.0.0.1", server.port, ops=KEY_RANGE, reads=0, distribution="sequential", pipeline=100,
             protocol="memcached",
         )  # fmt: skip
         if filled["errors"]:
-            raise BenchError(f"{kind.name} rejected writes: {filled['errors']}")
+            raise BenchError(f"{setup.kind.name} rejected writes: {filled['errors']}")
         before_ns = processes.cpu_ns(server.pid)
         report = _loadgen.run(
             "127.0.0.1",
             server.port,
-            ops=benchmark.requests_quick if quick else benchmark.requests,
+            ops=benchmark.requests_quick if setup.quick else benchmark.requests,
             pipeline=benchmark.pipeline,
             reads=int(reads),
             writes=int(not reads),
@@ -63,7 +43,7 @@ def measure_memcached_load(
         )
         spent_ns = processes.cpu_ns(server.pid) - before_ns
     if report["errors"] or report["misses"]:
-        raise BenchError(f"{kind.name}: errors {report['errors']}, {report['misses']} misses")
+        raise BenchError(f"{setup.kind.name}: errors {report['errors']}, {report['misses']} misses")
     return {
         "cpu per op": spent_ns / report["ops_done"] / 1_000,
         "throughput": report["rate_per_s"],
@@ -72,15 +52,10 @@ def measure_memcached_load(
     }
 
 
-def measure_retained_items(
-    benchmark: MemcachedItems, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
+def measure_retained_items(benchmark: MemcachedItems, setup: Setup) -> Measurements:
     """Store more data than the cache can hold, and count the items that remain."""
-    memory_mb = benchmark.memory_mb_quick if quick else benchmark.memory_mb
-    with (
-        _running_server(kind, core=core, memory_mb=memory_mb) as server,
-        MemcachedConnection(server.port) as connection,
-    ):
+    memory_mb = benchmark.memory_mb_quick if setup.quick else benchmark.memory_mb
+    with _running_server(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
         key, stored_bytes = 0, 0
         while stored_bytes < OVERFILL_FACTOR * memory_mb << 20:
             sizes = {f"{each:030}".encode(): mixed_bytes(each) for each in range(key, key + KEYS_PER_BATCH)}
@@ -90,18 +65,13 @@ def measure_retained_items(
         return {"items": items, "resident": processes.memory_use(server.pid).rss_bytes / 1e6}
 
 
-def measure_memcached_hit_rate(
-    benchmark: MemcachedHits, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
+def measure_memcached_hit_rate(benchmark: MemcachedHits, setup: Setup) -> Measurements:
     """Measure the hit rate of a cache-aside workload: get keys and store the ones that miss."""
-    memory_mb = benchmark.memory_mb_quick if quick else benchmark.memory_mb
+    memory_mb = benchmark.memory_mb_quick if setup.quick else benchmark.memory_mb
     # About four times as many keys as the cache can hold.
     keys = scanned_zipf(1.0, keys=memory_mb * 3_500, requests=memory_mb * 35_000)
     hits = 0
-    with (
-        _running_server(kind, core=core, memory_mb=memory_mb) as server,
-        MemcachedConnection(server.port) as connection,
-    ):
+    with _running_server(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
         for start in range(0, len(keys), KEYS_PER_BATCH):
             requested = [b"key:%026d" % key for key in keys[start : start + KEYS_PER_BATCH]]
             found = connection.fetch(requested)
@@ -112,37 +82,22 @@ def measure_memcached_hit_rate(
 
 
 @contextlib.contextmanager
-def _running_server(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[_MemcachedServer]:
-    """Run a cache server with ``memory_mb`` of memory. Raises `BenchError` on failure."""
-    if kind.name == "pycluster":
-        # Use a different port range than for the node's RESP port.
-        port = find_free_ports(1, start=20_000, end=24_000)
+def _running_server(setup: Setup, memory_mb: int) -> Iterator[Server]:
+    """Run a cache with ``memory_mb`` of memory and yield it with its memcached port. Raises `BenchError`."""
+    port = find_free_port_range(1)
+    if setup.kind.name == "pycluster":
         limits = ("--maxmemory", f"{memory_mb}mb", "--maxmemory-policy", "allkeys-s3fifo")
-        with running_server(kind, core=core, options=("--memcached-port", str(port), *limits)) as node:
-            yield _MemcachedServer(port, node.pid)
+        with setup.server("--memcached-port", str(port), *limits) as node:
+            yield attrs.evolve(node, port=port)
         return
-    if kind.name != "memcached":
-        raise BenchError(f"{kind.name} does not support the memcached protocol: use --peer memcached")
-    port = find_free_ports(1)
-    with tempfile.TemporaryDirectory(prefix="pycluster-bench-") as directory:
-        log = Path(directory) / "output"
-        with log.open("wb") as output, pinned_to_core(core):
-            process = subprocess.Popen(_server_command(kind, port, memory_mb), stdout=output, stderr=output)
-        try:
-            wait_until(
-                lambda: send_inline(port, b"version").startswith(b"VERSION"),
-                what="memcached to serve",
-                process=process,
-                log=log,
-            )
-            yield _MemcachedServer(port, process.pid)
-        finally:
-            stop(process)
-
-
-def _server_command(kind: ServerKind, port: int, memory_mb: int) -> list[str]:
-    return [
-        *kind.argv,
-        *("-l", "127.0.0.1", "-p", str(port), "-U", "0", "-u", "nobody"),
-        *("-t", "1", "-m", str(memory_mb), "-c", "1024"),
-    ]
+    if setup.kind.name != "memcached":
+        raise BenchError(f"{setup.kind.name} does not support the memcached protocol: use --peer memcached")
+    argv = [*setup.kind.argv, "-l", "127.0.0.1", "-p", str(port), "-U", "0", "-u", "nobody"]
+    argv += ["-t", "1", "-m", str(memory_mb), "-c", "1024"]
+    with running_process(
+        "memcached",
+        argv,
+        lambda: send_inline(port, b"version").startswith(b"VERSION"),
+        core=setup.cores.server,
+    ) as pid:
+        yield Server(kind=setup.kind, port=port, pid=pid)

@@ -3,26 +3,18 @@
 import time
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import (
-    CollectionMemory,
-    MemoryPerKey,
-)
+from pycluster.bench.definitions.kinds import CollectionMemory, MemoryPerKey
 from pycluster.bench.fill import fill
+from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.runners.structures import fill_collections
-from pycluster.bench.servers import (
-    ServerKind,
-    running_server,
-)
 
 SETTLE_INTERVAL_S = 0.2
 SETTLE_CHECKS_MAX = 50
 
 
-def measure_memory_per_key(
-    benchmark: MemoryPerKey, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
-    keys = benchmark.keys_quick if quick else benchmark.keys
-    with running_server(kind, core=core) as server:
+def measure_memory_per_key(benchmark: MemoryPerKey, setup: Setup) -> Measurements:
+    keys = benchmark.keys_quick if setup.quick else benchmark.keys
+    with setup.server() as server:
         before_bytes = settled_rss_bytes(server.pid)
         fill(
             server.port,
@@ -35,12 +27,10 @@ def measure_memory_per_key(
     return {"overhead per key": grown_bytes / keys - benchmark.key_size - benchmark.value_size}
 
 
-def measure_collection_memory(
-    benchmark: CollectionMemory, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
-    with running_server(kind, core=core) as server:
+def measure_collection_memory(benchmark: CollectionMemory, setup: Setup) -> Measurements:
+    with setup.server() as server:
         before_bytes = settled_rss_bytes(server.pid)
-        count, payload_bytes = fill_collections(benchmark, server, quick=quick)
+        count, payload_bytes = fill_collections(benchmark, server, quick=setup.quick)
         grown_bytes = settled_rss_bytes(server.pid) - before_bytes
     return {"overhead": (grown_bytes - payload_bytes) / count}
 

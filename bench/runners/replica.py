@@ -1,6 +1,5 @@
 """Runner for the CPU cost that a replica imposes on its primary."""
 
-import contextlib
 import statistics
 
 from pycluster.bench import processes, redis_benchmark
@@ -10,18 +9,16 @@ from pycluster.bench.runners.durability import (
     NO_SYNC_DELAY_OPTIONS,
     UNLIMITED_REPLICA_BUFFER,
     start_replication,
-    wait_for,
 )
-from pycluster.bench.servers import BenchError, Server, ServerKind, info, running_server
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import BenchError, Server, info, wait_for
 
 PASSES_PER_ROUND = 3
 """Alternations between the two primaries per round."""
 VALUE_BYTES = 100
 
 
-def measure_replica_cost(
-    benchmark: ReplicaCost, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
-) -> dict[str, float]:
+def measure_replica_cost(benchmark: ReplicaCost, setup: Setup) -> Measurements:
     """Compare a primary that has a replica with a primary that has no replica.
 
     Two primaries are needed because a primary keeps writing its backlog after its replica disconnects.
@@ -29,15 +26,13 @@ def measure_replica_cost(
     Raises:
         BenchError: A server or the load failed, or the replica lost its link.
     """
-    requests = benchmark.requests_quick if quick else benchmark.requests
-    with contextlib.ExitStack() as stack:
-        replicated, standalone = (
-            stack.enter_context(
-                running_server(kind, core=core, options=(*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER))
-            )
-            for _ in range(2)
-        )
-        replica = stack.enter_context(running_server(kind, core=replica_core))
+    requests = benchmark.requests_quick if setup.quick else benchmark.requests
+    options = (*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
+    with (
+        setup.server(*options) as replicated,
+        setup.server(*options) as standalone,
+        setup.replica() as replica,
+    ):
         start_replication(replica.port, replicated.port)
         for server in (replicated, standalone):
             fill(server.port, keys=KEY_RANGE, value_size=VALUE_BYTES)
@@ -48,7 +43,7 @@ def measure_replica_cost(
         ]
         stats = info(replicated.port, "stats")
         if int(stats["sync_full"]) + int(stats["sync_partial_ok"]) != 1:
-            raise BenchError(f"the replica of {kind.name} lost its link")
+            raise BenchError(f"the replica of {setup.kind.name} lost its link")
     return {
         "cpu per op": statistics.median(with_replica for with_replica, _ in samples),
         "by that without": statistics.median(
@@ -61,15 +56,7 @@ def measure_replica_cost(
 def _cpu_us_per_set(primary: Server, replica: Server | None, requests: int) -> float:
     """Return the primary's CPU time per SET, including replication traffic sent after the last reply."""
     before_ns = processes.cpu_ns(primary.pid)
-    redis_benchmark.run(
-        primary.port,
-        command=("-t", "set"),
-        requests=requests,
-        clients=50,
-        pipeline=16,
-        value_size=VALUE_BYTES,
-        key_range=KEY_RANGE,
-    )
+    redis_benchmark.run(primary.port, command=("-t", "set"), requests=requests)
     if replica is not None:
         _wait_for_catch_up(replica, primary)
     return (processes.cpu_ns(primary.pid) - before_ns) / requests / 1_000

@@ -1,30 +1,28 @@
 """Runner for many clients writing large values to a full cache."""
 
-import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 
 from pycluster.bench.definitions.kinds import WriteStorm
 from pycluster.bench.fill import fill
-from pycluster.bench.servers import ServerKind, info, running_server
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import info
 from pycluster.bench.wire import Connection, encode
 
 SMALL_VALUE_BYTES = 200
 
 
-def measure_write_storm(
-    benchmark: WriteStorm, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
+def measure_write_storm(benchmark: WriteStorm, setup: Setup) -> Measurements:
     """Fill the cache with small values, write large ones, and report the peak memory usage."""
     options = ("--maxmemory", str(benchmark.maxmemory_bytes), "--maxmemory-policy", "allkeys-lru")
-    count = benchmark.values_quick if quick else benchmark.values
-    with running_server(kind, core=core, options=options) as server:
+    count = benchmark.values_quick if setup.quick else benchmark.values
+    with setup.server(*options) as server:
         fill(server.port, keys=benchmark.maxmemory_bytes // SMALL_VALUE_BYTES, value_size=SMALL_VALUE_BYTES)
 
         def write(client: int) -> int:
             """Write values sequentially and return the number of rejected writes."""
-            with contextlib.closing(Connection(server.port)) as connection:
+            with Connection(server.port) as connection:
                 value = "x" * benchmark.size_bytes
                 keys = (f"large:{client}:{number}" for number in range(count))
                 replies = [connection.call(encode(("SET", key, value))) for key in keys]

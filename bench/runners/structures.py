@@ -2,8 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Iterator
-from typing import TypeAlias
+from collections.abc import Iterable, Iterator
 
 from pycluster.bench import processes
 from pycluster.bench.definitions.kinds import (
@@ -14,10 +13,9 @@ from pycluster.bench.definitions.kinds import (
     Structure,
 )
 from pycluster.bench.probe import longest_wait_ms
+from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection, encode
-
-Measurements: TypeAlias = dict[str, float]
 
 MEMBERS_PER_COMMAND = 50
 COMMANDS_PER_BATCH = 20
@@ -42,11 +40,11 @@ def measure_request_load(benchmark: RequestLoad, server: Server, *, quick: bool)
     operations = benchmark.operations_quick if quick else benchmark.operations
     batch = b"".join(map(encode, benchmark.operation)) * benchmark.pipeline
     with contextlib.ExitStack() as stack:
-        connection = stack.enter_context(contextlib.closing(Connection(server.port)))
+        connection = stack.enter_context(Connection(server.port))
         connection.run((("FLUSHALL",), *benchmark.prepare))
         subscribers = []
         for _ in range(benchmark.subscribers):
-            subscriber = stack.enter_context(contextlib.closing(Connection(server.port)))
+            subscriber = stack.enter_context(Connection(server.port))
             subscriber.run((benchmark.subscribe,))
             subscribers.append(subscriber)
         replies = len(benchmark.operation) * benchmark.pipeline
@@ -99,24 +97,24 @@ def fill_collections(benchmark: CollectionMemory, server: Server, *, quick: bool
             else (1, members // benchmark.shrink_quick)
         )
     names = [f"key:{index:08}" for index in range(keys)]
-    with contextlib.closing(Connection(server.port)) as connection:
-        for batch, replies in _batches(
-            command for name in names for command in _write_commands(benchmark.structure, name, members)
-        ):
-            connection.send(batch)
-            connection.receive(replies)
+    with Connection(server.port) as connection:
+        _send_all(
+            connection,
+            (each for name in names for each in _write_commands(benchmark.structure, name, members)),
+        )
     payload = keys * (len(names[0]) + members * _member_bytes(benchmark.structure))
     return (keys if benchmark.per_key else keys * members), payload
 
 
-def measure_stall(benchmark: CollectionStall, server: Server, *, quick: bool) -> Measurements:
+def measure_stall(benchmark: CollectionStall, setup: Setup) -> Measurements:
     """Grow, shrink and delete one large collection while another client sends GETs continuously.
 
     Raises:
         BenchError: A command failed.
     """
-    members = benchmark.members_quick if quick else benchmark.members
-    with contextlib.closing(Connection(server.port)) as connection:
+    members = benchmark.members_quick if setup.quick else benchmark.members
+    options = ("--huge-pages", "no") if setup.kind.name == "pycluster" and not benchmark.huge_pages else ()
+    with setup.server(*options) as server, Connection(server.port) as connection:
         connection.run((("FLUSHALL",), ("SET", "key:000000000000", "x")))
         time.sleep(STARTUP_WAIT_S)
         if benchmark.is_control:
@@ -124,9 +122,7 @@ def measure_stall(benchmark: CollectionStall, server: Server, *, quick: bool) ->
                 members // BASELINE_MEMBER_COUNT
             )
             return {
-                "longest wait": longest_wait_ms(
-                    server.port, lambda: _send_all(connection, iter(repeated_writes))
-                )
+                "longest wait": longest_wait_ms(server.port, lambda: _send_all(connection, repeated_writes))
             }
         metrics = {}
         commands = _write_commands(benchmark.structure, "large", members)
@@ -140,22 +136,8 @@ def measure_stall(benchmark: CollectionStall, server: Server, *, quick: bool) ->
     return metrics
 
 
-def _send_all(connection: Connection, commands: Iterator[Command]) -> None:
-    for batch, replies in _batches(commands):
-        connection.send(batch)
-        connection.receive(replies)
-
-
-def _batches(commands: Iterator[Command]) -> Iterator[tuple[bytes, int]]:
-    """Yield encoded pipelines, each with its number of commands."""
-    batch: list[bytes] = []
-    for command in commands:
-        batch.append(encode(command))
-        if len(batch) == COMMANDS_PER_BATCH:
-            yield b"".join(batch), len(batch)
-            batch.clear()
-    if batch:
-        yield b"".join(batch), len(batch)
+def _send_all(connection: Connection, commands: Iterable[Command]) -> None:
+    connection.run_batches(map(encode, commands), COMMANDS_PER_BATCH)
 
 
 def _member_bytes(structure: Structure) -> int:

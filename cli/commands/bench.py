@@ -2,7 +2,7 @@
 
 import json
 import os
-from typing import Literal
+from typing import Any
 from urllib.parse import unquote
 
 import attrs
@@ -146,24 +146,14 @@ def bench(
     password_file: str | None,
     rate: float | None,
     pipeline: int | None,
-    connections: int,
     duration_s: float | None,
     ops: int | None,
-    warmup_s: float,
-    keys: int,
-    key_size: int,
-    value_size: int,
     mix: tuple[int, int],
-    distribution: Literal["uniform", "zipf", "sequential"],
-    zipf_exponent: float,
-    expire_s: int | None,
-    cluster: bool | None,
     fill: bool,
     core: int | None,
     spin: bool | None,
-    lag_max_s: float,
-    seed: int,
     as_json: bool,
+    **load_options: Any,
 ) -> None:
     """Benchmark a server or cluster and report its latency.
 
@@ -192,23 +182,13 @@ def bench(
         password=address.password or client_password(password_file),
         rate=(rate if rate is not None else RATE_DEFAULT) if open_loop else None,
         pipeline=pipeline if pipeline is not None else 1,
-        connections=connections,
         duration_s=duration_s if duration_s is not None or ops is not None else 10.0,
         ops=ops,
-        warmup_s=warmup_s,
-        keys=keys,
-        key_size=key_size,
-        value_size=value_size,
         reads=mix[0],
         writes=mix[1],
-        distribution=distribution,
-        zipf_exponent=zipf_exponent,
-        expire_s=expire_s,
-        cluster=cluster,
         # On a single core, busy polling would starve the server.
         spin=open_loop and len(os.sched_getaffinity(0)) > 1 if spin is None else spin,
-        lag_max_s=lag_max_s,
-        seed=seed,
+        **load_options,
     )
     try:
         with pinned_to_core(core):
@@ -231,24 +211,11 @@ def bench(
 
 
 def _fill(settings: LoadSettings) -> None:
-    report = _loadgen.run(
-        settings.host,
-        settings.port,
-        ops=settings.keys,
-        keys=settings.keys,
-        key_size=settings.key_size,
-        value_size=settings.value_size,
-        expire_s=settings.expire_s,
-        reads=0,
-        writes=1,
-        distribution="sequential",
-        connections=FILL_CONNECTIONS,
-        pipeline=FILL_PIPELINE,
-        cluster=settings.cluster,
-        seed=settings.seed,
-        username=settings.username,
-        password=settings.password,
-    )
+    """Write every key once, as fast as possible."""
+    one_pass = attrs.evolve(settings, ops=settings.keys, duration_s=None, warmup_s=0.0)
+    writes = attrs.evolve(one_pass, reads=0, writes=1, distribution="sequential")
+    fill = attrs.evolve(writes, rate=None, spin=False, connections=FILL_CONNECTIONS, pipeline=FILL_PIPELINE)
+    report = _loadgen.run(**fill.arguments())
     if report["ops_done"] < settings.keys:
         error_counts = ", ".join(f"{kind} ({count:,})" for kind, count in report["errors"].items())
         raise click.ClickException(

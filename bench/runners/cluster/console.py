@@ -5,9 +5,10 @@ import statistics
 from pycluster.bench.browser import find_chromium, launch_browser
 from pycluster.bench.definitions.kinds import ConsolePage
 from pycluster.bench.runners.cluster.monitoring import http_connection, http_get, monitored_cluster
+from pycluster.bench.runners.setup import Measurements, Setup
 
 
-def measure_console_page(benchmark: ConsolePage, *, quick: bool) -> dict[str, float]:
+def measure_console_page(benchmark: ConsolePage, setup: Setup) -> Measurements:
     """Run one round with a fresh cluster and browser. The page size includes its inline CSS and JavaScript.
 
     Raises:
@@ -21,7 +22,8 @@ def measure_console_page(benchmark: ConsolePage, *, quick: bool) -> dict[str, fl
         # The first page load includes the browser's startup time.
         first_ms = browser.first_paint_ms(url)
         paints_ms = [
-            browser.first_paint_ms(url) for _ in range(benchmark.loads_quick if quick else benchmark.loads)
+            browser.first_paint_ms(url)
+            for _ in range(benchmark.loads_quick if setup.quick else benchmark.loads)
         ]
     return {
         "page": len(page) / 1_000,

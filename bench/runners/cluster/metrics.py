@@ -13,7 +13,8 @@ from pycluster.bench.runners.cluster.monitoring import (
     http_get,
     monitored_cluster,
 )
-from pycluster.bench.servers import info
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import server_pid
 
 CONSOLE_POLL_INTERVAL_S = 2
 """Polling interval of the console page."""
@@ -22,7 +23,7 @@ SETTLE_S = 5.0
 """Time for the node's background big-key scan of the new keys, which costs more than the scrapes do."""
 
 
-def measure_metrics_cost(benchmark: MetricsCost, *, quick: bool) -> dict[str, float]:
+def measure_metrics_cost(benchmark: MetricsCost, setup: Setup) -> Measurements:
     """Measure the CPU time of a node that only serves monitoring requests, minus its idle CPU time.
 
     Under load, this cost is far below the noise between runs. The load therefore runs first, to populate the
@@ -32,21 +33,14 @@ def measure_metrics_cost(benchmark: MetricsCost, *, quick: bool) -> dict[str, fl
         BenchError: The load or an HTTP request failed.
     """
     with monitored_cluster(nodes=1, replicas=0) as cluster:
-        node_pid = int(info(cluster.node_port, "server")["process_id"])
+        node_pid = server_pid(cluster.node_port)
         fill(cluster.node_port, keys=KEY_RANGE, value_size=VALUE_BYTES)
-        redis_benchmark.run(
-            cluster.node_port,
-            command=("-t", "get"),
-            requests=benchmark.requests_quick if quick else benchmark.requests,
-            clients=50,
-            pipeline=16,
-            value_size=VALUE_BYTES,
-            key_range=KEY_RANGE,
-        )
+        requests = benchmark.requests_quick if setup.quick else benchmark.requests
+        redis_benchmark.run(cluster.node_port, command=("-t", "get"), requests=requests)
         time.sleep(SETTLE_S)
         before = _idle_cpu_percent(cluster, node_pid, benchmark.rest_s)
         node, metrics = _monitored_cpu_percent(
-            cluster, node_pid, benchmark.watched_quick_s if quick else benchmark.watched_s
+            cluster, node_pid, benchmark.watched_quick_s if setup.quick else benchmark.watched_s
         )
         # Use the lower baseline, so that unrelated work on the node is never subtracted from the result.
         idle_percent = min(before, _idle_cpu_percent(cluster, node_pid, benchmark.rest_s))

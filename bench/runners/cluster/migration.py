@@ -5,17 +5,16 @@ import functools
 import statistics
 import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 
 from pycluster.bench import _loadgen
 from pycluster.bench.definitions.kinds import SlotMigration
 from pycluster.bench.fill import fill
-from pycluster.bench.runners.cluster.failover import connect_cluster, running_cluster
-from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import BenchError, ServerKind
+from pycluster.bench.runners.cluster.lifecycle import connect_cluster, running_cluster
+from pycluster.bench.runners.setup import Measurements, Setup, background_load
+from pycluster.bench.servers import BenchError, wait_for
 from pycluster.bench.wire import Connection, encode
 from pycluster.client import Cluster
+from pycluster.runtime.threads import in_background
 
 NODE_TIMEOUT_MS = 2_000
 MIGRATED_SLOT_RANGE = (0, 4_999)
@@ -30,19 +29,19 @@ MIGRATION_MARGIN_S = 0.3
 """How long the writer runs before and after each migration."""
 
 
-def measure_slot_migration(benchmark: SlotMigration, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_slot_migration(benchmark: SlotMigration, setup: Setup) -> Measurements:
     """Migrate slots back and forth between two primaries, with load on all slots.
 
     Raises:
         BenchError: The cluster failed to start, or a migration failed.
     """
     gaps_ms: list[float] = []
-    with running_cluster(kind, NODE_TIMEOUT_MS) as ports, connect_cluster(ports, TIMEOUT_S) as client:
+    with running_cluster(setup.kind, NODE_TIMEOUT_MS) as ports, connect_cluster(ports, TIMEOUT_S) as client:
         fill(ports[0], keys=benchmark.keys, value_size=VALUE_BYTES, cluster=True)
         source, target = _primaries(client)[:2]
         writer = _Writer([source[0], target[0]])
-        with _in_background(writer.run, functools.partial(_generate_load, ports[0], benchmark)):
-            for _ in range(benchmark.times_quick if quick else benchmark.times):
+        with in_background(writer.run), background_load(lambda: _send_burst(ports[0], benchmark)):
+            for _ in range(benchmark.times_quick if setup.quick else benchmark.times):
                 time.sleep(MIGRATION_MARGIN_S)
                 writer.longest_s = 0.0
                 _migrate(client, source, target)
@@ -50,20 +49,6 @@ def measure_slot_migration(benchmark: SlotMigration, kind: ServerKind, *, quick:
                 gaps_ms.append(1_000 * writer.longest_s)
                 source, target = target, source
     return {"longest pause": max(gaps_ms), "median pause": statistics.median(gaps_ms)}
-
-
-@contextlib.contextmanager
-def _in_background(*jobs: Callable[[threading.Event], None]) -> Iterator[None]:
-    """Run ``jobs`` in threads during the block, then set their stop event and re-raise their exceptions."""
-    stop_event = threading.Event()
-    with ThreadPoolExecutor(len(jobs)) as pool:
-        futures = [pool.submit(job, stop_event) for job in jobs]
-        try:
-            yield
-        finally:
-            stop_event.set()
-        for future in futures:
-            future.result()
 
 
 class _Writer:
@@ -80,7 +65,7 @@ class _Writer:
     def run(self, stop_event: threading.Event) -> None:
         """Write until ``stop_event`` is set, starting at the first port, which currently owns the key."""
         with contextlib.ExitStack() as stack:
-            nodes = {port: stack.enter_context(contextlib.closing(Connection(port))) for port in self._ports}
+            nodes = {port: stack.enter_context(Connection(port)) for port in self._ports}
             port, request, last = self._ports[0], encode(("INCR", KEY)), time.perf_counter()
             while not stop_event.is_set():
                 reply = nodes[port].call(request)
@@ -93,21 +78,20 @@ class _Writer:
                     raise BenchError(f"unexpected reply to INCR: {reply!r}")
 
 
-def _generate_load(port: int, benchmark: SlotMigration, stop_event: threading.Event) -> None:
+def _send_burst(port: int, benchmark: SlotMigration) -> None:
     """Send SETs at a fixed rate to keys in all slots."""
-    while not stop_event.is_set():
-        _loadgen.run(
-            "127.0.0.1",
-            port,
-            rate=benchmark.rate,
-            duration_s=LOAD_BURST_S,
-            connections=6,
-            keys=benchmark.keys,
-            value_size=VALUE_BYTES,
-            reads=0,
-            writes=1,
-            cluster=True,
-        )
+    _loadgen.run(
+        "127.0.0.1",
+        port,
+        rate=benchmark.rate,
+        duration_s=LOAD_BURST_S,
+        connections=6,
+        keys=benchmark.keys,
+        value_size=VALUE_BYTES,
+        reads=0,
+        writes=1,
+        cluster=True,
+    )
 
 
 def _primaries(client: Cluster[bytes]) -> list[tuple[int, str]]:

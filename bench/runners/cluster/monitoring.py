@@ -7,8 +7,7 @@ from http import HTTPStatus
 
 import attrs
 
-from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import BenchError
+from pycluster.bench.servers import BenchError, wait_for
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.ports import find_free_port_range

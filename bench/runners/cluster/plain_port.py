@@ -1,4 +1,4 @@
-"""Runners for the plain port: its overhead, and the downtime of its clients when the primary crashes."""
+"""Runners for plain and memcached ports: overhead, and client downtime when the primary crashes."""
 
 import contextlib
 import os
@@ -7,55 +7,45 @@ import socket
 import statistics
 import threading
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator
 from functools import partial
 from urllib.parse import urlsplit
 
 import attrs
 
 from pycluster.bench import processes, redis_benchmark
-from pycluster.bench.definitions.kinds import PlainFailover, PlainPort
-from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import BenchError, ServerKind, info, running_server
+from pycluster.bench.definitions.kinds import MemcachedFailover, PlainFailover, PlainPort
+from pycluster.bench.runners.cluster.failover import MIN_UPTIME_S
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import BenchError, info, server_pid, wait_for
+from pycluster.runtime.threads import in_background
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 PASSES_PER_ROUND = 20
 """Alternations per round. Each is short, because the machine's speed varies within seconds."""
-MIN_UPTIME_S = 3.3
-"""Each primary serves for more than three seconds before it is killed."""
 OBSERVATION_PERIOD_S = 0.7
 CLIENTS = 4
 
 
-def measure_plain_port(
-    benchmark: PlainPort, kind: ServerKind, *, quick: bool, core: int | None
-) -> dict[str, float]:
+def measure_plain_port(benchmark: PlainPort, setup: Setup) -> Measurements:
     """Alternate the same load between a plain port and a standalone node, and return the ratios.
 
     Neither setup has a replica, because replication costs the same for both.
     """
-    _require_pycluster(kind)
-    requests = benchmark.requests_quick if quick else benchmark.requests
+    requests = benchmark.requests_quick if setup.quick else benchmark.requests
     ratios: list[tuple[float, float]] = []
-    with _running_cluster(replicas=0) as port, running_server(kind, core=core) as standalone:
-        pid = int(info(port, "server")["process_id"])
-        if core is not None:
-            os.sched_setaffinity(pid, {core})
-        run = partial(_measure_load, benchmark, requests)
+    with plain_port_cluster(replicas=0) as (port, _directory), setup.server() as standalone:
+        pid = server_pid(port)
+        if setup.cores.server is not None:
+            os.sched_setaffinity(pid, {setup.cores.server})
+        pids = {port: pid, standalone.port: standalone.pid}
         for turn in range(PASSES_PER_ROUND):
-            if turn % 2:
-                (standalone_throughput, standalone_cpu), (plain_throughput, plain_cpu) = (
-                    run(standalone.port, standalone.pid),
-                    run(port, pid),
-                )
-            else:
-                (plain_throughput, plain_cpu), (standalone_throughput, standalone_cpu) = (
-                    run(port, pid),
-                    run(standalone.port, standalone.pid),
-                )
-            ratios.append((plain_throughput / standalone_throughput, plain_cpu / standalone_cpu))
+            order = reversed(pids) if turn % 2 else iter(pids)
+            results = {each: _measure_load(benchmark, requests, each, pids[each]) for each in order}
+            plain, baseline = results[port], results[standalone.port]
+            ratios.append((plain[0] / baseline[0], plain[1] / baseline[1]))
     throughputs, cpus = zip(*ratios, strict=True)
     return {"throughput": statistics.median(throughputs), "cpu per op": statistics.median(cpus)}
 
@@ -63,15 +53,7 @@ def measure_plain_port(
 def _measure_load(benchmark: PlainPort, requests: int, port: int, pid: int) -> tuple[float, float]:
     """Run the load and return the throughput and the CPU time of process ``pid``."""
     before_ns = processes.cpu_ns(pid)
-    result = redis_benchmark.run(
-        port,
-        command=("-t", benchmark.command),
-        requests=requests,
-        clients=50,
-        pipeline=16,
-        value_size=100,
-        key_range=100_000,
-    )
+    result = redis_benchmark.run(port, command=("-t", benchmark.command), requests=requests)
     return result.throughput_per_s, processes.cpu_ns(pid) - before_ns
 
 
@@ -90,38 +72,72 @@ class _ClientStats:
     refused: int = 0
 
 
-def measure_plain_failover(benchmark: PlainFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_plain_failover(benchmark: PlainFailover, setup: Setup) -> Measurements:
     """Kill the primary repeatedly while some clients write and another keeps opening new connections.
 
     Raises:
         BenchError: A redis-py client exhausted its retries.
     """
-    _require_pycluster(kind)
-    gaps_ms, stop_event, stats = [], threading.Event(), _ClientStats()
-    with _running_cluster(replicas=1) as port, ThreadPoolExecutor(CLIENTS + 1) as pool:
-        jobs = [pool.submit(_write_loop, port, stats, stop_event) for _ in range(CLIENTS)]
-        jobs.append(pool.submit(_reconnect_loop, port, stats, stop_event))
-        try:
-            for _ in range(benchmark.times_quick if quick else benchmark.times):
-                time.sleep(MIN_UPTIME_S)
-                wait_for(partial(_has_replica, port), what="the replica")
-                stats.longest_s = 0.0
-                os.kill(int(info(port, "server")["process_id"]), signal.SIGKILL)
-                time.sleep(OBSERVATION_PERIOD_S)
-                gaps_ms.append(1_000 * stats.longest_s)
-        finally:
-            stop_event.set()
-        for job in jobs:
-            job.result()
+    stats, times = _ClientStats(), benchmark.times_quick if setup.quick else benchmark.times
+    with plain_port_cluster(replicas=1) as (port, _directory):
+        writers = [partial(_write_loop, port, stats)] * CLIENTS
+        with in_background(*writers, partial(_reconnect_loop, port, stats)):
+            waits = _kill_repeatedly(times, lambda: port, stats)
     if stats.errors:
         raise BenchError(f"redis-py clients got {stats.errors} errors despite their default retries")
     return {
-        "longest wait": max(gaps_ms),
-        "median wait": statistics.median(gaps_ms),
+        **waits,
         "turned away": stats.refused,
         "cut behind a command": stats.dropped,
         "new connections": stats.connections,
     }
+
+
+def measure_memcached_failover(benchmark: MemcachedFailover, setup: Setup) -> Measurements:
+    """Kill the primary of one cluster repeatedly while clients write. Raises `BenchError` on failure."""
+    stats, times = _ClientStats(), benchmark.times_quick if setup.quick else benchmark.times
+    with (
+        LocalCluster(nodes=2, replicas=1, memcached_port=0) as cluster,
+        in_background(*[partial(_memcached_write_loop, cluster.memcached_address, stats)] * CLIENTS),
+    ):
+        return _kill_repeatedly(times, lambda: _primary(cluster).port, stats)
+
+
+def _kill_repeatedly(times: int, primary_port: Callable[[], int], stats: _ClientStats) -> Measurements:
+    """Kill the current primary ``times`` times, and return how long the clients had to wait."""
+    waits_ms = []
+    for _ in range(times):
+        time.sleep(MIN_UPTIME_S)
+        wait_for(lambda: _has_replica(primary_port()), what="the replica")
+        pid, stats.longest_s = server_pid(primary_port()), 0.0
+        os.kill(pid, signal.SIGKILL)
+        time.sleep(OBSERVATION_PERIOD_S)
+        waits_ms.append(1_000 * stats.longest_s)
+    return {"longest wait": max(waits_ms), "median wait": statistics.median(waits_ms)}
+
+
+def _memcached_write_loop(address: tuple[str, int], stats: _ClientStats, stop_event: threading.Event) -> None:
+    """Write with pymemcache's defaults, which raise once on a lost connection and then reconnect."""
+    try:
+        import pymemcache
+    except ImportError as exc:
+        raise BenchError("pymemcache is not installed (pip install pymemcache)") from exc
+    client, last_reply_s = pymemcache.Client(address), time.perf_counter()
+    while not stop_event.is_set():
+        try:
+            client.set("key", b"value", noreply=False)
+        except (OSError, pymemcache.MemcacheError):
+            continue
+        now_s = time.perf_counter()
+        stats.longest_s, last_reply_s = max(stats.longest_s, now_s - last_reply_s), now_s
+
+
+def _primary(cluster: LocalCluster) -> NodeReport:
+    nodes = cluster.status().nodes
+    found = next((node for node in nodes if node.plain_port and node.role == "primary"), None)
+    if found is None or found.pid is None:
+        raise BenchError("the memcached port has no running primary")
+    return found
 
 
 def _write_loop(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
@@ -166,28 +182,11 @@ def _has_replica(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def _running_cluster(*, replicas: int) -> Iterator[int]:
-    """Run a small cluster and yield its plain port."""
+def plain_port_cluster(*, replicas: int) -> Iterator[tuple[int, ClusterDirectory]]:
+    """Run a cluster with one shard, and yield its plain port and directory."""
     with LocalCluster(nodes=1 + replicas, replicas=replicas, plain_port=0) as cluster:
-        port = _plain_port_of(cluster)
+        port = urlsplit(cluster.plain_url).port
+        assert port is not None, "the plain port URL must include a port"
         if replicas:
             wait_for(partial(_has_replica, port), what="the replica")
-        yield port
-
-
-@contextlib.contextmanager
-def plain_port_cluster() -> Iterator[tuple[int, ClusterDirectory]]:
-    """Run a cluster without replicas, and yield its plain port and directory."""
-    with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
-        yield _plain_port_of(cluster), ClusterDirectory(cluster.directory)
-
-
-def _plain_port_of(cluster: LocalCluster) -> int:
-    port = urlsplit(cluster.plain_url).port
-    assert port is not None, "the plain port URL must include a port"
-    return port
-
-
-def _require_pycluster(kind: ServerKind) -> None:
-    if kind.name != "pycluster":
-        raise BenchError(f"{kind.name} has no plain port")
+        yield port, ClusterDirectory(cluster.directory)

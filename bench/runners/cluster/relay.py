@@ -11,30 +11,28 @@ from functools import partial
 from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.definitions.kinds import PlainRelay
 from pycluster.bench.runners.cluster.plain_port import plain_port_cluster
-from pycluster.bench.servers import BenchError, ServerKind, info
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import info, server_pid
 from pycluster.bus.plain.relay import relay_token
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.relay import RELAY_EXECUTABLE
 
 PASSES_PER_ROUND = 3
 """Alternations between relayed and direct load per round."""
-CONNECTIONS = 50
 PIPELINE = 16
 
 
-def measure_plain_relay(benchmark: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_plain_relay(benchmark: PlainRelay, setup: Setup) -> Measurements:
     """Alternate the same load on a plain port between direct and relayed connections.
 
     Everything runs on this machine, so there is no network latency and the relay's relative cost is higher.
     """
-    if kind.name != "pycluster":
-        raise BenchError(f"{kind.name} has no plain port")
-    requests = benchmark.requests_quick if quick else benchmark.requests
+    requests = benchmark.requests_quick if setup.quick else benchmark.requests
     with (
-        plain_port_cluster() as (direct, directory),
+        plain_port_cluster(replicas=0) as (direct, directory),
         _running_relay(direct, directory) as (relayed, relay_pid),
     ):
-        node_pid = int(info(direct, "server")["process_id"])
+        node_pid = server_pid(direct)
         clocks: dict[str, Callable[[], int]] = {
             "relay": partial(processes.cpu_ns, relay_pid),
             "node": partial(processes.cpu_ns, node_pid),
@@ -50,18 +48,18 @@ def _measure_once(
     """Run each load against both ports. ``clocks`` return the CPU time of each process on the relayed
     path.
     """
-    metrics = {}
+    metrics, run = {}, partial(redis_benchmark.run, command=("-t", "get"))
     for suffix, count, pipeline in ((", pipelined", requests, PIPELINE), ("", requests // 4, 1)):
         before_ns = {process_name: read() for process_name, read in clocks.items()}
-        relayed_result = _run_redis_benchmark(relayed, count, CONNECTIONS, pipeline)
+        relayed_result = run(relayed, requests=count, pipeline=pipeline)
         for process_name, read in clocks.items():
             metrics[f"{process_name}'s cpu per op{suffix}"] = (
                 (read() - before_ns[process_name]) / count / 1_000
             )
-        direct_result = _run_redis_benchmark(direct, count, CONNECTIONS, pipeline)
+        direct_result = run(direct, requests=count, pipeline=pipeline)
         metrics[f"throughput{suffix}"] = relayed_result.throughput_per_s / direct_result.throughput_per_s
     relayed_result, direct_result = (
-        _run_redis_benchmark(port, requests // 20, 1, 1) for port in (relayed, direct)
+        run(port, requests=requests // 20, clients=1, pipeline=1) for port in (relayed, direct)
     )
     metrics["added to a request"] = (
         1e6 / relayed_result.throughput_per_s - 1e6 / direct_result.throughput_per_s
@@ -73,20 +71,6 @@ def _children_cpu_ns() -> int:
     """Return the CPU time of this process's exited children, which include every redis-benchmark run."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return round((usage.ru_utime + usage.ru_stime) * 1e9)
-
-
-def _run_redis_benchmark(
-    port: int, requests: int, clients: int, pipeline: int
-) -> redis_benchmark.ClosedLoopResult:
-    return redis_benchmark.run(
-        port,
-        command=("-t", "get"),
-        requests=requests,
-        clients=clients,
-        pipeline=pipeline,
-        value_size=100,
-        key_range=100_000,
-    )
 
 
 @contextlib.contextmanager

@@ -1,6 +1,5 @@
 """Runners for the time a cluster needs to restore full redundancy."""
 
-import contextlib
 import functools
 import subprocess
 import sys
@@ -8,14 +7,14 @@ import time
 
 from pycluster.bench.definitions.kinds import LargeValue, RollingRestart
 from pycluster.bench.fill import fill
-from pycluster.bench.runners.cluster.failover import (
+from pycluster.bench.runners.cluster.lifecycle import (
     PRIMARIES,
     connect_cluster,
     primary_and_replica,
     running_cluster,
 )
-from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import BenchError, ServerKind, info
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import BenchError, info, wait_for
 from pycluster.bench.wire import Connection, encode
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -26,17 +25,20 @@ VALUE_BYTES = 1_000
 RESTART_TIMEOUT_S = 600.0
 
 
-def measure_large_value(benchmark: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_large_value(benchmark: LargeValue, setup: Setup) -> Measurements:
     """Measure the time from the reply to one large SET until the replica has the value."""
-    size_bytes = benchmark.size_bytes_quick if quick else benchmark.size_bytes
-    with running_cluster(kind, NODE_TIMEOUT_MS) as ports, connect_cluster(ports, CLIENT_TIMEOUT_S) as client:
+    size_bytes = benchmark.size_bytes_quick if setup.quick else benchmark.size_bytes
+    with (
+        running_cluster(setup.kind, NODE_TIMEOUT_MS) as ports,
+        connect_cluster(ports, CLIENT_TIMEOUT_S) as client,
+    ):
         # Valkey nodes learn about replicas through gossip.
         wait_for(lambda: all(map(_knows_replicas, ports)), what="all nodes to discover the replicas")
         primary, replica = (node.port for node in primary_and_replica(client, KEY))
-        with contextlib.closing(Connection(primary)) as connection:
+        with Connection(primary) as connection:
             reply = connection.call(encode(("SET", KEY, "x" * size_bytes)))
         if reply != b"OK":
-            raise BenchError(f"unexpected reply to SET from {kind.name}: {reply!r}")
+            raise BenchError(f"unexpected reply to SET from {setup.kind.name}: {reply!r}")
         start = time.monotonic()
         end_offset = int(info(primary, "replication")["master_repl_offset"])
         wait_for(functools.partial(_has_reached_offset, replica, end_offset), what="the replica to catch up")
@@ -44,7 +46,7 @@ def measure_large_value(benchmark: LargeValue, kind: ServerKind, *, quick: bool)
 
 
 def _knows_replicas(port: int) -> bool:
-    with contextlib.closing(Connection(port)) as connection:
+    with Connection(port) as connection:
         slot_ranges = connection.call(encode(("CLUSTER", "SLOTS")))
     return (
         isinstance(slot_ranges, list)
@@ -60,13 +62,13 @@ def _has_reached_offset(port: int, offset: int) -> bool:
     return is_up and int(state.get("slave_repl_offset", "0")) >= offset
 
 
-def measure_rolling_restart(benchmark: RollingRestart, *, quick: bool) -> dict[str, float]:
+def measure_rolling_restart(benchmark: RollingRestart, setup: Setup) -> Measurements:
     """Measure the duration of ``pycluster restart --rolling`` on a cluster that holds data.
 
     Raises:
         BenchError: The command failed.
     """
-    keys = (benchmark.fill_bytes_quick if quick else benchmark.fill_bytes) // VALUE_BYTES
+    keys = (benchmark.fill_bytes_quick if setup.quick else benchmark.fill_bytes) // VALUE_BYTES
     with LocalCluster(nodes=benchmark.nodes, replicas=1) as cluster:
         fill(cluster.address[1], keys=keys, value_size=VALUE_BYTES, cluster=True)
         command = (sys.executable, "-m", "pycluster.supervisor", "restart", "--rolling")

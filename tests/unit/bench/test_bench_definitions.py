@@ -1,7 +1,10 @@
+from typing import get_type_hints
+
 import pytest
 
-from pycluster.bench.definitions.kinds import ClosedLoop
+from pycluster.bench.definitions.kinds import ClosedLoop, SteadyLoad
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
+from pycluster.bench.runners.measure import PINNED_RUNNERS, UNPINNED_RUNNERS
 
 
 def test_benchmark_names_are_unique() -> None:
@@ -46,3 +49,10 @@ def test_exact_name_selects_an_optional_benchmark() -> None:
 def test_unknown_benchmark_name_raises() -> None:
     with pytest.raises(ValueError, match="unknown row nothing"):
         select_benchmarks(("get", "nothing"))
+
+
+def test_every_benchmark_type_has_one_runner() -> None:
+    fresh = {type(benchmark) for benchmark in BENCHMARKS if not isinstance(benchmark, SteadyLoad)}
+    assert fresh == PINNED_RUNNERS.keys() ^ UNPINNED_RUNNERS.keys()
+    for benchmark_type, runner in (PINNED_RUNNERS | UNPINNED_RUNNERS).items():
+        assert get_type_hints(runner)["benchmark"] is benchmark_type

@@ -1,15 +1,15 @@
 import os
-import socket
 
 import pytest
 
+from pycluster.bench.runners.cluster.lifecycle import running_cluster
 from pycluster.bench.servers import (
     BenchError,
     ServerKind,
-    find_free_ports,
     info,
     pinned_to_core,
     running_server,
+    send_inline,
     server_kind,
 )
 
@@ -20,14 +20,6 @@ def test_cpu_affinity_is_restored_after_pinned_block() -> None:
     with pinned_to_core(core):
         assert os.sched_getaffinity(0) == {core}
     assert os.sched_getaffinity(0) == before
-
-
-def test_free_ports_skips_port_in_use() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port = taken.getsockname()[1]
-        assert find_free_ports(3, start=port, end=65_536) > port
-        with pytest.raises(BenchError, match="cannot find 1 consecutive free ports"):
-            find_free_ports(1, start=port, end=port + 1)
 
 
 def test_missing_server_program_raises() -> None:
@@ -54,9 +46,14 @@ def test_server_that_exits_at_startup_raises_with_exit_status() -> None:
 def test_foreign_server_on_port_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     slow = ServerKind(name="slow", argv=("sh", "-c", "exec sleep 60"))
     with running_server(server_kind("valkey"), core=None) as other:
-        monkeypatch.setattr("pycluster.bench.servers.find_free_ports", lambda *_, **__: other.port)
+        monkeypatch.setattr("pycluster.bench.servers.find_free_port_range", lambda *_, **__: other.port)
         with (
             pytest.raises(BenchError, match=f"served by process {other.pid}"),
             running_server(slow, core=None),
         ):
             pass
+
+
+def test_valkey_servers_form_a_cluster() -> None:
+    with running_cluster(server_kind("valkey"), None, primaries=2, replicas=0) as ports:
+        assert all(b"cluster_size:2" in send_inline(port, b"CLUSTER", b"INFO") for port in ports)

@@ -3,8 +3,9 @@ from typing import get_args
 import pytest
 
 from pycluster.bench.definitions.kinds import Structure
-from pycluster.bench.runners.structures import _batches, _member_bytes, _remove_commands, _write_commands
-from pycluster.bench.wire import encode
+from pycluster.bench.runners.structures import _member_bytes, _remove_commands, _write_commands
+from pycluster.bench.servers import running_server, server_kind
+from pycluster.bench.wire import Connection, encode
 
 STRUCTURES: tuple[Structure, ...] = get_args(Structure)
 
@@ -35,10 +36,9 @@ def test_list_items_are_removed_by_count() -> None:
 
 
 def test_batches_contain_every_command_once() -> None:
-    commands = [("SET", str(index), "v") for index in range(45)]
-    batches = list(_batches(iter(commands)))
-    assert b"".join(batch for batch, _ in batches) == b"".join(map(encode, commands))
-    assert [count for _, count in batches] == [20, 20, 5]
+    with running_server(server_kind("valkey"), core=None) as server, Connection(server.port) as connection:
+        connection.run_batches([encode(("INCR", "count"))] * 45, 20)
+        assert connection.call(encode(("GET", "count"))) == b"45"
 
 
 def test_a_command_is_encoded_as_an_array_of_bulk_strings() -> None:
