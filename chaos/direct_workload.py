@@ -6,8 +6,8 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
+from functools import partial
 
 from pycluster.chaos.direct_clients import DirectClient, Keys, Recorder
 from pycluster.chaos.history import Transaction
@@ -15,6 +15,7 @@ from pycluster.chaos.scenarios import keys_in_slot_ranges
 from pycluster.chaos.topology import Endpoint, PortKind, Topology
 from pycluster.chaos.workload import OPERATION_TIMEOUT_S
 from pycluster.cluster.map.cluster_map import ShardRecord
+from pycluster.runtime.threads import in_background
 
 GROUPS_PER_SHARD = 2
 KEY_NAMES = ("a", "b", "c")
@@ -45,7 +46,6 @@ class DirectWorkload:
         # Keys of an earlier run must not be reused: the checker assumes that no key exists initially.
         self._run_id = uuid.uuid4().hex[:8]
         self._group_numbers = itertools.count()
-        self._stopped = threading.Event()
         self.gate = threading.Event()
         """Set while background clients may send requests."""
         self.gate.set()
@@ -69,24 +69,16 @@ class DirectWorkload:
         prefix = f"chaos:{{{tag}}}:{self._run_id}:{next(self._group_numbers)}"
         return [f"{prefix}:{name}" for name in KEY_NAMES]
 
-    @contextmanager
-    def running(self) -> Iterator[None]:
-        """Run the background clients; raises UnexpectedBehaviorError afterwards if one got a malformed
-        reply.
-        """
+    def running(self) -> AbstractContextManager[None]:
+        """Run the background clients. Raises UnexpectedBehaviorError afterwards for a malformed reply."""
         groups = self._groups_by_keyspace()
-        roles = list(itertools.product(self.endpoints, (False, True)))
-        with ThreadPoolExecutor(len(roles)) as threads:
-            try:
-                clients = [
-                    threads.submit(self._run, each, groups[each.plain_port, each.database], is_writer, number)
-                    for number, (each, is_writer) in enumerate(roles)
-                ]
-                yield
-            finally:
-                self._stopped.set()
-        for each in clients:
-            each.result()
+        roles = itertools.product(self.endpoints, (False, True))
+        return in_background(
+            *(
+                partial(self._run, each, groups[each.plain_port, each.database], is_writer, number)
+                for number, (each, is_writer) in enumerate(roles)
+            )
+        )
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -119,12 +111,14 @@ class DirectWorkload:
             for plain_port, database in dict.fromkeys((e.plain_port, e.database) for e in self.endpoints)
         }
 
-    def _run(self, endpoint: Endpoint, groups: list[Keys], is_writer: bool, number: int) -> None:
+    def _run(
+        self, endpoint: Endpoint, groups: list[Keys], is_writer: bool, number: int, stopped: threading.Event
+    ) -> None:
         rng = random.Random(f"{self._seed}:{number}")
         served: set[int] = set()
         with closing(self.new_client(endpoint)) as client:
             operate = client.random_write if is_writer else client.random_read
-            while groups and not self._stopped.is_set() and len(self.history) < OPERATIONS_MAX:
+            while groups and not stopped.is_set() and len(self.history) < OPERATIONS_MAX:
                 self.gate.wait()
                 explores = not served or rng.random() < EXPLORE_PROBABILITY
                 index = rng.randrange(len(groups)) if explores else rng.choice(sorted(served))

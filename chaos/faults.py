@@ -3,28 +3,17 @@
 import random
 import signal
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
-
-FAULT_KINDS = (
-    "kill-primary",
-    "kill-replica",
-    "stop",
-    "kill-bus",
-    "kill-bus-and-primary",
-    "restart",
-    "failover",
-)
 
 
 class ProcessFaults(FaultInjector):
@@ -32,7 +21,6 @@ class ProcessFaults(FaultInjector):
 
     Args:
         directory: The cluster's directory.
-        config: The cluster's configuration.
         connect: Creates a client.
         seed: Determines which node each fault hits.
         on_event: Called with each event.
@@ -41,34 +29,19 @@ class ProcessFaults(FaultInjector):
     def __init__(
         self,
         directory: ClusterDirectory,
-        config: ClusterConfig,
         connect: Callable[[], Cluster[str]],
         seed: int,
         on_event: Callable[[Event], None],
     ) -> None:
         self._directory = directory
-        self._config = config
         self._connect = connect
         self._rng = random.Random(seed)
         super().__init__(on_event)
 
-    @property
-    def faults_by_name(self) -> Mapping[str, Callable[[], str]]:
-        """The faults by name. Each returns a description of what it did."""
-        return {
-            "kill-primary": self.kill_primary,
-            "kill-replica": self.kill_replica,
-            "stop": self.pause_primary,
-            "kill-bus": self.kill_bus,
-            "kill-bus-and-primary": self.kill_bus_and_primary,
-            "restart": self.restart_node,
-            "failover": self.switch_over,
-        }
-
     def inject(self, name: str) -> None:
         """Inject the named fault and record it."""
         begin = time.monotonic()
-        self.record(self.faults_by_name[name](), at=begin)
+        self.record(FAULTS[name](self), at=begin)
 
     def kill_primary(self) -> str:
         """Kill a primary with SIGKILL, as the OOM killer would."""
@@ -133,10 +106,40 @@ class ProcessFaults(FaultInjector):
             nodes = self.cluster_report().nodes
         except SupervisorError as exc:
             return str(exc)
-        unhealthy = [
-            f"{node.name} is {node.state}{f', link {node.link}' if node.link else ''}"
-            for node in nodes
-            if node.state != SERVING or (node.role == "replica" and node.link != "up")
-        ]
         slots = sum(node.slot_count for node in nodes)
-        return ", ".join(unhealthy) or ("" if slots == 16_384 else f"only {slots} slots are assigned")
+        return describe_unhealthy(nodes, lambda node: node.name) or (
+            "" if slots == 16_384 else f"only {slots} slots are assigned"
+        )
+
+
+FAULTS: Mapping[str, Callable[[ProcessFaults], str]] = {
+    "kill-primary": ProcessFaults.kill_primary,
+    "kill-replica": ProcessFaults.kill_replica,
+    "stop": ProcessFaults.pause_primary,
+    "kill-bus": ProcessFaults.kill_bus,
+    "kill-bus-and-primary": ProcessFaults.kill_bus_and_primary,
+    "restart": ProcessFaults.restart_node,
+    "failover": ProcessFaults.switch_over,
+}
+"""The faults by name. Each returns a description of what it did."""
+
+
+def describe_unhealthy(nodes: Iterable[NodeReport], name: Callable[[NodeReport], str]) -> str:
+    """Describe the nodes that are not serving or not replicating, or return an empty string."""
+    return ", ".join(
+        f"{name(node)} is {node.state}{f', link {node.link}' if node.link else ''}"
+        for node in nodes
+        if node.state != SERVING or (node.role == "replica" and node.link != "up")
+    )
+
+
+@contextmanager
+def paused(*processes: ProcessIdentity) -> Iterator[None]:
+    """Pause processes with SIGSTOP during the block."""
+    try:
+        for process in processes:
+            process.send_signal(signal.SIGSTOP)
+        yield
+    finally:
+        for process in processes:
+            process.send_signal(signal.SIGCONT)

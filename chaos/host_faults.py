@@ -54,15 +54,10 @@ class HostFaults(FaultInjector):
         """Describe why the cluster is not healthy, or return an empty string if it is."""
         return self._cluster.health_problems()
 
-    @contextmanager
-    def partition_host(self, host: Host) -> Iterator[None]:
+    def partition_host(self, host: Host) -> AbstractContextManager[None]:
         """Partition ``host`` from the other hosts, while clients can still reach all of them."""
-        isolated, others = [host.machine], [each.machine for each in self._cluster.hosts if each != host]
-        with (
-            self._cluster.lan.drop_packets(isolated, others),
-            self._cluster.lan.drop_packets(others, isolated),
-        ):
-            yield
+        others = [each.machine for each in self._cluster.hosts if each != host]
+        return self._cluster.lan.partition([host.machine], others)
 
 
 @contextmanager

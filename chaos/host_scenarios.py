@@ -3,18 +3,27 @@
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from functools import partial
 
 import attrs
 
 from pycluster.chaos.host_faults import HostFaults
 from pycluster.chaos.hosts import Host, HostCluster
+from pycluster.chaos.namespaces import Machine
 from pycluster.chaos.plain_port_scenario import PLAIN_PORT, WRITE_COUNT, add_plain_port, increment_via
-from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError, keys_in_slot_ranges, write
-from pycluster.chaos.timeline import poll_until_timeout
+from pycluster.chaos.scenarios import (
+    LARGE_VALUE,
+    RECOVERY_TIMEOUT_S,
+    UnexpectedBehaviorError,
+    keys_in_slot_ranges,
+    set_keys,
+    write,
+)
 from pycluster.chaos.workload import NamespaceContext, retry
 from pycluster.client import Cluster
 from pycluster.cluster.map.cluster_map import ShardRecord
+from pycluster.runtime.polling import poll
 
 LINK_DELAY_MS = 100
 LINK_DELAY_DURATION_S = 5.0
@@ -24,7 +33,6 @@ REPLICATION_MARGIN_S = 2.0
 """A write acknowledged this long before a fault survives even in eventual mode."""
 QUEUED_WRITE_COUNT = 8
 MIGRATING_KEYS = 2_048
-MIGRATING_VALUE = 16 * 1024 * "x"
 KEYS_PER_BATCH = 64
 
 
@@ -35,11 +43,6 @@ class HostScenarioContext:
     cluster: HostCluster
     faults: HostFaults
     connect: Callable[[], Cluster[str]]
-
-    def run(self, name: str) -> None:
-        """Run the named scenario and wait until the cluster is healthy again."""
-        SCENARIOS[name](self)
-        self.faults.wait_until_healthy()
 
     def log(self, text: str, *, is_fault: bool = False) -> None:
         """Record an event in the timeline."""
@@ -57,40 +60,27 @@ class HostScenarioContext:
     def wait_for_failover(self, host: Host, shards: list[ShardRecord]) -> None:
         """Wait until ``shards`` have failed over to other hosts and acknowledge writes again."""
         begin = time.monotonic()
-        if all(self.shards_with_primary_on(host) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
+        if all(self.shards_with_primary_on(host) for _ in poll(RECOVERY_TIMEOUT_S)):
             raise UnexpectedBehaviorError(
                 f"host {host.name} did not fail over within {RECOVERY_TIMEOUT_S:.0f} s"
             )
         with self.connect() as cluster:
             for shard in shards:
-                write(
-                    cluster, next(keys_in_slot_ranges((each.start, each.end) for each in shard.slots)), begin
-                )
+                write(cluster, next(keys_in_slot_ranges((each.start, each.end) for each in shard.slots)))
         self.log(f"failover complete, writes resumed after {1_000 * (time.monotonic() - begin):.0f} ms")
 
 
 def host_cut_off(context: HostScenarioContext) -> None:
     """A host is fully isolated, and the remaining hosts continue without it."""
-    host = context.cluster.primary_hosts()[0]
-    shards = context.shards_with_primary_on(host)
-    with context.cluster.lan.isolate(host.machine):
-        context.log(f"host {host.name} is cut off", is_fault=True)
-        context.wait_for_failover(host, shards)
+    _cut_until_failover(context, context.cluster.lan.isolate, "is cut off")
 
 
 def links_cut_in_one_direction(context: HostScenarioContext) -> None:
     """One host cannot send, then one cannot receive. Each loses its lease, so its primaries fail over."""
-    lan = context.cluster.lan
-    for cut, text in (
-        (lan.outbound_dropped, "cannot send packets"),
-        (lan.inbound_dropped, "cannot receive packets"),
-    ):
-        host = context.cluster.primary_hosts()[0]
-        shards = context.shards_with_primary_on(host)
-        with cut(host.machine):
-            context.log(f"host {host.name} {text}", is_fault=True)
-            context.wait_for_failover(host, shards)
-        context.faults.wait_until_healthy()
+    _cut_until_failover(context, context.cluster.lan.outbound_dropped, "cannot send packets")
+    context.faults.wait_until_healthy()
+    _cut_until_failover(context, context.cluster.lan.inbound_dropped, "cannot receive packets")
+    context.faults.wait_until_healthy()
 
 
 def links_delayed(context: HostScenarioContext) -> None:
@@ -224,33 +214,36 @@ def client_namespaces(scenario: str | None, cluster: HostCluster) -> tuple[Names
     return tuple(machine.in_namespace for machine in cluster.lan.machines)
 
 
+def _cut_until_failover(
+    context: HostScenarioContext, cut: Callable[[Machine], AbstractContextManager[None]], text: str
+) -> None:
+    """Apply a network fault to a primary's host until its shards have failed over."""
+    host = context.cluster.primary_hosts()[0]
+    shards = context.shards_with_primary_on(host)
+    with cut(host.machine):
+        context.log(f"host {host.name} {text}", is_fault=True)
+        context.wait_for_failover(host, shards)
+
+
 def _fill(context: HostScenarioContext, keys: list[str]) -> None:
     """Write a large value to each key, retrying until all writes are acknowledged."""
     with context.connect() as cluster:
         for first in range(0, len(keys), KEYS_PER_BATCH):
-            retry(partial(_set_keys, cluster, keys[first : first + KEYS_PER_BATCH]))
-
-
-def _set_keys(cluster: Cluster[str], keys: list[str]) -> None:
-    with cluster.pipeline() as pipeline:
-        for key in keys:
-            pipeline.set(key, MIGRATING_VALUE)
-        pipeline.execute()
+            retry(partial(set_keys, cluster, keys[first : first + KEYS_PER_BATCH]))
 
 
 def _check_keys(context: HostScenarioContext, keys: list[str]) -> None:
     """Check that every key still has its value."""
     with context.connect() as cluster:
         lengths = [retry(partial(cluster.execute, "STRLEN", key)) for key in keys]
-    found = lengths.count(len(MIGRATING_VALUE))
+    found = lengths.count(len(LARGE_VALUE))
     if found != len(keys):
         raise UnexpectedBehaviorError(f"{len(keys) - found} of {len(keys)} keys were lost")
     context.log(f"all {found} keys of the migrating slots are intact")
 
 
 def _wait_for_import(context: HostScenarioContext) -> None:
-    begin = time.monotonic()
     # Poll without sleeping, because the migration may finish quickly.
-    while not any(shard.imports for shard in context.cluster.cluster_map.shards):
-        if time.monotonic() - begin > RECOVERY_TIMEOUT_S:
-            raise UnexpectedBehaviorError("the slot migration did not start")
+    cluster_maps = (context.cluster.cluster_map for _ in poll(RECOVERY_TIMEOUT_S, 0))
+    if not any(shard.imports for cluster_map in cluster_maps for shard in cluster_map.shards):
+        raise UnexpectedBehaviorError("the slot migration did not start")

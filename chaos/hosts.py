@@ -1,29 +1,29 @@
 """A multi-host cluster on this machine. Each host has its own network namespace, directory and processes."""
 
 import shutil
-import signal
 import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
 from typing import Self
 
+from pycluster.chaos.faults import describe_unhealthy, paused
 from pycluster.chaos.namespaces import Lan, Machine
-from pycluster.chaos.timeline import poll_until_timeout
+from pycluster.chaos.timeline import wait_for_health
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.map.voters import desired_voter_count
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import to_persistent_state
+from pycluster.runtime.polling import poll
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
-from pycluster.supervisor.report.report import SERVING
 
 PORT, BUS_PORT = 7000, 17000
 SHARDS = 2
@@ -59,12 +59,12 @@ class Host:
     @property
     def cluster_map(self) -> ClusterMap:
         """The cluster map that this host's bus has persisted."""
-        return self._persistent_state().committed_map
+        return load_persistent_state(self.directory.path).committed_map
 
     @property
     def host_id(self) -> str:
         """The host's id in the cluster map."""
-        return self._persistent_state().host_id
+        return load_persistent_state(self.directory.path).host_id
 
     def start(self, *options: str) -> None:
         """Start this host and wait until it serves. The host exits when this process exits.
@@ -106,17 +106,9 @@ class Host:
             self._lifeline.close()
             self._supervisor.wait()
 
-    @contextmanager
-    def frozen(self) -> Iterator[None]:
+    def frozen(self) -> AbstractContextManager[None]:
         """Pause all of the host's processes during the block, simulating a paused virtual machine."""
-        processes = self.machine.processes()
-        try:
-            for process in processes:
-                process.send_signal(signal.SIGSTOP)
-            yield
-        finally:
-            for process in processes:
-                process.send_signal(signal.SIGCONT)
+        return paused(*self.machine.processes())
 
     def start_command(self, *args: str) -> "subprocess.Popen[str]":
         """Start a pycluster command on this host."""
@@ -136,14 +128,7 @@ class Host:
             nodes = control.request_report(self.directory.control_socket).nodes
         except SupervisorError as exc:
             return f"host {self.name}: {exc}"
-        return ", ".join(
-            f"{self.name}:{node.port} is {node.state}{f', link {node.link}' if node.link else ''}"
-            for node in nodes
-            if node.state != SERVING or (node.role == "replica" and node.link != "up")
-        )
-
-    def _persistent_state(self) -> PersistentState:
-        return load_persistent_state(self.directory.path)
+        return describe_unhealthy(nodes, lambda node: f"{self.name}:{node.port}")
 
     def _module_args(self, command: str) -> list[str]:
         return ["pycluster.supervisor", command, "--dir", str(self.directory.path)]
@@ -184,9 +169,9 @@ class HostCluster:
             for host in others:
                 host.join(first)
             stack.enter_context(self.outside.in_namespace())
-            self._wait_healthy()
+            wait_for_health(self.health_problems, START_TIMEOUT_S, StartError)
             self.spread_primaries()
-            self._wait_healthy()
+            wait_for_health(self.health_problems, START_TIMEOUT_S, StartError)
             self._exit_stack = stack.pop_all()
         return self
 
@@ -214,7 +199,7 @@ class HostCluster:
         problem = last_error_line(rebalance)
         if rebalance.returncode:
             raise StartError(problem)
-        for _ in poll_until_timeout(START_TIMEOUT_S):
+        for _ in poll(START_TIMEOUT_S):
             cluster_map = self.cluster_map
             primaries = (
                 cluster_map.members_by_id[shard.primary_id] for shard in cluster_map.shards if shard.slots
@@ -253,14 +238,6 @@ class HostCluster:
                 filter(None, (host.health_problems() for host in self.hosts))
             )
         return "a host has no cluster map yet"
-
-    def _wait_healthy(self) -> None:
-        problems = ""
-        for _ in poll_until_timeout(START_TIMEOUT_S):
-            problems = self.health_problems()
-            if not problems:
-                return
-        raise StartError(f"the cluster is not healthy after {START_TIMEOUT_S} s: {problems}")
 
 
 def _make_lan(count: int) -> Lan:

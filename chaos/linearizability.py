@@ -15,8 +15,6 @@ import attrs
 
 from pycluster.chaos.history import INDETERMINATE_END_TIME, Item, Transaction
 
-__all__ = ["INDETERMINATE_END_TIME", "Operation", "Result", "check", "is_linearizable"]
-
 TIMEOUT_S = 60.0
 MEMORY_BYTES_MAX = 512 * 1024 * 1024
 STATE_BYTES = 300
@@ -55,11 +53,6 @@ class Operation:
         if self.is_write:
             return Transaction(begin=self.begin, end=self.end, writes=items, command="SET")
         return Transaction(begin=self.begin, end=self.end, reads=items, command="GET")
-
-
-def is_linearizable(operations: Sequence[Operation]) -> bool:
-    """Return whether :func:`check` proves the history of one register linearizable."""
-    return check([each.to_transaction("") for each in operations]) is Result.LINEARIZABLE
 
 
 def check(

@@ -11,9 +11,8 @@ import signal
 import subprocess
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
-from types import TracebackType
 from typing import Self, TypeVar
 
 import attrs
@@ -125,9 +124,7 @@ class Lan:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self.close()
 
     @contextmanager
@@ -169,22 +166,22 @@ class Lan:
             yield
 
     @contextmanager
-    def isolate(self, machine: Machine) -> Iterator[None]:
+    def partition(self, side: Sequence[Machine], other_side: Sequence[Machine]) -> Iterator[None]:
+        """Drop all packets between two groups of machines."""
+        with self.drop_packets(side, other_side), self.drop_packets(other_side, side):
+            yield
+
+    def isolate(self, machine: Machine) -> AbstractContextManager[None]:
         """Drop all packets to and from ``machine``."""
-        with self.outbound_dropped(machine), self.inbound_dropped(machine):
-            yield
+        return self.partition([machine], [each for each in self.machines if each != machine])
 
-    @contextmanager
-    def outbound_dropped(self, machine: Machine) -> Iterator[None]:
+    def outbound_dropped(self, machine: Machine) -> AbstractContextManager[None]:
         """Drop all packets from ``machine``. It can still receive."""
-        with self.drop_packets([machine], self.machines):
-            yield
+        return self.drop_packets([machine], self.machines)
 
-    @contextmanager
-    def inbound_dropped(self, machine: Machine) -> Iterator[None]:
+    def inbound_dropped(self, machine: Machine) -> AbstractContextManager[None]:
         """Drop all packets to ``machine``. It can still send."""
-        with self.drop_packets([each for each in self.machines if each != machine], [machine]):
-            yield
+        return self.drop_packets([each for each in self.machines if each != machine], [machine])
 
     @contextmanager
     def packets_delayed(self, machine: Machine, delay_ms: int) -> Iterator[None]:

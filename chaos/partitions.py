@@ -17,9 +17,9 @@ from pycluster.chaos.host_faults import FAULT_S_MIN
 from pycluster.chaos.hosts import BUS_PORT, Host, HostCluster
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
 from pycluster.chaos.stale_reads import ProbeContext, write_initial_value
-from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.slots import key_slot
+from pycluster.runtime.polling import poll
 
 PARTITION_KINDS = ("outbound", "inbound", "both", "one-link", "node-ports")
 PLANNED_STEP_KINDS = ("failover", "slot-move", "restart")
@@ -51,10 +51,7 @@ class PartitionContext(ProbeContext):
         cuts: dict[str, tuple[str, list[AbstractContextManager[None]]]] = {
             "outbound": ("cannot send to other hosts", [lan.drop_packets(isolated, others)]),
             "inbound": ("receives nothing from other hosts", [lan.drop_packets(others, isolated)]),
-            "both": (
-                "is partitioned from other hosts",
-                [lan.drop_packets(isolated, others), lan.drop_packets(others, isolated)],
-            ),
+            "both": ("is partitioned from other hosts", [lan.partition(isolated, others)]),
             "one-link": (f"cannot send to host {peer.address}", [lan.drop_packets(isolated, [peer])]),
             "node-ports": (
                 "is connected to other hosts by its bus only",
@@ -76,7 +73,7 @@ class PartitionContext(ProbeContext):
         """Wait until a shard has a new primary and return its id. Raises `UnexpectedBehaviorError` on
         timeout.
         """
-        for _ in poll_until_timeout(RECOVERY_TIMEOUT_S):
+        for _ in poll(RECOVERY_TIMEOUT_S):
             current = self.topology.cluster_map.shards_by_id[shard.shard_id]
             if current.primary_id != shard.primary_id and current.primary_run_id is not None:
                 return current.primary_id
@@ -220,7 +217,7 @@ def _read_until_written(reader: DirectClient, keys: Keys, written: Future[object
 
 def _read_from_node(context: PartitionContext, node_id: str, keys: Keys) -> None:
     with closing(context.workload.new_client(context.topology.node_endpoint(node_id))) as client:
-        if not any(client.get(keys) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
+        if not any(client.get(keys) for _ in poll(RECOVERY_TIMEOUT_S)):
             raise UnexpectedBehaviorError(
                 f"no read at {client.endpoint} in {RECOVERY_TIMEOUT_S:.0f} s: {client.last_error}"
             )

@@ -2,12 +2,11 @@
 address.
 """
 
-import time
-
 import hiredis
 
 from pycluster.chaos.hosts import Host
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
+from pycluster.runtime.polling import poll
 from pycluster.supervisor.connections.probe import Target, execute
 
 PLAIN_PORT = 6379
@@ -31,8 +30,7 @@ def increment_via(host: Host, previous: int) -> int:
         UnexpectedBehaviorError: An acknowledged increment was lost, or none succeeded within
             ``RECOVERY_TIMEOUT_S``.
     """
-    begin = time.monotonic()
-    while time.monotonic() - begin < RECOVERY_TIMEOUT_S:
+    for _ in poll(RECOVERY_TIMEOUT_S, 0):
         try:
             [reply] = execute(Target.from_bind(host.name, PLAIN_PORT), [("INCR", KEY)])
         except OSError:

@@ -6,9 +6,9 @@ An operation may be rejected or time out, especially during a partition. That is
 import attrs
 
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
-from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.map.cluster_map import ShardRecord
+from pycluster.runtime.polling import poll
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.probe import execute
 from pycluster.supervisor.errors import SupervisorError
@@ -65,7 +65,7 @@ def move_slot_back(topology: Topology, slot: int, shard: ShardRecord) -> None:
     timeout.
     """
     result = "a migration is still running"
-    for _ in poll_until_timeout(RECOVERY_TIMEOUT_S):
+    for _ in poll(RECOVERY_TIMEOUT_S):
         cluster_map = topology.cluster_map
         if not any(each.imports for each in cluster_map.shards):
             if any(slot in slots for slots in cluster_map.shards_by_id[shard.shard_id].slots):

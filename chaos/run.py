@@ -19,6 +19,9 @@ SETTLE_S = 1.0
 """Clients run undisturbed for this long before the first fault and after the last."""
 FAULT_INTERVAL_MAX_S = 3.0
 
+Actions = Mapping[str, Callable[[], None]]
+"""Scenarios and probes by name, bound to their context."""
+
 
 @attrs.frozen(kw_only=True)
 class Outcome:
@@ -63,57 +66,24 @@ class RunOptions:
 
 def run(
     plan: RunOptions,
+    scenario: str | None,
     faults: FaultInjector,
     connect: Callable[[], Cluster[str]],
+    actions: Actions,
     direct: DirectWorkload | None = None,
-    probes: Mapping[str, Callable[[], None]] | None = None,
 ) -> Outcome:
-    """Inject random faults while the workload runs.
+    """Run a scenario, or inject random faults, while clients read and write. Then check their history.
 
     Args:
         plan: The options of the run.
-        faults: The fault injector.
+        scenario: The name of one of the ``actions``, or None for random faults.
+        faults: The fault injector, which also holds the timeline of events.
         connect: Creates a client.
+        actions: The scenarios, and the faults in addition to those of ``faults``.
         direct: The additional workload of acknowledged mode.
-        probes: Additional faults by name, which use the ``direct`` workload.
 
     Raises:
         RecoveryTimeoutError: The cluster did not recover.
-    """
-    rng = random.Random(plan.seed)
-
-    def inject_faults(begin: float) -> None:
-        while time.monotonic() - begin < plan.seconds:
-            kind = rng.choice(plan.kinds)
-            try:
-                if probes and kind in probes:
-                    probes[kind]()
-                else:
-                    faults.inject(kind)
-            except SkippedError as exc:
-                faults.record(f"{kind} is skipped: {exc}", is_fault=False)
-            faults.wait_until_healthy()
-            time.sleep(rng.uniform(0, FAULT_INTERVAL_MAX_S))
-
-    return run_with_workload(plan, faults, connect, inject_faults, direct)
-
-
-def run_with_workload(
-    plan: RunOptions,
-    faults: FaultInjector,
-    connect: Callable[[], Cluster[str]],
-    inject_faults: Callable[[float], None],
-    direct: DirectWorkload | None = None,
-) -> Outcome:
-    """Run ``inject_faults`` while clients read and write, then check their history.
-
-    Args:
-        plan: Provides the number of clients and keys.
-        faults: Holds the timeline of events.
-        connect: Creates a client.
-        inject_faults: Injects the faults. Receives the start time and returns once the cluster is healthy
-            again.
-        direct: The additional workload of acknowledged mode.
     """
     workload = Workload(
         connect,
@@ -130,7 +100,11 @@ def run_with_workload(
     try:
         with direct.running() if direct else nullcontext():
             time.sleep(SETTLE_S)
-            inject_faults(begin)
+            if scenario is None:
+                _inject_random_faults(plan, faults, actions, until=begin + plan.seconds)
+            else:
+                actions[scenario]()
+                faults.wait_until_healthy()
             time.sleep(SETTLE_S)
     finally:
         workload.stop()
@@ -152,3 +126,18 @@ def run_with_workload(
         verdict=verdict,
         transactions=transactions,
     )
+
+
+def _inject_random_faults(plan: RunOptions, faults: FaultInjector, actions: Actions, *, until: float) -> None:
+    rng = random.Random(plan.seed)
+    while time.monotonic() < until:
+        kind = rng.choice(plan.kinds)
+        try:
+            if kind in actions:
+                actions[kind]()
+            else:
+                faults.inject(kind)
+        except SkippedError as exc:
+            faults.record(f"{kind} is skipped: {exc}", is_fault=False)
+        faults.wait_until_healthy()
+        time.sleep(rng.uniform(0, FAULT_INTERVAL_MAX_S))

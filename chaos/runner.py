@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import attrs
 
-from pycluster.chaos import partitions, stale_reads
+from pycluster.chaos import host_scenarios, partitions, scenarios, stale_reads
 from pycluster.chaos.direct_workload import DirectWorkload
 from pycluster.chaos.faults import ProcessFaults
 from pycluster.chaos.host_faults import HostFaults
@@ -18,18 +18,17 @@ from pycluster.chaos.host_scenarios import HostScenarioContext, client_namespace
 from pycluster.chaos.hosts import HostCluster
 from pycluster.chaos.partitions import PartitionContext
 from pycluster.chaos.plain_port_scenario import PLAIN_PORT
-from pycluster.chaos.run import Outcome, RunOptions, run, run_with_workload
+from pycluster.chaos.run import Actions, Outcome, RunOptions, run
 from pycluster.chaos.scenarios import ScenarioContext, SkippedError
 from pycluster.chaos.stale_reads import ProbeContext
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.chaos.topology import Topology
 from pycluster.chaos.workload import client_factory
-from pycluster.client import Cluster
 from pycluster.supervisor.connections.probe import Target, client_options
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 
-ContextT = TypeVar("ContextT", bound=ProbeContext)
+ContextT = TypeVar("ContextT")
 
 MEMCACHED_PORT = 11211
 HOST_PROBE_FAULTS: Mapping[str, Callable[[PartitionContext], None]] = {
@@ -59,10 +58,11 @@ def run_on_one_host(
     connect = client_factory([(host, node.port) for node in config.sharded_nodes], **client_options(config))
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
     plan = _drop_probes_if_eventual(plan, scenario)
-    faults = ProcessFaults(directory, config, connect, plan.seed, on_event)
+    faults = ProcessFaults(directory, connect, plan.seed, on_event)
     context = ScenarioContext(directory=directory, config=config, faults=faults, connect=connect)
+    actions = _bind(scenarios.SCENARIOS, context)
     if not plan.acknowledged:
-        return _run_plan(plan, scenario, faults, connect, context.run)
+        return run(plan, scenario, faults, connect, actions)
     topology = Topology([directory])
     probe_context = ProbeContext(
         topology=topology,
@@ -70,8 +70,8 @@ def run_on_one_host(
         timeline=faults,
         rng=random.Random(plan.seed),
     )
-    probes = _bind_probes({**stale_reads.FAULTS, **stale_reads.SCENARIOS}, probe_context)
-    return _run_plan(plan, scenario, faults, connect, context.run, probe_context.workload, probes)
+    probes = _bind({**stale_reads.FAULTS, **stale_reads.SCENARIOS}, probe_context)
+    return run(plan, scenario, faults, connect, {**actions, **probes}, probe_context.workload)
 
 
 def run_on_hosts(
@@ -93,8 +93,9 @@ def run_on_hosts(
         faults = HostFaults(cluster, plan.seed, on_event)
         faults.record(f"{count} hosts are serving", is_fault=False)
         context = HostScenarioContext(cluster=cluster, faults=faults, connect=connect)
+        actions = _bind(host_scenarios.SCENARIOS, context)
         if not plan.acknowledged:
-            return _run_plan(plan, scenario, faults, connect, context.run)
+            return run(plan, scenario, faults, connect, actions)
         topology = Topology([host.directory for host in cluster.hosts])
         probe_context = PartitionContext(
             topology=topology,
@@ -103,8 +104,8 @@ def run_on_hosts(
             rng=random.Random(plan.seed),
             cluster=cluster,
         )
-        probes = _bind_probes({**HOST_PROBE_FAULTS, **HOST_PROBE_SCENARIOS}, probe_context)
-        return _run_plan(plan, scenario, faults, connect, context.run, probe_context.workload, probes)
+        probes = _bind({**HOST_PROBE_FAULTS, **HOST_PROBE_SCENARIOS}, probe_context)
+        return run(plan, scenario, faults, connect, {**actions, **probes}, probe_context.workload)
 
 
 def _drop_probes_if_eventual(plan: RunOptions, scenario: str | None) -> RunOptions:
@@ -123,32 +124,8 @@ def _direct_workload(topology: Topology, plan: RunOptions, timeline: FaultInject
     return DirectWorkload(topology, plan.seed, partial(timeline.record, is_fault=False))
 
 
-def _bind_probes(
-    probes: Mapping[str, Callable[[ContextT], None]], context: ContextT
-) -> dict[str, Callable[[], None]]:
-    return {name: partial(probe, context) for name, probe in probes.items()}
-
-
-def _run_plan(
-    plan: RunOptions,
-    scenario: str | None,
-    faults: FaultInjector,
-    connect: Callable[[], Cluster[str]],
-    run_scenario: Callable[[str], None],
-    direct: DirectWorkload | None = None,
-    probes: Mapping[str, Callable[[], None]] | None = None,
-) -> Outcome:
-    if scenario is None:
-        return run(plan, faults, connect, direct, probes)
-
-    def inject_faults(_begin: float) -> None:
-        if probes and scenario in probes:
-            probes[scenario]()
-            faults.wait_until_healthy()
-        else:
-            run_scenario(scenario)
-
-    return run_with_workload(plan, faults, connect, inject_faults, direct)
+def _bind(actions: Mapping[str, Callable[[ContextT], None]], context: ContextT) -> Actions:
+    return {name: partial(action, context) for name, action in actions.items()}
 
 
 @contextmanager

@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -23,6 +24,8 @@ from pycluster.chaos.faults import ProcessFaults
 from pycluster.client import Cluster, ClusterError
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.polling import retry_on
+from pycluster.runtime.threads import in_background
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -34,7 +37,7 @@ RESTART_MS_MAX = 5_000
 """Extra allowance if writes need every replica, because the victim must first rejoin as a replica."""
 RECOVERY_TIMEOUT_S = 60.0
 LARGE_DATASET_BYTES = 4 * 1024**3
-VALUE_BYTES = 16 * 1024
+LARGE_VALUE = 16 * 1024 * "x"
 KEYS_PER_BATCH = 256
 DISK_BYTES_MAX = 1024**3
 """A larger file system is assumed to be shared with other programs, and is never filled."""
@@ -64,11 +67,6 @@ class ScenarioContext:
         """Whether writes block while a single replica is down."""
         return self.config.replicas <= int(spec_fields_from_settings(self.config.settings)["ack_replicas"])
 
-    def run(self, name: str) -> None:
-        """Run the named scenario and wait until the cluster is healthy again."""
-        SCENARIOS[name](self)
-        self.faults.wait_until_healthy()
-
     def log(self, text: str, *, is_fault: bool = False) -> None:
         """Record an event in the timeline."""
         self.faults.record(text, is_fault=is_fault)
@@ -87,7 +85,7 @@ class ScenarioContext:
             begin = time.monotonic()
             process_of(victim).send_signal(signum)
             self.log(f"sent {signum.name} to the primary {victim.name}", is_fault=True)
-            write(cluster, key, begin)
+            write(cluster, key)
         outage_ms = 1_000 * (time.monotonic() - begin)
         if self.needs_all_replicas:
             within_ms += RESTART_MS_MAX
@@ -107,13 +105,10 @@ def large_node_killed(context: ScenarioContext) -> None:
     node_count = 1 + context.config.replicas
     if psutil.virtual_memory().available < (node_count + 1) * LARGE_DATASET_BYTES:
         raise SkippedError(f"not enough memory for {node_count} nodes with 4 GB each")
-    tag, value = next(keys_in_slot_ranges(victim.slots)), "x" * VALUE_BYTES
+    tag = next(keys_in_slot_ranges(victim.slots))
     with context.connect() as cluster:
-        for first in range(0, LARGE_DATASET_BYTES // VALUE_BYTES, KEYS_PER_BATCH):
-            with cluster.pipeline() as pipeline:
-                for number in range(first, first + KEYS_PER_BATCH):
-                    pipeline.set(f"{{{tag}}}:{number}", value)
-                pipeline.execute()
+        for first in range(0, LARGE_DATASET_BYTES // len(LARGE_VALUE), KEYS_PER_BATCH):
+            set_keys(cluster, (f"{{{tag}}}:{number}" for number in range(first, first + KEYS_PER_BATCH)))
     context.faults.wait_until_healthy()
     context.signal_and_check_failover(victim, signal.SIGKILL)
 
@@ -183,16 +178,8 @@ def supervisor_killed(context: ScenarioContext) -> None:
         raise SkippedError("there is no supervisor")
     context.log("killed the supervisor", is_fault=True)
     context.signal_and_check_failover(victim, signal.SIGKILL)
-    argv = [
-        sys.executable,
-        "-m",
-        "pycluster.supervisor",
-        "up",
-        "--detach",
-        "--dir",
-        str(context.directory.path),
-    ]
-    subprocess.run(argv, check=True, stdout=subprocess.DEVNULL)
+    argv = [sys.executable, "-m", "pycluster.supervisor", "up", "--detach"]
+    subprocess.run([*argv, "--dir", context.directory.path], check=True, stdout=subprocess.DEVNULL)
     context.log("started a new supervisor")
 
 
@@ -223,20 +210,20 @@ def keys_in_slot_ranges(ranges: Iterable[tuple[int, int]], name: str = "chaos-pr
     return (key for number in count() if key_slot((key := f"{name}-{number}").encode()) in slots)
 
 
-def write(cluster: Cluster[str], key: str, begin: float) -> None:
-    """Retry a write until it is acknowledged. Raises `UnexpectedBehaviorError` once ``RECOVERY_TIMEOUT_S``
-    has elapsed since ``begin``.
-    """
-    while True:
-        try:
-            cluster.execute("SET", key, "after")
-        except ClusterError as exc:
-            if time.monotonic() - begin > RECOVERY_TIMEOUT_S:
-                raise UnexpectedBehaviorError(
-                    f"no write succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {exc}"
-                ) from exc
-        else:
-            return
+def write(cluster: Cluster[str], key: str) -> None:
+    """Retry a write until it is acknowledged. Raises `UnexpectedBehaviorError` on timeout."""
+    try:
+        retry_on((ClusterError,), lambda: cluster.execute("SET", key, "after"), RECOVERY_TIMEOUT_S)
+    except ClusterError as exc:
+        raise UnexpectedBehaviorError(f"no write succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {exc}") from exc
+
+
+def set_keys(cluster: Cluster[str], keys: Iterable[str]) -> None:
+    """Write ``LARGE_VALUE`` to each key, in one pipeline."""
+    with cluster.pipeline() as pipeline:
+        for key in keys:
+            pipeline.set(key, LARGE_VALUE)
+        pipeline.execute()
 
 
 def _fill_disk(filler: Path) -> None:
@@ -254,9 +241,8 @@ def _fill_disk(filler: Path) -> None:
 @contextmanager
 def _busy_disk(directory: Path) -> Iterator[None]:
     """Saturate the file system with several threads that write and fsync for the duration of the block."""
-    stop_event = threading.Event()
 
-    def write(path: Path) -> None:
+    def write(path: Path, stop_event: threading.Event) -> None:
         with path.open("wb", buffering=0) as file:
             while not stop_event.is_set():
                 file.seek(0)
@@ -264,14 +250,9 @@ def _busy_disk(directory: Path) -> Iterator[None]:
                 os.fsync(file.fileno())
 
     paths = [directory / f"chaos.writer-{number}" for number in range(SLOW_WRITERS)]
-    threads = [threading.Thread(target=write, args=(path,)) for path in paths]
-    for thread in threads:
-        thread.start()
     try:
-        yield
+        with in_background(*(partial(write, path) for path in paths)):
+            yield
     finally:
-        stop_event.set()
-        for thread in threads:
-            thread.join()
         for path in paths:
             path.unlink(missing_ok=True)

@@ -3,11 +3,10 @@ write.
 """
 
 import random
-import signal
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from functools import partial
 
 import attrs
@@ -15,14 +14,15 @@ import attrs
 from pycluster.chaos import planned_steps
 from pycluster.chaos.direct_clients import DirectClient, Keys
 from pycluster.chaos.direct_workload import DirectWorkload
+from pycluster.chaos.faults import paused
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.planned_steps import StepResult
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, SkippedError, UnexpectedBehaviorError
-from pycluster.chaos.timeline import FaultInjector, poll_until_timeout
+from pycluster.chaos.timeline import FaultInjector
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.slots import key_slot
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.polling import poll
 
 FAILOVER_ROUNDS, SLOT_MOVE_ROUNDS = 16, 5
 """The old primary may process the new cluster map before the read, so a scenario repeats its probe."""
@@ -75,7 +75,7 @@ def write_initial_value(client: DirectClient, keys: Keys) -> None:
     """Write an initial value, which also opens the connection. Raises `UnexpectedBehaviorError` on
     timeout.
     """
-    if not any(client.set(keys) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
+    if not any(client.set(keys) for _ in poll(RECOVERY_TIMEOUT_S)):
         raise UnexpectedBehaviorError(
             f"no write to {client.endpoint} succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {client.last_error}"
         )
@@ -166,7 +166,7 @@ def _read_after_step(
                 break
             time.sleep(running_s)
             running_s *= BURST_GROWTH_FACTOR
-            with _process_paused(process):
+            with paused(process):
                 time.sleep(STOPPED_S)
                 if any(writer.set(keys) for writer in writers):
                     reads = [threads.submit(reader.get, keys) for reader in readers]
@@ -175,12 +175,3 @@ def _read_after_step(
             read.result()
         outcome = "read at the old primary" if reads else "no new primary acknowledged a write"
         context.timeline.record(f"{result.result()}; {outcome}", is_fault=False)
-
-
-@contextmanager
-def _process_paused(process: ProcessIdentity) -> Iterator[None]:
-    try:
-        process.send_signal(signal.SIGSTOP)
-        yield
-    finally:
-        process.send_signal(signal.SIGCONT)

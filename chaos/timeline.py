@@ -2,12 +2,13 @@
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import attrs
 
+from pycluster.runtime.polling import poll
+
 RECOVERY_TIMEOUT_S = 120.0
-POLL_INTERVAL_S = 0.05
 
 
 @attrs.frozen
@@ -48,25 +49,19 @@ class FaultInjector(ABC):
         self.events.append(event)
         self._on_event(event)
 
-    def wait_until_healthy(self) -> float:
-        """Wait until every node serves and every replica is in sync, and return the seconds that took.
+    def wait_until_healthy(self) -> None:
+        """Wait until every node serves and every replica is in sync.
 
         Raises:
             RecoveryTimeoutError: Recovery took longer than two minutes.
         """
-        begin = time.monotonic()
-        problems = ""
-        for now in poll_until_timeout(RECOVERY_TIMEOUT_S):
-            problems = self.health_problems()
-            if not problems:
-                self.record("healthy again", is_fault=False)
-                return now - begin
-        raise RecoveryTimeoutError(f"the cluster is not healthy after {RECOVERY_TIMEOUT_S:.0f} s: {problems}")
+        wait_for_health(self.health_problems, RECOVERY_TIMEOUT_S, RecoveryTimeoutError)
+        self.record("healthy again", is_fault=False)
 
 
-def poll_until_timeout(timeout_s: float) -> Iterator[float]:
-    """Yield the current time at every poll interval until ``timeout_s`` has elapsed."""
-    end = time.monotonic() + timeout_s
-    while (now := time.monotonic()) < end:
-        yield now
-        time.sleep(POLL_INTERVAL_S)
+def wait_for_health(health_problems: Callable[[], str], timeout_s: float, error: type[Exception]) -> None:
+    """Poll until ``health_problems`` returns an empty string. Raises ``error`` after ``timeout_s``."""
+    for _ in poll(timeout_s):
+        if not (problems := health_problems()):
+            return
+    raise error(f"the cluster is not healthy after {timeout_s:.0f} s: {problems}")

@@ -12,8 +12,10 @@ from typing import Any, TypeVar
 
 import attrs
 
-from pycluster.chaos.linearizability import INDETERMINATE_END_TIME, Operation
+from pycluster.chaos.history import INDETERMINATE_END_TIME
+from pycluster.chaos.linearizability import Operation
 from pycluster.client import Cluster, ClusterError
+from pycluster.runtime.polling import retry_on
 
 T = TypeVar("T")
 NamespaceContext = Callable[[], AbstractContextManager[None]]
@@ -47,12 +49,7 @@ def client_factory(addresses: Sequence[tuple[str, int]], **settings: Any) -> Cal
     """Return a factory for clients of the nodes at ``addresses``, configured with ``settings``."""
     host, port = addresses[0]
     return lambda: Cluster(
-        host,
-        port,
-        seeds=addresses,
-        **settings,
-        decode_responses=True,
-        timeout_s=OPERATION_TIMEOUT_S,
+        host, port, seeds=addresses, **settings, decode_responses=True, timeout_s=OPERATION_TIMEOUT_S
     )
 
 
@@ -171,18 +168,8 @@ class Workload:
 
 
 def retry(attempt: Callable[[], T]) -> T:
-    """Retry ``attempt`` until it succeeds, since a recovering cluster may fail a few times.
-
-    Raises:
-        ClusterError: No attempt succeeded within 30 seconds.
-    """
-    begin = time.monotonic()
-    while True:
-        try:
-            return attempt()
-        except ClusterError:
-            if time.monotonic() - begin > RETRY_TIMEOUT_S:
-                raise
+    """Retry ``attempt`` for up to 30 seconds, since a recovering cluster may fail a few times."""
+    return retry_on((ClusterError,), attempt, RETRY_TIMEOUT_S)
 
 
 def _read(cluster: Cluster[str], keys: Sequence[str]) -> list[str | None]:

@@ -24,7 +24,7 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cli.options.quantities import Seconds
 from pycluster.supervisor.errors import InputError, SupervisorError
 
-FAULT_KINDS = (*process_faults.FAULT_KINDS, *stale_reads.FAULTS)
+FAULT_KINDS = (*process_faults.FAULTS, *stale_reads.FAULTS)
 HOST_FAULT_KINDS = (*host_faults.FAULT_KINDS, *HOST_PROBE_FAULTS)
 SCENARIOS = (*scenarios.SCENARIOS, *stale_reads.SCENARIOS)
 HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)

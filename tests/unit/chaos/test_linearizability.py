@@ -5,7 +5,13 @@ from itertools import permutations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pycluster.chaos.linearizability import INDETERMINATE_END_TIME, Operation, is_linearizable
+from pycluster.chaos.history import INDETERMINATE_END_TIME
+from pycluster.chaos.linearizability import Operation, Result, check
+
+
+def is_linearizable(operations: list[Operation]) -> bool:
+    """Return whether `check` proves the history of one register linearizable."""
+    return check([each.to_transaction("") for each in operations]) is Result.LINEARIZABLE
 
 
 def write(begin, end, value):
