@@ -4,7 +4,6 @@ Progress goes to standard error, as standard output is reserved for the result.
 """
 
 import sys
-from types import TracebackType
 from typing import Self
 
 import click
@@ -32,36 +31,39 @@ class Progress:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         """Restore the terminal."""
 
 
 class BarProgress(Progress):
-    """A bar that is redrawn in place, and disappears at the end."""
+    """A bar that is redrawn in place. It disappears at the end, unless it `is_result` on standard output."""
 
-    def __init__(self, label: str) -> None:
+    def __init__(self, label: str, *, is_result: bool = False) -> None:
         super().__init__(label)
         from rich.progress import BarColumn, TextColumn
         from rich.progress import Progress as RichProgress
 
         from pycluster.supervisor.terminal import Terminal
 
+        self.console = Terminal(stderr=not is_result)
         # Refresh explicitly on each update: a refresh thread must not run alongside the event loop.
         self._bar = RichProgress(
             TextColumn("{task.description}", markup=False),
             BarColumn(),
             TextColumn("{task.fields[figures]}", markup=False),
-            console=Terminal(stderr=True),
+            console=self.console,
             auto_refresh=False,
-            transient=True,
+            transient=not is_result,
         )
         self._task = self._bar.add_task(label, total=None, figures="")
 
     def show(self, done: int, total: int, text: str) -> None:
         """Update and redraw the bar."""
-        self._bar.update(self._task, completed=done, total=max(total, 1), figures=f"{done} of {total} {text}")
+        self.draw(self._label, done, total, f"{done} of {total} {text}")
+
+    def draw(self, label: str, done: int, total: int, figures: str) -> None:
+        """Redraw the bar between `label` and `figures`."""
+        self._bar.update(self._task, description=label, completed=done, total=max(total, 1), figures=figures)
         self._bar.refresh()
 
     def __enter__(self) -> Self:
@@ -69,9 +71,7 @@ class BarProgress(Progress):
         self._bar.refresh()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self._bar.stop()
 
 

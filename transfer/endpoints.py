@@ -1,13 +1,13 @@
 """Resolves the source or target of an import, backup or restore from a URL or a cluster directory."""
 
-import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pycluster.runtime import clock
+from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.transfer.errors import StaleDataError, TransferError
 
 if TYPE_CHECKING:
     from pycluster.client import Cluster
@@ -108,14 +108,12 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
 
 def _wait_for_lease(directory: "ClusterDirectory") -> None:
     from pycluster.supervisor.diagnostics.hosts import lease_problem
-    from pycluster.transfer.errors import StaleDataError
     from pycluster.transfer.freshness import RETRY_DELAY_S, WAIT_TIMEOUT_MS
 
-    deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
-    while reason := lease_problem(directory):
-        if clock.monotonic_ms() >= deadline_ms:
-            raise StaleDataError("this host", f"it has no lease. {reason}")
-        time.sleep(RETRY_DELAY_S)
+    for _ in poll(WAIT_TIMEOUT_MS / 1_000, RETRY_DELAY_S):
+        if not (reason := lease_problem(directory)):
+            return
+    raise StaleDataError("this host", f"it has no lease. {reason}")
 
 
 def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
@@ -155,7 +153,6 @@ def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
 @contextmanager
 def translate_tls_file_errors(side: str) -> Iterator[None]:
     """Raise a TransferError if a client's constructor cannot load its certificate files."""
-    from pycluster.transfer.errors import TransferError
 
     try:
         yield
@@ -172,7 +169,6 @@ def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> It
     """
     from pycluster.client import Cluster
     from pycluster.client.errors import NoNodeReachableError
-    from pycluster.transfer.errors import TransferError
 
     ((host, port), *others), settings = endpoint
     with translate_tls_file_errors(side):

@@ -11,7 +11,6 @@ A deposed primary still reports ``role:master``, so the evidence has to involve 
 """
 
 import ipaddress
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from typing import Any, Self, TypeVar
@@ -22,8 +21,10 @@ from pycluster.client import Address, ClusterError, ResponseError
 from pycluster.client.connections.connection import Connection
 from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
+from pycluster.runtime.polling import poll, retry_on
 from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.errors import StaleDataError
+from pycluster.transfer.replies import reply_to_dict
 from pycluster.transfer.slot_ownership import SlotOwnership, format_slot_bitmap
 
 T = TypeVar("T")
@@ -183,14 +184,9 @@ def verify(options: ClientOptions, check: Callable[[FreshnessVerifier], T]) -> T
     """Retry `check` for up to `WAIT_TIMEOUT_MS` until it passes. Otherwise, re-raise its last
     `StaleDataError`.
     """
-    deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
-    while True:
-        try:
-            return check(FreshnessVerifier(options))
-        except StaleDataError:
-            if clock.monotonic_ms() >= deadline_ms:
-                raise
-        time.sleep(RETRY_DELAY_S)
+    return retry_on(
+        (StaleDataError,), lambda: check(FreshnessVerifier(options)), WAIT_TIMEOUT_MS / 1_000, RETRY_DELAY_S
+    )
 
 
 def verify_primaries(options: ClientOptions, primaries: Sequence[Address]) -> None:
@@ -263,7 +259,7 @@ def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
 
 def _plain_port_replicas(node: _Node) -> list[Address]:
     """Return the replicas in the cluster map. `INFO` omits a replica once it has been promoted."""
-    replicas = map(_reply_to_dict, node.call("SENTINEL", "REPLICAS", "any") or ())
+    replicas = map(reply_to_dict, node.call("SENTINEL", "REPLICAS", "any") or ())
     return [
         _resolve_reported_address(node.address, each["ip"], int(each["port"]))
         for each in replicas
@@ -276,8 +272,7 @@ def _wait_for_replica_acks(node: _Node, position: Position, required: int) -> No
     # The engine defers this reply until all earlier writes are acknowledged, and requests ACKs from its
     # replicas.
     node.call("DBSIZE")
-    deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
-    while True:
+    for _ in poll(WAIT_TIMEOUT_MS / 1_000, POLL_INTERVAL_S):
         info_map = node.info()
         if info_map.get("role") != "master" or not Position.from_info(info_map).includes(position):
             raise StaleDataError(node.address, "it was replaced before the copied writes were confirmed")
@@ -286,18 +281,11 @@ def _wait_for_replica_acks(node: _Node, position: Position, required: int) -> No
         confirmed = info_map.get("confirmed_repl_offset")
         if count >= required if confirmed is None else int(confirmed) >= position.offset:
             return
-        if clock.monotonic_ms() >= deadline_ms:
-            raise StaleDataError(node.address, f"its writes are confirmed by {count} of {required} replicas")
-        time.sleep(POLL_INTERVAL_S)
+    raise StaleDataError(node.address, f"its writes are confirmed by {count} of {required} replicas")
 
 
 def _get_setting(node: _Node, name: str) -> str:
-    return _reply_to_dict(node.call("CONFIG", "GET", name)).get(name, "")
-
-
-def _reply_to_dict(reply: Any) -> dict[str, str]:
-    """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
-    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+    return str(reply_to_dict(node.call("CONFIG", "GET", name)).get(name, ""))
 
 
 def _resolve_reported_address(node: Address, host: str, port: int) -> Address:

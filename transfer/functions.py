@@ -1,7 +1,8 @@
 """Copies function libraries from the source of an import to the target."""
 
-from pycluster.client import AsyncCluster, ClusterError, ResponseError
-from pycluster.transfer.errors import SourceError, TargetError
+from pycluster.client import AsyncCluster, ResponseError
+from pycluster.transfer.errors import SourceError
+from pycluster.transfer.replies import as_target_error, raise_first_error
 
 EMPTY_DUMP_BYTES = 10
 """The size of a FUNCTION DUMP payload without libraries: only the version and checksum."""
@@ -25,11 +26,6 @@ async def copy_functions(source: AsyncCluster[bytes], target: AsyncCluster[bytes
         raise SourceError(f"cannot read the source's functions: {exc}") from exc
     if len(payload) <= EMPTY_DUMP_BYTES:
         return False
-    try:
-        replies = await target.execute_all("FUNCTION", "RESTORE", payload, "REPLACE")
-    except ClusterError as exc:
-        raise TargetError(f"cannot load the source's functions into the cluster: {exc}") from exc
-    for reply in replies.values():
-        if isinstance(reply, Exception):
-            raise TargetError(f"cannot load the source's functions into the cluster: {reply}") from reply
+    with as_target_error("cannot load the source's functions into the cluster"):
+        raise_first_error(await target.execute_all("FUNCTION", "RESTORE", payload, "REPLACE"))
     return True

@@ -18,6 +18,7 @@ from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
+from pycluster.transfer.replies import keys_by_database
 
 POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 5.0
@@ -123,7 +124,7 @@ def _preflight(source: Server, target: Server, *, replace: bool) -> Server:
         raise SourceError(f"the source is a replica: import from its primary, {primary}")
     if source_info.get("run_id") == target_info.get("run_id"):
         raise TargetError("source and target are the same server")
-    if (keys := sum(_keys_by_database(target_info).values())) and not replace:
+    if (keys := sum(keys_by_database(target_info).values())) and not replace:
         raise TargetError(
             f"port {target.port} already has data (keys: {keys}): use --replace to replace it with "
             "the source's data"
@@ -185,22 +186,14 @@ def _verify_caught_up(source: Server, primary_node: Server, pause_ms: int) -> di
                 "the replication link to the source was lost during the write pause: try again"
             )
         if int(target_info["slave_repl_offset"]) >= int(source_info["master_repl_offset"]):
-            if _keys_by_database(source_info) != _keys_by_database(target_info):
+            if keys_by_database(source_info) != keys_by_database(target_info):
                 raise VerificationError(
                     "key counts by database differ: the source has "
-                    f"{_keys_by_database(source_info)}, the cluster has "
-                    f"{_keys_by_database(target_info)}"
+                    f"{keys_by_database(source_info)}, the cluster has "
+                    f"{keys_by_database(target_info)}"
                 )
-            return _keys_by_database(target_info)
+            return keys_by_database(target_info)
         time.sleep(POLL_INTERVAL_S)
     raise VerificationError(
         "the cluster did not catch up during the write pause: try again with a longer --pause"
     )
-
-
-def _keys_by_database(info: dict[str, str]) -> dict[int, int]:
-    return {
-        int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
-        for name, text in info.items()
-        if name.startswith("db") and name[2:].isdecimal()
-    }

@@ -5,10 +5,11 @@ from collections.abc import Mapping, Sequence
 import attrs
 import trio
 
-from pycluster.client import Address, AsyncCluster, ClusterError
+from pycluster.client import Address, AsyncCluster
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
+from pycluster.transfer.replies import as_target_error, keys_by_database, raise_first_error
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, format_slot_bitmap
 from pycluster.transfer.translation.translate import nonzero_database_message
 
@@ -48,21 +49,18 @@ async def run_preflight(
         if fields.get("role") == "slave":
             upstream = f"{fields.get('master_host')}:{fields.get('master_port')}"
             raise SourceError(f"{primary} is a replica: import from its primary, {upstream}")
-        for name in fields:
-            if name.startswith("db") and name[2:].isdigit() and name != "db0":
-                raise SourceError(nonzero_database_message(int(name[2:])))
+        if others := keys_by_database(fields).keys() - {0}:
+            raise SourceError(nonzero_database_message(min(others)))
         run_ids.add(fields.get("run_id"))
         has_slots = fields.get("cluster_enabled") == "1"
     await trio.to_thread.run_sync(verify_primaries, source.options, primaries, abandon_on_cancel=True)
     if has_slots:
         await check_all_primaries_replicated(source, primaries)
     source_keys = await count_keys(source)
-    try:
+    with as_target_error("cannot query the cluster"):
         target_ids = {(await info(target, node)).get("run_id") for node in target.primaries}
         target_evicted = await _count_evicted(target)
         target_keys = await count_keys(target)
-    except ClusterError as exc:
-        raise TargetError(f"cannot query the cluster: {exc}") from exc
     if run_ids & target_ids:
         raise TargetError("source and target are the same servers")
     if target_keys and not replace:
@@ -107,10 +105,8 @@ async def check_all_primaries_replicated(source: AsyncCluster[bytes], primaries:
 
 async def check_evictions(target: AsyncCluster[bytes], preflight: PreflightResult) -> None:
     """Raise TargetError if the target has evicted keys since the preflight check."""
-    try:
+    with as_target_error("the cluster is not responding"):
         evicted = await _count_evicted(target) - preflight.target_evicted
-    except ClusterError as exc:
-        raise TargetError(f"the cluster is not responding: {exc}") from exc
     if evicted > 0:
         raise TargetError(
             f"the cluster is out of memory: it evicted keys during the import ({evicted}); raise "
@@ -130,8 +126,4 @@ async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "defa
 
 async def count_keys(cluster: AsyncCluster[bytes]) -> int:
     """Return the total key count of all primaries. Raises ClusterError."""
-    replies = await cluster.execute_all("DBSIZE")
-    for reply in replies.values():
-        if isinstance(reply, Exception):
-            raise reply
-    return sum(replies.values())
+    return sum(raise_first_error(await cluster.execute_all("DBSIZE")))

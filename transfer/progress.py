@@ -1,15 +1,14 @@
 """Displays import progress: a progress bar on a terminal, otherwise one line every few seconds."""
 
 import sys
-from abc import ABC, abstractmethod
-from typing import Any
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.supervisor.progress import LINE_INTERVAL_MS, BarProgress
 from pycluster.supervisor.wording import pluralize
-
-LINE_INTERVAL_MS = 5_000
 
 
 @attrs.frozen(kw_only=True)
@@ -36,88 +35,53 @@ class ProgressState:
     dirty_keys: int
 
 
-class Progress(ABC):
-    """The base class for progress displays. Create one with :func:`create_progress`."""
-
-    def __init__(self) -> None:
-        self._rate = RateMeter()
-
-    def show(self, state: ProgressState) -> None:
-        """Update the display. Called a few times per second."""
-        self._draw(state, self._rate.update(state.bytes_copied, now_ms=clock.monotonic_ms()))
-
-    @abstractmethod
-    def report(self, text: str) -> None:
-        """Print a status message."""
-
-    def close(self) -> None:  # noqa: B027 - only a bar has something to let go of
-        """Restore the terminal. Idempotent."""
-
-    @abstractmethod
-    def _draw(self, state: ProgressState, bytes_per_s: float) -> None: ...
-
-
-class PlainProgress(Progress):
+class PlainProgress:
     """Prints one line every few seconds."""
 
     def __init__(self) -> None:
-        super().__init__()
+        self._rate = RateMeter()
         self._last_line_ms = clock.monotonic_ms()
 
+    def show(self, state: ProgressState) -> None:
+        """Update the display. Called a few times per second."""
+        bytes_per_s = self._rate.update(state.bytes_copied, now_ms=clock.monotonic_ms())
+        self._draw(state, format_progress(state, bytes_per_s))
+
     def report(self, text: str) -> None:
+        """Print a status message."""
         print(text, flush=True)
 
-    def _draw(self, state: ProgressState, bytes_per_s: float) -> None:
+    def _draw(self, state: ProgressState, line: str) -> None:
         now_ms = clock.monotonic_ms()
         if now_ms - self._last_line_ms >= LINE_INTERVAL_MS:
             self._last_line_ms = now_ms
-            self.report(format_progress(state, bytes_per_s))
+            self.report(line)
 
 
-class BarProgress(Progress):
-    """Draws a progress bar that is updated in place."""
+class _TerminalProgress(PlainProgress):
+    """Draws a progress bar instead of lines."""
 
-    def __init__(self) -> None:
+    def __init__(self, bar: BarProgress) -> None:
         super().__init__()
-        from rich.progress import BarColumn, TextColumn
-        from rich.progress import Progress as RichProgress
-
-        from pycluster.supervisor.terminal import Terminal
-
-        # Redraw on each update instead of from a refresh thread: nothing may run concurrently with the event
-        # loop.
-        self._bar = RichProgress(
-            TextColumn("{task.description}"),
-            BarColumn(),
-            TextColumn("{task.fields[figures]}", markup=False),
-            console=Terminal(),
-            auto_refresh=False,
-        )
-        self._task = self._bar.add_task("copying", total=None, figures="")
-        self._bar.start()
+        self._bar = bar
 
     def report(self, text: str) -> None:
         self._bar.console.print(text, highlight=False)
 
-    def close(self) -> None:
-        self._bar.stop()
-
-    def _draw(self, state: ProgressState, bytes_per_s: float) -> None:
+    def _draw(self, state: ProgressState, line: str) -> None:
         # Keys are created and deleted during the copy, so the count may exceed the initial total.
         total = max(state.keys_total, state.keys) if state.copying else state.keys
-        fields: dict[str, Any] = {
-            "description": "copying" if state.copying else "following",
-            "completed": state.keys,
-            "total": max(total, 1),
-            "figures": format_progress(state, bytes_per_s),
-        }
-        self._bar.update(self._task, **fields)
-        self._bar.refresh()
+        self._bar.draw("copying" if state.copying else "following", state.keys, total, line)
 
 
-def create_progress() -> Progress:
-    """Return a progress bar if stdout is a terminal, otherwise a line-based display."""
-    return BarProgress() if sys.stdout.isatty() else PlainProgress()
+@contextmanager
+def import_progress() -> Iterator[PlainProgress]:
+    """Show a progress bar during the block if stdout is a terminal, otherwise lines."""
+    if sys.stdout.isatty():
+        with BarProgress("copying", is_result=True) as bar:
+            yield _TerminalProgress(bar)
+    else:
+        yield PlainProgress()
 
 
 def format_progress(state: ProgressState, bytes_per_s: float) -> str:

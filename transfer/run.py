@@ -21,7 +21,7 @@ from pycluster.transfer.preflight import (
     check_evictions,
     run_preflight,
 )
-from pycluster.transfer.progress import Progress, ProgressState
+from pycluster.transfer.progress import PlainProgress, ProgressState
 from pycluster.transfer.sink import Sink
 from pycluster.transfer.source import Batch, Source
 from pycluster.transfer.translation.command_catalog import CommandCatalog
@@ -69,12 +69,17 @@ class Import:
         stop_requested: Set when the user wants to stop following.
     """
 
+    # Set by `run`, after the preflight checks.
+    _preflight: PreflightResult
+    _lag: LagTracker
+    _comparison: Comparison
+
     def __init__(
         self,
         source: AsyncCluster[bytes],
         target: AsyncCluster[bytes],
         plan: ImportPlan,
-        progress: Progress,
+        progress: PlainProgress,
         stop_requested: trio.Event,
     ) -> None:
         self._source = source
@@ -93,7 +98,7 @@ class Import:
             TransferError: the import is not possible or failed. Keys already copied remain in the cluster.
             ClusterError: the source is not responding.
         """
-        preflight = await run_preflight(self._source, self._target, replace=self._plan.replace)
+        self._preflight = await run_preflight(self._source, self._target, replace=self._plan.replace)
         table = await self._sink.command_table()
         plan, engine = self._plan, None
         if plan.tls:
@@ -101,31 +106,31 @@ class Import:
             engine.config_set({**plan.tls, "tls-replication": "yes"})
         sources = [
             Source(address, plan.user, plan.password, engine, report=self._progress.report)
-            for address in preflight.primaries
+            for address in self._preflight.primaries
         ]
-        lag = LagTracker(self._source, sources)
-        comparison = Comparison(
+        self._lag = LagTracker(self._source, sources)
+        self._comparison = Comparison(
             self._source,
             self._target,
             self._changes,
-            lag.catch_up,
-            target_was_empty=not preflight.target_keys,
+            self._lag.catch_up,
+            target_was_empty=not self._preflight.target_keys,
         )
         async with trio.open_nursery() as tasks:
             for source in sources:
                 translator = Translator(table, self._catalog, self._changes, may_flush=len(sources) == 1)
                 tasks.start_soon(source.run, partial(self._apply_batch, translator))
-            tasks.start_soon(self._show_progress, lag, comparison, preflight)
-            await self._sync_and_compare(lag, comparison, preflight)
+            tasks.start_soon(self._show_progress)
+            await self._sync_and_compare()
             if self._plan.follow:
                 self._progress.report("the cluster is replicating from the source; press Ctrl-C to cut over")
-                await self._replicate_until_cutover(lag, comparison, preflight)
-            while (result := await self._cut_over(lag, comparison, preflight)) is None:
+                await self._replicate_until_cutover()
+            while (result := await self._cut_over()) is None:
                 self._progress.report(
                     "deletions may have been missed during the write pause: writes have resumed, retrying"
                 )
-                await self._sync_and_compare(lag, comparison, preflight)
-            await check_evictions(self._target, preflight)
+                await self._sync_and_compare()
+            await check_evictions(self._target, self._preflight)
             tasks.cancel_scope.cancel()
         return result
 
@@ -134,62 +139,56 @@ class Import:
         actions = [action for item in batch.items for action in translator.translate(item)]
         await self._sink.apply(actions, translator)
 
-    async def _sync_and_compare(
-        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
-    ) -> None:
+    async def _sync_and_compare(self) -> None:
         """Wait until the target has nearly caught up and its data has been verified."""
         while True:
-            for source in lag.sources:
+            for source in self._lag.sources:
                 await source.wait_snapshot_applied()
-            await self._wait_for_low_lag(lag)
-            await check_evictions(self._target, preflight)
-            gaps = self._stream_gap_count(lag)
-            if comparison.needs_full_comparison(gaps):
-                if gaps and preflight.target_keys:
+            await self._wait_for_low_lag()
+            await check_evictions(self._target, self._preflight)
+            gaps = self._stream_gap_count()
+            if self._comparison.needs_full_comparison(gaps):
+                if gaps and self._preflight.target_keys:
                     raise SourceError(
                         "deletions on the source were missed, because a replication link was down "
                         "for too long or slots were flushed, and the deleted keys cannot be "
                         "distinguished from the cluster's existing keys: run the import again"
                     )
-                await comparison.compare_all(gaps)
-            await comparison.converge()
-            await self._wait_for_low_lag(lag)
-            if gaps == self._stream_gap_count(lag):
+                await self._comparison.compare_all(gaps)
+            await self._comparison.converge()
+            await self._wait_for_low_lag()
+            if gaps == self._stream_gap_count():
                 return
 
-    def _stream_gap_count(self, lag: LagTracker) -> int:
+    def _stream_gap_count(self) -> int:
         """Return how many times the source may have deleted keys without naming the keys in the replication
         stream.
         """
-        return lag.resync_count + self._changes.slot_flushes
+        return self._lag.resync_count + self._changes.slot_flushes
 
-    async def _wait_for_low_lag(self, lag: LagTracker) -> None:
+    async def _wait_for_low_lag(self) -> None:
         """Wait until the replication lag is at most `LOW_LAG_BYTES_MAX`."""
         while True:
-            lag_bytes = await lag.poll()
+            lag_bytes = await self._lag.poll()
             if lag_bytes is not None and lag_bytes <= LOW_LAG_BYTES_MAX:
                 return
             # Only the source knows its current offset, so it has to be polled.
             await trio.sleep(POLL_INTERVAL_S)
 
-    async def _replicate_until_cutover(
-        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
-    ) -> None:
+    async def _replicate_until_cutover(self) -> None:
         """Keep replicating until the user requests the cutover."""
         while not self._stop_requested.is_set():
             with trio.move_on_after(POLL_INTERVAL_S):
                 await self._stop_requested.wait()
-            if len(self._changes) > PENDING_CHANGES_MAX or comparison.needs_full_comparison(
-                self._stream_gap_count(lag)
+            if len(self._changes) > PENDING_CHANGES_MAX or self._comparison.needs_full_comparison(
+                self._stream_gap_count()
             ):
-                await self._sync_and_compare(lag, comparison, preflight)
+                await self._sync_and_compare()
         # Compare everything again: other clients may have written to the target, or it may have lost keys.
-        comparison.reset()
-        await self._sync_and_compare(lag, comparison, preflight)
+        self._comparison.reset()
+        await self._sync_and_compare()
 
-    async def _cut_over(
-        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
-    ) -> VerificationResult | None:
+    async def _cut_over(self) -> VerificationResult | None:
         """Pause writes on the source and verify that the target has everything. Unpause on failure.
 
         Returns None if deletions may have been missed since the last full comparison.
@@ -200,28 +199,28 @@ class Import:
         keep_paused = False
         try:
             with trio.fail_after(pause_s):
-                await self._pause_source_writes(lag)
+                await self._pause_source_writes()
                 with trio.move_on_after(pause_s * CATCH_UP_PAUSE_FRACTION) as catching_up:
-                    await lag.catch_up()
+                    await self._lag.catch_up()
                 if catching_up.cancelled_caught:
                     raise VerificationError(
                         "the cluster did not catch up during the write pause: try again with a longer --pause"
                     )
-                if comparison.needs_full_comparison(self._stream_gap_count(lag)):
+                if self._comparison.needs_full_comparison(self._stream_gap_count()):
                     return None
-                if preflight.has_slots:
-                    await check_all_primaries_replicated(self._source, preflight.primaries)
-                changes = lag.applied_command_count
+                if self._preflight.has_slots:
+                    await check_all_primaries_replicated(self._source, self._preflight.primaries)
+                changes = self._lag.applied_command_count
                 if await copy_functions(self._source, self._target):
                     self._progress.report("function libraries were copied")
-                result = await comparison.finish()
+                result = await self._comparison.finish()
                 # Some servers may have executed a write despite the pause.
-                await lag.catch_up()
-                if comparison.needs_full_comparison(self._stream_gap_count(lag)):
+                await self._lag.catch_up()
+                if self._comparison.needs_full_comparison(self._stream_gap_count()):
                     return None
-                if lag.applied_command_count != changes:
+                if self._lag.applied_command_count != changes:
                     raise VerificationError("the source accepted a write during the write pause: try again")
-                await trio.to_thread.run_sync(self._check_primaries_current, lag, abandon_on_cancel=True)
+                await trio.to_thread.run_sync(self._check_primaries_current, abandon_on_cancel=True)
             keep_paused = self._plan.cut_over
         except trio.TooSlowError as exc:
             raise VerificationError(
@@ -230,54 +229,50 @@ class Import:
         finally:
             if not keep_paused:
                 with trio.CancelScope(shield=True), trio.move_on_after(1):
-                    await self._execute_on_sources(lag, "CLIENT", "UNPAUSE")
+                    await self._execute_on_sources("CLIENT", "UNPAUSE")
         paused_ms = clock.monotonic_ms() - started_ms
-        for source in lag.sources:
+        for source in self._lag.sources:
             self._progress.report(f"{source.address}: both are at offset {source.applied_offset}")
         self._progress.report(f"verified {paused_ms} ms into the pause")
         return result
 
-    def _check_primaries_current(self, lag: LagTracker) -> None:
+    def _check_primaries_current(self) -> None:
         """Check that the comparison ran between the current primaries of both sides. Blocking."""
 
         def check_sources(verifier: FreshnessVerifier) -> None:
-            for source in lag.sources:
+            for source in self._lag.sources:
                 verifier.check_copied_position(source.address, source.applied_position)
 
         verify(self._source.options, check_sources)
         verify_primaries(self._target.options, self._target.primaries)
 
-    async def _pause_source_writes(self, lag: LagTracker) -> None:
+    async def _pause_source_writes(self) -> None:
         try:
-            await self._execute_on_sources(lag, "CLIENT", "PAUSE", self._plan.pause_ms, "WRITE")
+            await self._execute_on_sources("CLIENT", "PAUSE", self._plan.pause_ms, "WRITE")
         except ClusterError as exc:
             raise SourceError(f"cannot pause writes on the source: {exc}") from exc
 
-    async def _execute_on_sources(self, lag: LagTracker, *args: str | int) -> None:
-        for source in lag.sources:
+    async def _execute_on_sources(self, *args: str | int) -> None:
+        for source in self._lag.sources:
             await self._source.execute(*args, node=source.address, repeatable=True)
 
-    async def _show_progress(
-        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
-    ) -> None:
+    async def _show_progress(self) -> None:
         while True:
-            if all(source.snapshot_applied for source in lag.sources):
-                await lag.poll()
-            self._progress.show(self._progress_state(lag, comparison, preflight))
+            if all(source.snapshot_applied for source in self._lag.sources):
+                await self._lag.poll()
+            self._progress.show(self._progress_state())
             await trio.sleep(POLL_INTERVAL_S)
 
-    def _progress_state(
-        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
-    ) -> ProgressState:
-        sources = lag.sources
+    def _progress_state(self) -> ProgressState:
+        sources = self._lag.sources
         copying = not all(source.snapshot_applied for source in sources)
         return ProgressState(
             copying=copying,
             keys=sum(source.keys for source in sources),
-            keys_total=preflight.source_keys,
+            keys_total=self._preflight.source_keys,
             bytes_copied=sum(source.snapshot_bytes for source in sources),
-            compared=comparison.keys_done,
+            compared=self._comparison.keys_done,
             commands=sum(source.commands for source in sources),
-            lag_bytes=0 if copying else lag.lag_bytes,
+            lag_bytes=0 if copying else self._lag.lag_bytes,
             dirty_keys=len(self._changes.dirty),
         )

@@ -10,6 +10,7 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import pack
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.errors import TargetError
+from pycluster.transfer.replies import as_target_error, raise_first_error
 from pycluster.transfer.translation.command_catalog import (
     CommandCatalog,
     parse_getkeys_reply,
@@ -49,10 +50,6 @@ class Sink:
         self._cluster = cluster
         self._catalog = catalog
         self._failed_batches = 0
-        self.commands = 0
-        """The number of commands that succeeded."""
-        self.rejected = 0
-        """The number of commands that failed. Their keys are copied again."""
         self.first_error = ""
 
     async def command_table(self) -> CommandTable:
@@ -108,19 +105,16 @@ class Sink:
             else:
                 pipeline.queue(*send.args)
         results = await pipeline.execute(timeout_s=TIMEOUT_S)
-        failures = outage_errors = 0
+        outage_errors = 0
         for send, result in zip(batch, results, strict=True):
             if isinstance(send, Transaction) and isinstance(result, list):
                 result = next((each for each in result if isinstance(each, Exception)), result)
             if isinstance(result, Exception):
-                failures += 1
                 outage_errors += not (
                     isinstance(result, ResponseError) and result.code in _COMMAND_ERROR_CODES
                 )
                 self._record_error(send, result)
                 translator.changes.mark_dirty(send.keys)
-        self.commands += len(batch) - failures
-        self.rejected += failures
         self._failed_batches = self._failed_batches + 1 if outage_errors == len(batch) else 0
         if self._failed_batches >= FAILED_BATCHES_MAX:
             raise TargetError(f"the cluster is no longer accepting writes: {self.first_error}")
@@ -147,13 +141,8 @@ class Sink:
             raise TargetError(f"the cluster is not responding: {exc}") from exc
 
     async def _flush_target(self) -> None:
-        try:
-            replies: dict[Any, Any] = await self._cluster.execute_all("FLUSHALL")
-        except ClusterError as exc:
-            raise TargetError(f"cannot flush the cluster: {exc}") from exc
-        for reply in replies.values():
-            if isinstance(reply, Exception):
-                raise TargetError(f"cannot flush the cluster: {reply}") from reply
+        with as_target_error("cannot flush the cluster"):
+            raise_first_error(await self._cluster.execute_all("FLUSHALL"))
 
 
 def _action_size_bytes(action: SendCommand | Transaction) -> int:

@@ -6,6 +6,7 @@ from typing import Any
 import attrs
 
 from pycluster.client import AsyncCluster, ResponseError
+from pycluster.transfer.replies import decode, reply_to_dict
 
 ELEMENTS_MAX = 100
 """The approximate number of elements compared per collection, which bounds the cost of large collections."""
@@ -56,11 +57,6 @@ def _normalize_score_pairs(reply: Any) -> Any:
     return [(member, float(score)) for member, score in reply]
 
 
-def _reply_to_dict(reply: Any) -> Any:
-    """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
-    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
-
-
 def _members_to_dict(reply: Any) -> Any:
     return dict.fromkeys(reply, 1)
 
@@ -99,7 +95,7 @@ _SAMPLERS = {
     ),
     "stream": _Sampler("XLEN", lambda key: ("XRANGE", key, "-", "+", "COUNT", ELEMENTS_MAX)),
     "hash": _Sampler(
-        "HLEN", lambda key: ("HSCAN", key, 0, "COUNT", ELEMENTS_MAX), _reply_to_dict, "HGETALL", "HMGET"
+        "HLEN", lambda key: ("HSCAN", key, 0, "COUNT", ELEMENTS_MAX), reply_to_dict, "HGETALL", "HMGET"
     ),
     "set": _Sampler(
         "SCARD",
@@ -115,7 +111,7 @@ _TYPE_ONLY_SAMPLER = _Sampler("", lambda key: ("TYPE", key))
 
 async def sample_values(cluster: AsyncCluster[bytes], keys: Sequence[bytes]) -> list[ValueSample]:
     """Sample the values of `keys`. Raises ClusterError."""
-    kinds = [_decode(kind) for kind in await execute_pipeline(cluster, [("TYPE", key) for key in keys])]
+    kinds = [decode(kind) for kind in await execute_pipeline(cluster, [("TYPE", key) for key in keys])]
     return await _read_samples(
         cluster, [(key, ValueSample(kind)) for key, kind in zip(keys, kinds, strict=True)]
     )
@@ -152,17 +148,13 @@ def _parse_sample(reference: ValueSample, replies: Iterator[Any]) -> ValueSample
     if isinstance(size, Exception) or isinstance(found, Exception):
         return ValueSample("different type", ttl_ms)
     if sampler is _TYPE_ONLY_SAMPLER:
-        return ValueSample(_decode(found), ttl_ms)
+        return ValueSample(decode(found), ttl_ms)
     if sampler.read_all_command and not reference.part:
         cursor, found = found
         size = None if int(cursor) == 0 else size
     elif sampler.read_all_command and reference.size is not None:
         return ValueSample(reference.kind, ttl_ms, size, dict(zip(reference.part, found, strict=True)))
     return ValueSample(reference.kind, ttl_ms, size, sampler.normalize(found))
-
-
-def _decode(value: bytes | str) -> str:
-    return value.decode() if isinstance(value, bytes) else value
 
 
 async def execute_pipeline(

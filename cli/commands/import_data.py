@@ -102,9 +102,9 @@ def import_command(
     from pycluster.client.errors import UsageError
     from pycluster.transfer.run import ImportPlan
 
+    pause_ms = round(1_000 * pause_s)
     if plain_port is not None:
         password = client_password(password_file)
-        pause_ms = round(1_000 * pause_s)
         _import_to_plain_port(source, password, target, path, plain_port, replace, follow, cut_over, pause_ms)
         return
     try:
@@ -123,7 +123,7 @@ def import_command(
         replace=replace,
         follow=follow,
         cut_over=cut_over,
-        pause_ms=round(1_000 * pause_s),
+        pause_ms=pause_ms,
     )
     endpoints = ((source_seeds, source_settings), (target_seeds, target_settings))
     trio.run(_run, endpoints, plan, restrict_keyboard_interrupt_to_checkpoints=True)
@@ -203,25 +203,23 @@ async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
 
     from pycluster.client import ClusterError
     from pycluster.transfer.errors import TransferError
-    from pycluster.transfer.progress import create_progress
+    from pycluster.transfer.progress import import_progress
     from pycluster.transfer.run import Import
 
     stop_requested = trio.Event()
-    progress = create_progress()
     try:
-        async with trio.open_nursery() as tasks:
-            if plan.follow:
-                await tasks.start(_watch_interrupts, stop_requested)
-            async with (
-                _connect("source", *endpoints[0]) as source,
-                _connect("cluster", *endpoints[1]) as target,
-            ):
-                result = await Import(source, target, plan, progress, stop_requested).run()
-            tasks.cancel_scope.cancel()
+        with import_progress() as progress:
+            async with trio.open_nursery() as tasks:
+                if plan.follow:
+                    await tasks.start(_watch_interrupts, stop_requested)
+                async with (
+                    _connect("source", *endpoints[0]) as source,
+                    _connect("cluster", *endpoints[1]) as target,
+                ):
+                    result = await Import(source, target, plan, progress, stop_requested).run()
+                tasks.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         _raise_first_error(group, (TransferError, ClusterError))
-    finally:
-        progress.close()
     print(
         f"both sides are equal: {pluralize(result.keys, 'key')}, "
         f"{pluralize(result.compared_values, 'value')} compared"

@@ -2,6 +2,7 @@
 
 from pycluster.client.protocol.command_table import command_name
 from pycluster.runtime.reporting.escaping import escape_line, escape_text
+from pycluster.transfer.replies import decode
 
 _TEXT_COMMANDS = """
     BGREWRITEAOF BGSAVE CLIENT|INFO CLIENT|LIST CLUSTER|INFO CLUSTER|NODES DEBUG INFO LATENCY|DOCTOR
@@ -23,12 +24,12 @@ def decode_text_reply(args: list[bytes], reply: object) -> object:
     """
     name = command_name(args)
     if isinstance(reply, list) and name.endswith("|HELP"):
-        return [_decode(line) if isinstance(line, bytes) else line for line in reply]
+        return [decode(line) if isinstance(line, bytes) else line for line in reply]
     if not isinstance(reply, bytes):
         return reply
     is_value = name in _VALUE_COMMANDS.split() or (name == "SET" and b"GET" in map(bytes.upper, args[3:]))
     is_status = (reply == b"OK" and not is_value) or (name == "PING" and len(args) == 1)
-    return _decode(reply) if is_status or name in _TEXT_COMMANDS.split() else reply
+    return decode(reply) if is_status or name in _TEXT_COMMANDS.split() else reply
 
 
 def format_raw(reply: object) -> bytes:
@@ -67,7 +68,3 @@ def _format_lines(reply: object) -> list[str]:
         case Exception():
             return [f"(error) {escape_line(str(reply))}"]
     return [escape_line(str(reply))]
-
-
-def _decode(data: bytes) -> str:
-    return data.decode("utf-8", "surrogateescape")

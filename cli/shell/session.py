@@ -10,6 +10,7 @@ from pycluster.client import Address, Cluster
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
 from pycluster.client.pipelines.transaction import Transaction
 from pycluster.client.protocol.command_table import BUILT_IN_SPECS, CommandTable, command_name
+from pycluster.transfer.replies import raise_first_error
 
 SUBSCRIBE_COMMANDS = frozenset({"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"})
 BROADCAST_COMMANDS = frozenset(
@@ -98,7 +99,7 @@ class Session:
             self._last_key = key
             return client.execute(*args)
         if name in BROADCAST_COMMANDS and self._broadcasts:
-            return _merge(list(client.execute_all(*args).values()))
+            return _merge(raise_first_error(client.execute_all(*args)))
         if name in ("WAIT", "WAITAOF") and self._last_key is not None:
             return client.execute(*args, node=client.primary_of(self._last_key))
         is_sharded = len(client.primaries) > 1
@@ -180,10 +181,7 @@ class Session:
 
 
 def _merge(replies: list[Any]) -> object:
-    """Combine the replies of all primaries: add counts and concatenate arrays. Raises the first error."""
-    for reply in replies:
-        if isinstance(reply, Exception):
-            raise reply
+    """Combine the replies of all primaries: add counts and concatenate arrays."""
     if not replies:
         raise UsageError("no shard has a primary; run `pycluster status`")
     if isinstance(replies[0], int):

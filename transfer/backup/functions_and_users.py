@@ -2,11 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 
-from pycluster.client import Cluster, ClusterError, ResponseError
+from pycluster.client import Cluster, ResponseError
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, user_name
 from pycluster.transfer.backup.sources import fetch_functions
 from pycluster.transfer.errors import TargetError
+from pycluster.transfer.replies import as_target_error, raise_first_error
 
 _DEFAULT_USER_RULES = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
 """The rules that an unmodified default user can have in any Redis or Valkey version."""
@@ -25,16 +26,10 @@ def functions_to_restore(client: Cluster[bytes], functions: Mapping[str, str], *
 
 def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
     """Load libraries on all primaries, replacing any with the same name. Raises TargetError."""
-    for code in codes:
-        try:
-            replies = client.execute_all(
-                "FUNCTION", "LOAD", "REPLACE", code.encode("utf-8", "surrogateescape")
-            )
-        except ClusterError as exc:
-            raise TargetError(f"the target rejected a function library: {exc}") from exc
-        for reply in replies.values():
-            if isinstance(reply, Exception):
-                raise TargetError(f"the target rejected a function library: {reply}") from reply
+    with as_target_error("the target rejected a function library"):
+        for code in codes:
+            source = code.encode("utf-8", "surrogateescape")
+            raise_first_error(client.execute_all("FUNCTION", "LOAD", "REPLACE", source))
 
 
 def users_to_restore(
@@ -92,9 +87,8 @@ def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
     """Create or replace users on all nodes. Return whether they were persisted. Raises TargetError."""
     for line in lines:
         name, *rules = split_on_spaces(line)
-        for reply in client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True).values():
-            if isinstance(reply, Exception):
-                raise TargetError(f"the target rejected user {name}: {reply}") from reply
+        with as_target_error(f"the target rejected user {name}"):
+            raise_first_error(client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True))
     for args in (("ACL", "SAVE"), ("CONFIG", "REWRITE")):
         replies = client.execute_all(*args, replicas=True).values()
         if not any(isinstance(reply, ResponseError) for reply in replies):

@@ -1,6 +1,5 @@
 """Orchestrates a restore: inspect the target, run preflight checks, restore, and report the result."""
 
-import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -9,9 +8,9 @@ from pathlib import Path
 import attrs
 
 from pycluster.client import Cluster, ClusterError
-from pycluster.runtime import clock
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.runtime.parsing.text import split_on_spaces
+from pycluster.runtime.polling import retry_on
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
@@ -183,7 +182,10 @@ class RestoreRun:
                 f"the target's version is too old for some keys ({count}), which were not restored: {names}"
             )
         if self._evicted:
-            problems.append(_eviction_message(self._evicted))
+            problems.append(
+                "the target is too small: it reached maxmemory and evicted keys during the restore "
+                f"({self._evicted})"
+            )
         return "; ".join(problems)
 
     @property
@@ -191,8 +193,7 @@ class RestoreRun:
         """Whether the target still appears to have all restored keys. Used after an error."""
         try:
             for target in self._targets:
-                with connect_endpoint("target", target.endpoint, timeout_s=PROBE_TIMEOUT_S) as client:
-                    state = fetch_target_state(client)
+                state = _query_state(target.endpoint, PROBE_TIMEOUT_S)
                 if state.lost_slots(target.state) or state.evicted_since(target.state):
                     return False
         except (TransferError, ClusterError):
@@ -310,12 +311,8 @@ class RestoreRun:
         if self._plan.path is None:
             return False
         known = [endpoint for _data, endpoint in self._plan.targets]
-        for endpoint in endpoints_by_port(self._plan.path).values():
-            if endpoint not in known:
-                with connect_endpoint("cluster", endpoint, timeout_s=TIMEOUT_S) as client:
-                    if fetch_target_state(client).keys:
-                        return True
-        return False
+        others = (each for each in endpoints_by_port(self._plan.path).values() if each not in known)
+        return any(_query_state(each, TIMEOUT_S, "cluster").keys for each in others)
 
     def _settings_to_apply(self) -> Settings:
         """Return the settings to apply. Without ``--settings``, only report the settings that differ."""
@@ -386,21 +383,15 @@ class RestoreRun:
             self.warnings.append(self._with_data_set_prefix(target, warning))
 
 
-def _eviction_message(evicted: int) -> str:
-    return f"the target is too small: it reached maxmemory and evicted keys during the restore ({evicted})"
-
-
 def _wait_for_state(endpoint: Endpoint) -> TargetState:
     """Return the target's state, retrying until all servers respond. Raises TransferError or ClusterError."""
-    deadline_ms = clock.monotonic_ms() + round(1_000 * TIMEOUT_S)
-    while True:
-        try:
-            with connect_endpoint("target", endpoint, timeout_s=TIMEOUT_S) as client:
-                return fetch_target_state(client)
-        except (TransferError, ClusterError):
-            if clock.monotonic_ms() > deadline_ms:
-                raise
-        time.sleep(RETRY_INTERVAL_S)
+    attempt = partial(_query_state, endpoint, TIMEOUT_S)
+    return retry_on((TransferError, ClusterError), attempt, TIMEOUT_S, RETRY_INTERVAL_S)
+
+
+def _query_state(endpoint: Endpoint, timeout_s: float, side: str = "target") -> TargetState:
+    with connect_endpoint(side, endpoint, timeout_s=timeout_s) as client:
+        return fetch_target_state(client)
 
 
 def describe_counts(counts: RestoreCounts, *, dry_run: bool) -> str:

@@ -36,7 +36,6 @@ class SnapshotLink:
         self.position = Position("", 0)
         self._options = options
         self._received = b""
-        self._buffer = memoryview(bytearray(RECEIVE_BYTES))
         try:
             self._socket = socket.create_connection(address, timeout=options.connect_timeout_s)
             self._socket.settimeout(READ_TIMEOUT_S)
@@ -114,12 +113,12 @@ class SnapshotLink:
 
     def _receive(self) -> bytes:
         try:
-            received = self._socket.recv_into(self._buffer)
+            received = self._socket.recv(RECEIVE_BYTES)
         except OSError as exc:
             raise self._error(exc.strerror or str(exc)) from exc
         if not received:
             raise self._error("the server closed the connection before the snapshot was complete")
-        return bytes(self._buffer[:received])
+        return received
 
     def _error(self, reason: str) -> SourceError:
         return SourceError(f"{self.address}: {reason}")

@@ -19,13 +19,13 @@ from pycluster.transfer.backup.sources import (
     BackupSource,
     fetch_functions,
     info,
-    keys_by_database,
     keys_by_slot,
     up_to_date_nodes,
 )
 from pycluster.transfer.backup.writer import BackupWriter
 from pycluster.transfer.errors import SourceError, StaleDataError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
+from pycluster.transfer.replies import keys_by_database
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, format_slot_bitmap
 
 T = TypeVar("T")

@@ -1,6 +1,5 @@
 """Queries the source of a backup for slot owners, up-to-date replicas, functions, users and settings."""
 
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -12,10 +11,12 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Topology
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
 from pycluster.runtime import clock
+from pycluster.runtime.polling import poll
 from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, online_replicas
+from pycluster.transfer.replies import decode, reply_to_dict
 from pycluster.transfer.slot_ownership import Peer, SlotOwnership
 
 REPLICA_WAIT_MS = 1_000
@@ -142,38 +143,24 @@ def up_to_date_nodes(client: Cluster[bytes], source: Address, position: Position
     deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
     for _offset, address in sorted(online_replicas(fields, source), reverse=True):
         try:
-            has_reached = _wait_for_position(client, address, position, deadline_ms)
+            has_reached = _wait_for_position(client, address, position, deadline_ms - clock.monotonic_ms())
         except ClusterError:
             # The replica may be unreachable from here, or down.
             continue
         if has_reached:
             yield address
             break
-    deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
-    if fields.get("role") == "master" or _wait_for_position(client, source, position, deadline_ms):
+    if fields.get("role") == "master" or _wait_for_position(client, source, position, REPLICA_WAIT_MS):
         yield source
 
 
-def _wait_for_position(
-    client: Cluster[bytes], replica: Address, position: Position, deadline_ms: int
-) -> bool:
-    """Wait until a replica has reached `position`; returns False if the deadline passes first."""
-    while True:
-        fields = info(client, replica, "replication")
-        if fields.get("master_link_status") == "up" and Position.from_info(fields).includes(position):
-            return True
-        if clock.monotonic_ms() > deadline_ms:
-            return False
-        time.sleep(POLL_INTERVAL_S)
-
-
-def keys_by_database(fields: Mapping[str, str]) -> dict[int, int]:
-    """Return the key count of each non-empty database, from INFO keyspace."""
-    return {
-        int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
-        for name, text in fields.items()
-        if name.startswith("db") and name[2:].isdecimal()
-    }
+def _wait_for_position(client: Cluster[bytes], replica: Address, position: Position, timeout_ms: int) -> bool:
+    """Wait until a replica has reached `position`. Return False on timeout."""
+    states = (info(client, replica, "replication") for _ in poll(timeout_ms / 1_000, POLL_INTERVAL_S))
+    return any(
+        each.get("master_link_status") == "up" and Position.from_info(each).includes(position)
+        for each in states
+    )
 
 
 @attrs.frozen(eq=False)
@@ -208,14 +195,14 @@ def fetch_functions(client: Cluster[bytes]) -> dict[str, str]:
             # Servers before Redis 7 have no functions.
             return {}
         raise SourceError(f"cannot list function libraries: {exc}") from exc
-    found = (_as_dict(library) for library in libraries)
-    return {_decode(each[b"library_name"]): _decode(each[b"library_code"]) for each in found}
+    found = (reply_to_dict(library) for library in libraries)
+    return {decode(each[b"library_name"]): decode(each[b"library_code"]) for each in found}
 
 
 def fetch_users(client: Cluster[bytes]) -> tuple[str, ...]:
     """Return the ACL LIST line of each user. Raises SourceError or ClusterError."""
     try:
-        return tuple(map(_decode, client.execute("ACL", "LIST", node=client.primaries[0])))
+        return tuple(map(decode, client.execute("ACL", "LIST", node=client.primaries[0])))
     except ResponseError as exc:
         raise SourceError(f"cannot list users: {exc}") from exc
 
@@ -229,14 +216,5 @@ def fetch_settings(client: Cluster[bytes]) -> dict[str, str]:
         except ResponseError:
             # Managed services may disable CONFIG GET.
             continue
-        settings |= {_decode(key): _decode(value) for key, value in _as_dict(reply).items()}
+        settings |= {decode(key): decode(value) for key, value in reply_to_dict(reply).items()}
     return settings
-
-
-def _as_dict(reply: Any) -> dict[bytes, Any]:
-    """Convert a map reply, which older servers send as a flat list, to a dict."""
-    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
-
-
-def _decode(value: bytes) -> str:
-    return value.decode("utf-8", "surrogateescape")

@@ -8,8 +8,9 @@ import attrs
 from pycluster.client import Cluster
 from pycluster.runtime import clock
 from pycluster.transfer.backup.manifest import DataSet
-from pycluster.transfer.backup.sources import ALL_SLOTS, info, keys_by_database, slot_owners
+from pycluster.transfer.backup.sources import ALL_SLOTS, info, slot_owners
 from pycluster.transfer.errors import TargetError, TargetFullError
+from pycluster.transfer.replies import keys_by_database
 
 TABLE_BYTES_PER_KEY = 8
 """The minimum size of a key's entry in the hash table, which `used_memory_dataset` does not include."""

@@ -5,6 +5,8 @@ from typing import Any
 
 import attrs
 
+from pycluster.transfer.replies import decode, reply_to_dict
+
 
 @attrs.frozen
 class KeySpec:
@@ -41,12 +43,12 @@ def parse_key_specs(reply: Any) -> tuple[KeySpec, ...] | None:
 
 
 def _parse_spec(reply: Any) -> KeySpec | None:
-    begin, find = _reply_to_dict(reply)["begin_search"], _reply_to_dict(reply)["find_keys"]
-    begin_search, find_keys = _reply_to_dict(begin), _reply_to_dict(find)
-    begin_spec, find_spec = _reply_to_dict(begin_search["spec"]), _reply_to_dict(find_keys["spec"])
-    if _decode(begin_search["type"]) != "index" or find_spec.get("limit", 0):
+    begin, find = _fields(reply)["begin_search"], _fields(reply)["find_keys"]
+    begin_search, find_keys = _fields(begin), _fields(find)
+    begin_spec, find_spec = _fields(begin_search["spec"]), _fields(find_keys["spec"])
+    if decode(begin_search["type"]) != "index" or find_spec.get("limit", 0):
         return None
-    kind = _decode(find_keys["type"])
+    kind = decode(find_keys["type"])
     if kind not in ("range", "keynum"):
         return None
     return KeySpec(
@@ -59,11 +61,5 @@ def _parse_spec(reply: Any) -> KeySpec | None:
     )
 
 
-def _reply_to_dict(reply: Any) -> dict[str, Any]:
-    """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
-    pairs = reply.items() if isinstance(reply, dict) else zip(reply[::2], reply[1::2], strict=True)
-    return {_decode(name): value for name, value in pairs}
-
-
-def _decode(value: bytes | str) -> str:
-    return value.decode() if isinstance(value, bytes) else value
+def _fields(reply: Any) -> dict[str, Any]:
+    return {decode(name): value for name, value in reply_to_dict(reply).items()}

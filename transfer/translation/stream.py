@@ -37,17 +37,10 @@ class SourceStream:
     def __init__(self, start: SyncStart) -> None:
         self.offset = start.offset
         """The replication offset after the last complete command."""
-        self.received_offset = start.offset
-        """The replication offset after the last received byte, including an incomplete command."""
         self.snapshot_done = not start.full
         self._framing = SnapshotFraming()
         self._splitter = RdbSplitter()
         self._reader = hiredis.Reader()
-
-    @property
-    def function_library_count(self) -> int:
-        """The number of function libraries in the snapshot, which are skipped."""
-        return self._splitter.functions
 
     @property
     def warnings(self) -> list[str]:
@@ -56,7 +49,6 @@ class SourceStream:
 
     def resume(self) -> None:
         """Prepare for a partial resync: discard any incomplete command, which the source will resend."""
-        self.received_offset = self.offset
         self._reader = hiredis.Reader()
 
     def feed(self, data: bytes) -> list[KeyRecord | StreamCommand]:
@@ -90,7 +82,6 @@ class SourceStream:
         return rest
 
     def _feed_commands(self, data: bytes, items: list[KeyRecord | StreamCommand]) -> None:
-        self.received_offset += len(data)
         self._reader.feed(data)
         try:
             while (args := self._reader.gets()) is not False:

@@ -45,13 +45,13 @@ def test_parsing_is_independent_of_chunk_boundaries(cuts: list[int], marked: boo
         StreamCommand([b"PING"], 100 + len(SET) + len(PING)),
     ]
     assert stream.snapshot_done
-    assert stream.offset == stream.received_offset == 100 + len(SET) + len(PING)
+    assert stream.offset == 100 + len(SET) + len(PING)
 
 
-def test_partial_command_advances_only_received_offset() -> None:
+def test_partial_command_does_not_advance_offset() -> None:
     stream = SourceStream(start(full=False))
     assert feed(stream, SET[:10]) == []
-    assert (stream.offset, stream.received_offset) == (100, 110)
+    assert stream.offset == 100
 
 
 @given(args=st.lists(st.binary(max_size=120), min_size=1, max_size=120))

@@ -1,0 +1,44 @@
+"""Converts the replies that import, backup and restore have in common. No I/O."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from pycluster.client import ClusterError
+from pycluster.transfer.errors import TargetError
+
+
+def reply_to_dict(reply: Any) -> dict[Any, Any]:
+    """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
+    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def decode(value: bytes | str) -> str:
+    """Decode a string reply, keeping undecodable bytes as surrogates."""
+    return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
+
+
+def keys_by_database(fields: Mapping[str, str]) -> dict[int, int]:
+    """Return the key count of each non-empty database, from INFO keyspace."""
+    return {
+        int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
+        for name, text in fields.items()
+        if name.startswith("db") and name[2:].isdecimal()
+    }
+
+
+def raise_first_error(replies: Mapping[Any, Any]) -> list[Any]:
+    """Return the replies of `execute_all`, or raise the error of the first node that failed."""
+    for reply in replies.values():
+        if isinstance(reply, Exception):
+            raise reply
+    return list(replies.values())
+
+
+@contextmanager
+def as_target_error(message: str) -> Iterator[None]:
+    """Re-raise a `ClusterError` as a `TargetError` that starts with `message`."""
+    try:
+        yield
+    except ClusterError as exc:
+        raise TargetError(f"{message}: {exc}") from exc
