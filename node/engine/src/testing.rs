@@ -3,6 +3,7 @@
 
 mod host;
 mod system;
+mod tier;
 
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
@@ -20,6 +21,7 @@ use crate::server::{Core, Identity, Server};
 
 pub use host::{TestClient, TestServer};
 pub use system::{TempDir, resident_kb};
+pub use tier::{case_count, offset_step};
 
 /// Initial Unix time of a test node, in milliseconds.
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -128,7 +130,7 @@ impl Node {
         let mut reply = Reply::new(self.protocol);
         let prepared = dispatch::prepare(&self.core, &self.session, args);
         dispatch::run(&mut self.core, &mut self.session, &mut reply, args, &prepared);
-        reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect()
+        reply.queue.io_slices().iter().map(|piece| &**piece).collect::<Vec<_>>().concat()
     }
 
     /// Enables the replication stream, as if a replica were connected.

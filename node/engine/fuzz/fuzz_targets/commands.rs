@@ -6,11 +6,11 @@ use std::cell::RefCell;
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../tests/fuzz/commands.rs"]
+#[path = "../../tests/integration/fuzz/commands.rs"]
 mod commands;
-#[path = "../../tests/fuzz/node.rs"]
+#[path = "../../tests/integration/fuzz/node.rs"]
 mod node;
-#[path = "../../tests/fuzz/replies.rs"]
+#[path = "../../tests/integration/fuzz/replies.rs"]
 mod replies;
 
 use commands::Choices;

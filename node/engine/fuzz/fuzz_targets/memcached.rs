@@ -6,12 +6,12 @@ use std::cell::RefCell;
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../tests/fuzz/commands.rs"]
+#[path = "../../tests/integration/fuzz/commands.rs"]
 #[allow(dead_code, reason = "this target sends raw bytes and generates no commands")]
 mod commands;
-#[path = "../../tests/fuzz/node.rs"]
+#[path = "../../tests/integration/fuzz/node.rs"]
 mod node;
-#[path = "../../tests/fuzz/replies.rs"]
+#[path = "../../tests/integration/fuzz/replies.rs"]
 mod replies;
 
 use node::Node;

@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../tests/fuzz/stream.rs"]
+#[path = "../../tests/integration/fuzz/stream.rs"]
 mod stream;
 
 const SIZES: usize = 4;

@@ -5,7 +5,7 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../tests/fuzz/rdb.rs"]
+#[path = "../../tests/integration/fuzz/rdb.rs"]
 mod rdb;
 
 const SIZES: usize = 4;

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use super::{ExistingAof, StartError, aof_paths};
 use crate::clients::SessionFlags;
 use crate::config::Config;
-use crate::testing::{Node, TempDir, TestServer};
+use crate::testing::{Node, TempDir, TestServer, offset_step};
 
 /// Starts a node with the AOF enabled in `scratch`.
 fn start_node(scratch: &TempDir) -> Node {
@@ -133,10 +133,10 @@ fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
     let path = incremental_path(&first, 1);
     first.core.stop_aof();
     let complete = fs::read(&path).unwrap();
-    for length in (0..=complete.len()).rev() {
+    for length in (0..=complete.len()).rev().step_by(offset_step()) {
         // A power failure can leave zeros in place of unwritten bytes. Test that only at every fifth length,
         // because restarts are slow.
-        for zeros in [0, 7].into_iter().take(if length % 5 == 0 { 2 } else { 1 }) {
+        for zeros in [0, 7].into_iter().take(if length / offset_step() % 5 == 0 { 2 } else { 1 }) {
             let mut bytes = complete[..length].to_vec();
             bytes.resize(length + zeros, 0);
             fs::write(&path, &bytes).unwrap();

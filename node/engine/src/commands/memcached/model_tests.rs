@@ -7,9 +7,9 @@ use crate::dispatch::{prepare_memcached, replay, run_memcached};
 use crate::keyspace::{CasGenerator, ExpiryMode};
 use crate::resp::{Parser, Progress, Protocol, Reply, RequestLimits, advance_memcached};
 use crate::server::snapshots::{load_now, save_now};
-use crate::testing::{Node, START_MS, TempDir};
+use crate::testing::{Node, START_MS, TempDir, case_count};
 
-const RUNS: u64 = 60;
+const RUNS: u32 = 60;
 const STEPS: usize = 250;
 const DATABASES: u64 = 3;
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -421,7 +421,7 @@ impl Simulation {
 
 #[test]
 fn cas_tokens_and_delayed_flushes_survive_failover_and_restart() {
-    for seed in 0..RUNS {
+    for seed in 0..u64::from(case_count(RUNS)) {
         let mut simulation = Simulation::new(seed);
         simulation.log.push(format!("seed {seed}"));
         (0..STEPS).for_each(|_| simulation.step());

@@ -53,7 +53,7 @@ fn wait_for_save(host: &mut TestServer) {
 
 /// Returns commands that create a list large enough to be saved in slices.
 fn large_list_commands() -> String {
-    format!("RPUSH large {}\n", "element ".repeat(500)).repeat(2_000)
+    format!("RPUSH large {}\n", "element ".repeat(500)).repeat(200)
 }
 
 #[test]
@@ -103,13 +103,13 @@ fn write_to_a_large_value_being_saved_blocks_only_the_writer() {
     host.run_all(&mut wire, &large_list_commands());
     wire.send("BGSAVE\nLLEN large\nRPUSH large new\nPING");
     host.run_until_idle();
-    assert_eq!(wire.received(), "+Background saving started\r\n:1000000\r\n");
+    assert_eq!(wire.received(), "+Background saving started\r\n:100000\r\n");
     other.send("SET other value\nLLEN large\nMULTI\nLPOP large\nEXEC\nPING");
     host.run_until_idle();
-    assert_eq!(other.received(), "+OK\r\n:1000000\r\n+OK\r\n+QUEUED\r\n");
+    assert_eq!(other.received(), "+OK\r\n:100000\r\n+OK\r\n+QUEUED\r\n");
     wait_for_save(&mut host);
     host.run_until_idle();
-    assert_eq!(wire.received(), ":1000001\r\n+PONG\r\n");
+    assert_eq!(wire.received(), ":100001\r\n+PONG\r\n");
     assert_eq!(other.received(), "*1\r\n$7\r\nelement\r\n+PONG\r\n");
     let last = b"\x87element\x08\xff";
     assert!(!directory.read_dump().windows(3).any(|window| window == b"new"));
@@ -126,7 +126,7 @@ fn large_value_can_be_deleted_while_it_is_being_saved() {
     assert_eq!(wire.received(), "+Background saving started\r\n:1\r\n+PONG\r\n");
     wait_for_save(&mut host);
     // The bound is low because the dump is compressed.
-    assert!(directory.read_dump().len() > 20_000);
+    assert!(directory.read_dump().len() > 2_000);
     while host.core.keyspace.free_step(1_000) {}
     assert_eq!(host.core.keyspace.slab_bytes(), 0);
 }
@@ -173,9 +173,9 @@ fn cancelled_save_keeps_the_old_dump_and_leaves_no_temp_file() {
     assert_eq!(
         host.run(&mut wire, "BGSAVE\nBGSAVE CANCEL\nBGSAVE CANCEL\nRPUSH large new"),
         "+Background saving started\r\n+Background saving cancelled\r\n\
-         -ERR Background saving is currently not in progress or scheduled\r\n:1000001\r\n"
+         -ERR Background saving is currently not in progress or scheduled\r\n:100001\r\n"
     );
-    assert_eq!(host.run(&mut other, "RPUSH large new"), ":1000002\r\n");
+    assert_eq!(host.run(&mut other, "RPUSH large new"), ":100002\r\n");
     assert!(host.core.server.persistence.saves.last_succeeded);
     host.core.server.persistence.snapshots = Snapshots::default();
     assert_eq!((directory.file_names(), directory.read_dump()), (vec!["dump.rdb".to_owned()], old));

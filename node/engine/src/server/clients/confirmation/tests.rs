@@ -1,4 +1,4 @@
-//! Tests of acknowledged mode that need a reactor. `tests/acknowledged_replies.rs` covers every command in
+//! Tests of acknowledged mode that need a reactor. `acknowledged_replies.rs` covers every command in
 //! the table.
 
 use crate::clients::WritePause;

@@ -2,15 +2,8 @@
 
 use pycluster_engine::memory::heap_bytes;
 
-#[path = "fuzz/commands.rs"]
-mod commands;
-#[path = "fuzz/node.rs"]
-mod node;
-#[path = "fuzz/replies.rs"]
-mod replies;
-
-use commands::Choices;
-use node::{Node, generate_commands};
+use crate::fuzz::commands::Choices;
+use crate::fuzz::node::{Node, generate_commands};
 
 /// Warm-up rounds, after which all bounded lists, statistics and the backlog have reached their maximum size.
 const WARMUP_ROUNDS: usize = 900;
@@ -24,7 +17,6 @@ const BYTES_PER_ROUND: usize = 200;
 /// pointer per command.
 const SLACK_BYTES: u64 = 256 << 10;
 
-// This must be the only test in this file, because concurrent tests would also allocate.
 #[test]
 fn heap_does_not_grow_with_the_number_of_commands() {
     let mut node = Node::start(false);

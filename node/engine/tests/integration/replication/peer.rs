@@ -127,7 +127,7 @@ impl Peer {
             let prepared = dispatch::prepare(&self.core, &self.session, args);
             dispatch::run(&mut self.core, &mut self.session, &mut reply, args, &prepared);
             let reply_bytes: Vec<u8> =
-                reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
+                reply.queue.io_slices().iter().map(|piece| &**piece).collect::<Vec<_>>().concat();
             assert!(
                 !reply_bytes.starts_with(b"-"),
                 "{}: {}",
@@ -152,7 +152,8 @@ impl Peer {
         let prepared = dispatch::prepare(&self.core, &query_session, args);
         dispatch::run(&mut self.core, &mut query_session, &mut reply, args, &prepared);
         self.core.keyspace.expiry_mode = mode;
-        let bytes: Vec<u8> = reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
+        let bytes: Vec<u8> =
+            reply.queue.io_slices().iter().map(|piece| &**piece).collect::<Vec<_>>().concat();
         reply_elements(&bytes)
     }
 

@@ -1,7 +1,7 @@
 //! Loads arbitrary bytes as an RDB snapshot. The result must not depend on chunking, and memory use must be
 //! proportional to the input size.
 
-// Each test and fuzz target uses only part of this module.
+// Each fuzz target uses only part of this module.
 #![allow(dead_code)]
 
 use pycluster_engine::config::Config;

@@ -2,20 +2,11 @@
 
 use proptest::prelude::*;
 
-#[path = "fuzz/commands.rs"]
-#[allow(dead_code)]
-mod commands;
-#[path = "replication/dump.rs"]
-mod dump;
-#[path = "replication/peer.rs"]
-#[allow(dead_code)]
-mod peer;
-#[path = "replication/templates.rs"]
-mod templates;
-
-use commands::{Choices, Command};
-use dump::dump;
-use peer::Peer;
+use crate::fuzz::commands::{Choices, Command};
+use crate::replication::dump::dump;
+use crate::replication::peer::Peer;
+use crate::replication::templates;
+use crate::tier::case_count;
 use pycluster_engine::collections::Object;
 use pycluster_engine::command_table::keys_and_flags;
 use pycluster_engine::commands::registry;
@@ -163,7 +154,7 @@ fn check_replication(bytes: &[u8], clock_skew_hours: i64) {
 proptest! {
     // Large values make each case about ten times as slow as in other tests.
     #![proptest_config(ProptestConfig {
-        cases: ProptestConfig::default().cases.div_ceil(10),
+        cases: case_count(26),
         max_shrink_iters: 1_000,
         ..ProptestConfig::default()
     })]

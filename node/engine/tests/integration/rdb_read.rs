@@ -11,15 +11,11 @@ use pycluster_engine::rdb::opcode;
 use pycluster_engine::rdb::read::{LoadOptions, check};
 use pycluster_engine::server::Identity;
 
-#[path = "fuzz/rdb.rs"]
-mod rdb;
-#[path = "fuzz/rdb_builder.rs"]
-mod rdb_builder;
-#[path = "fuzz/rdb_compressed.rs"]
-mod rdb_compressed;
-
-use rdb_builder::{RdbBuilder, listpack, redis_8_12_snapshot, redis_snapshot};
-use rdb_compressed::{BlockMode, compress};
+use crate::fuzz::rdb;
+use crate::fuzz::rdb_builder;
+use crate::fuzz::rdb_builder::{RdbBuilder, listpack, redis_8_12_snapshot, redis_snapshot};
+use crate::fuzz::rdb_compressed::{BlockMode, compress};
+use crate::tier::offset_step;
 
 fn engine() -> Engine {
     let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: false };
@@ -180,7 +176,7 @@ fn compressed_snapshot_loads_like_the_uncompressed_one() {
         let found = report(&packed);
         assert_eq!((found.version, found.has_checksum, found.error), (12, true, None));
         assert_eq!((found.total_bytes, found.valid_bytes), (packed.len() as u64, packed.len() as u64));
-        for length in (0..packed.len()).step_by(37) {
+        for length in (0..packed.len()).step_by(37 * offset_step()) {
             assert!(report(&packed[..length]).error.is_some(), "truncated at {length}");
             let mut corrupt = packed.clone();
             corrupt[length] ^= 1;

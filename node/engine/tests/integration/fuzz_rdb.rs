@@ -2,16 +2,11 @@
 
 use proptest::prelude::*;
 
-#[path = "fuzz/rdb.rs"]
-mod rdb;
-#[path = "fuzz/rdb_builder.rs"]
-mod rdb_builder;
-#[path = "fuzz/rdb_compressed.rs"]
-mod rdb_compressed;
-
+use crate::fuzz::rdb;
+use crate::fuzz::rdb_builder;
+use crate::fuzz::rdb_builder::{redis_8_12_snapshot, redis_snapshot, valkey_snapshot};
+use crate::fuzz::rdb_compressed::{BlockMode, compress};
 use pycluster_engine::rdb::read::RdbErrorKind;
-use rdb_builder::{redis_8_12_snapshot, redis_snapshot, valkey_snapshot};
-use rdb_compressed::{BlockMode, compress};
 
 /// A corruption applied to a snapshot.
 #[derive(Clone, Debug)]

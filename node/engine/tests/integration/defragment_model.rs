@@ -2,20 +2,11 @@
 
 use proptest::prelude::*;
 
-#[path = "fuzz/commands.rs"]
-#[allow(dead_code)]
-mod commands;
-#[path = "replication/dump.rs"]
-mod dump;
-#[path = "replication/peer.rs"]
-#[allow(dead_code)]
-mod peer;
-#[path = "replication/templates.rs"]
-mod templates;
-
-use commands::{Choices, Command};
-use dump::dump;
-use peer::Peer;
+use crate::fuzz::commands::{Choices, Command};
+use crate::replication::dump::dump;
+use crate::replication::peer::Peer;
+use crate::replication::templates;
+use crate::tier::case_count;
 use pycluster_engine::commands::registry;
 use pycluster_engine::memory::DrainSelection;
 
@@ -103,7 +94,7 @@ fn defragmentation_relocates_the_parts_of_large_collections() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(case_count(12)))]
     #[test]
     fn defragmentation_does_not_change_the_data(bytes in prop::collection::vec(any::<u8>(), 1..3_000), every in 1..8usize) {
         check_replication(&bytes, every);

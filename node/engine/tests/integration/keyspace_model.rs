@@ -6,6 +6,8 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use pycluster_engine::keyspace::{EntryRef, Keys, Keyspace, NewExpiry, NewValue, Value};
 
+use crate::tier::case_count;
+
 #[derive(Clone, Debug)]
 enum Operation {
     Set { key: u8, value: Vec<u8>, expiry: Option<i64>, keep: bool },
@@ -165,7 +167,7 @@ fn apply_patches(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(case_count(400)))]
 
     #[test]
     fn keyspace_matches_the_map_model_with_expiry(operations in prop::collection::vec(operations(), 1..120)) {

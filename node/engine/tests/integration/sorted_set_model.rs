@@ -7,6 +7,8 @@ use pycluster_engine::collections::sorted_set::{Boundary, Direction, ScoredMembe
 use pycluster_engine::keyspace::KeyHasher;
 use pycluster_engine::memory::SlabAllocator;
 
+use crate::tier::case_count;
+
 #[derive(Clone, Debug)]
 enum Operation {
     Add { member: u16, score: f64 },
@@ -158,7 +160,7 @@ impl Harness {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(80))]
+    #![proptest_config(ProptestConfig::with_cases(case_count(80)))]
 
     #[test]
     fn sorted_set_matches_the_map_model(operations in prop::collection::vec(operations(), 1..60)) {

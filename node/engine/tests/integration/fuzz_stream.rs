@@ -4,8 +4,7 @@ use std::fmt;
 
 use proptest::prelude::*;
 
-#[path = "fuzz/stream.rs"]
-mod stream;
+use crate::fuzz::stream;
 
 /// Bytes whose `Debug` output abbreviates long runs.
 #[derive(Clone)]

@@ -1,9 +1,6 @@
 //! Hand-built RDB snapshots that cover all types and encodings, including legacy ones that no server writes
 //! any more.
 
-// Each test and fuzz target uses only part of this module.
-#![allow(dead_code)]
-
 use pycluster_engine::rdb::crc64::Crc64;
 use pycluster_engine::rdb::opcode::{self, EncodedLength};
 

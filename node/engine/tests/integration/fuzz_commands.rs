@@ -4,15 +4,8 @@ use std::cell::RefCell;
 
 use proptest::prelude::*;
 
-#[path = "fuzz/commands.rs"]
-mod commands;
-#[path = "fuzz/node.rs"]
-mod node;
-#[path = "fuzz/replies.rs"]
-mod replies;
-
-use commands::Choices;
-use node::{Node, generate_commands};
+use crate::fuzz::commands::Choices;
+use crate::fuzz::node::{Node, generate_commands};
 
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 2_000, ..ProptestConfig::default() })]

@@ -3,20 +3,11 @@
 
 use proptest::prelude::*;
 
-#[path = "fuzz/commands.rs"]
-#[allow(dead_code)]
-mod commands;
-#[path = "replication/dump.rs"]
-mod dump;
-#[path = "replication/peer.rs"]
-#[allow(dead_code)]
-mod peer;
-#[path = "replication/templates.rs"]
-mod templates;
-
-use commands::{Choices, Command};
-use dump::dump;
-use peer::Peer;
+use crate::fuzz::commands::{Choices, Command};
+use crate::replication::dump::dump;
+use crate::replication::peer::Peer;
+use crate::replication::templates;
+use crate::tier::case_count;
 use pycluster_engine::command_table::Group;
 use pycluster_engine::commands::registry;
 
@@ -159,7 +150,10 @@ fn restored_hash_with_expired_fields_is_identical_on_the_replica() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 4_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        max_shrink_iters: 4_000,
+        ..ProptestConfig::with_cases(case_count(256))
+    })]
     #[test]
     fn replica_that_applies_the_stream_has_the_same_data(
         bytes in prop::collection::vec(any::<u8>(), 1..8_000),

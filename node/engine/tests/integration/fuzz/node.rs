@@ -1,6 +1,6 @@
 //! A complete engine on a loopback socket, driven by the same thread that acts as its client.
 
-// Each test and fuzz target uses only part of this module.
+// Each fuzz target uses only part of this module.
 #![allow(dead_code)]
 
 use std::io::{ErrorKind, Read, Write};
@@ -101,7 +101,7 @@ impl Node {
         // replies.
         let end = [to_command(&["RESET"]), to_command(&["ECHO", SENTINEL])];
         let all: Vec<&Command> = hello.iter().chain(commands).chain(&end).collect();
-        let sent: Vec<u8> = all.iter().flat_map(|command| encode(command)).collect();
+        let sent = all.iter().map(|command| encode(command)).collect::<Vec<_>>().concat();
         let received = self.exchange(&sent);
         if commands.iter().any(is_sync_command) {
             // The client is now a replica for good, and receives a replication stream instead of replies.

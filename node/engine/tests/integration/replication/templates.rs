@@ -1,7 +1,7 @@
 //! Templates for valid commands that are rewritten for replication. Their arguments often overlap, so the
 //! commands interact.
 
-use super::commands::{Choices, Command};
+use crate::fuzz::commands::{Choices, Command};
 
 /// Placeholders such as `KEY` are replaced with one of several values. See [`generate_command`].
 const TEMPLATES: &[&str] = &[

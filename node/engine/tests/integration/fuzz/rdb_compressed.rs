@@ -1,8 +1,5 @@
 //! Builds snapshots with whole-file LZ4 compression, as Valkey 9.2 writes them.
 
-// Each test uses only part of this module.
-#![allow(dead_code)]
-
 use lz4_flex::block::{compress_into_with_dict, get_maximum_output_size};
 use twox_hash::XxHash32;
 

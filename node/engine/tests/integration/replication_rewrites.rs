@@ -1,11 +1,7 @@
 //! Checks how commands are rewritten for replication. Unless noted, the result matches what Valkey 9.1 sends
 //! to its replicas.
 
-#[path = "replication/peer.rs"]
-#[allow(dead_code)]
-mod peer;
-
-use peer::Peer;
+use crate::replication::peer::Peer;
 
 const START_MS: i64 = 1_700_000_000_000;
 

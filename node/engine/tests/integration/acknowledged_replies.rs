@@ -5,17 +5,11 @@
 //! the old primary has deferred must become errors, even if that node becomes the primary again and its new
 //! history passes the offsets of those replies.
 
-#[path = "fuzz/commands.rs"]
-#[allow(dead_code)]
-mod commands;
-#[path = "acknowledged/node.rs"]
-mod node;
-
 use std::collections::BTreeSet;
 use std::net::TcpListener;
 
-use commands::{Choices, Command};
-use node::{Link, Node, Port};
+use crate::acknowledged::node::{Link, Node, Port};
+use crate::fuzz::commands::{Choices, Command};
 use pycluster_engine::clients::ClientKey;
 use pycluster_engine::clock::Rng;
 use pycluster_engine::command_table::{CommandSpec, Flags, Group};

@@ -114,8 +114,14 @@ impl Node {
     pub fn receive(&mut self, key: ClientKey) -> Vec<u8> {
         let client = self.core.server.clients.get_mut(key).expect("the client should exist");
         let count = client.sendable_bytes();
-        let bytes =
-            client.reply.queue.io_slices_within(count).iter().flat_map(|piece| piece.to_vec()).collect();
+        let bytes = client
+            .reply
+            .queue
+            .io_slices_within(count)
+            .iter()
+            .map(|piece| &**piece)
+            .collect::<Vec<_>>()
+            .concat();
         client.reply.queue.advance(count);
         client.session.bytes_out += count as u64;
         bytes
