@@ -14,6 +14,7 @@ import tomllib
 from pathlib import Path
 
 from setuptools import find_packages, setup
+from setuptools_rust import Binding, RustExtension
 
 NAMES = find_packages(exclude=("package", "package.*"))
 COMPILING = {"bdist_wheel", "build", "build_ext", "build_rust", "develop", "editable_wheel", "install"}
@@ -46,7 +47,27 @@ if COMPILING & set(sys.argv) and (lack := missing()):
         f"source requires {lack}"
     )
 
+MODULES = {"pycluster.node._engine": "node/engine"}
+# The scripts of a checkout set this variable, and build the load generator when it is first used.
+if not os.environ.get("PYCLUSTER_SKIP_LOADGEN"):
+    MODULES["pycluster.bench._loadgen"] = "bench/loadgen"
+
 setup(
+    rust_extensions=[
+        *(
+            RustExtension(
+                module, f"{crate}/Cargo.toml", features=["python"], debug=False, py_limited_api=True
+            )
+            for module, crate in MODULES.items()
+        ),
+        # The relay is a standalone executable, because a Python process would use many times as much memory.
+        RustExtension(
+            {"pycluster-relay": "pycluster.node.pycluster-relay"},
+            "node/relay/Cargo.toml",
+            binding=Binding.Exec,
+            debug=False,
+        ),
+    ],
     packages=["pycluster", *(f"pycluster.{name}" for name in NAMES)],
     package_dir={"pycluster": "package", **{f"pycluster.{name}": name for name in NAMES if "." not in name}},
 )

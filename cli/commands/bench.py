@@ -1,14 +1,16 @@
 """``pycluster bench``: generate load against a server or cluster and print the results."""
 
+import importlib.util
 import json
 import os
+import subprocess
+from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
 import attrs
 import click
 
-from pycluster.bench import _loadgen
 from pycluster.bench.load import LoadSettings
 from pycluster.bench.load_report import to_tables
 from pycluster.bench.servers import pinned_to_core
@@ -21,6 +23,7 @@ FILL_CONNECTIONS = 8
 FILL_PIPELINE = 32
 # Output width in columns when writing to a file or pipe.
 OUTPUT_WIDTH = 120
+CHECKOUT = Path(__file__).resolve().parents[2]
 
 
 @attrs.frozen
@@ -190,6 +193,9 @@ def bench(
         spin=open_loop and len(os.sched_getaffinity(0)) > 1 if spin is None else spin,
         **load_options,
     )
+    _build_load_generator()
+    from pycluster.bench import _loadgen
+
     try:
         with pinned_to_core(core):
             if fill:
@@ -210,8 +216,19 @@ def bench(
         console.print(part)
 
 
+def _build_load_generator() -> None:
+    """Build the load generator if it is missing, as it is after the first build of a checkout."""
+    if importlib.util.find_spec("pycluster.bench._loadgen") is None:
+        script = 'set -euo pipefail; root="$0"; source "$root/scripts/lib/venv.sh"; ensure_venv loadgen'
+        if status := subprocess.call(["bash", "-c", script, CHECKOUT]):
+            raise SystemExit(status)
+        importlib.invalidate_caches()
+
+
 def _fill(settings: LoadSettings) -> None:
     """Write every key once, as fast as possible."""
+    from pycluster.bench import _loadgen
+
     one_pass = attrs.evolve(settings, ops=settings.keys, duration_s=None, warmup_s=0.0)
     writes = attrs.evolve(one_pass, reads=0, writes=1, distribution="sequential")
     fill = attrs.evolve(writes, rate=None, spin=False, connections=FILL_CONNECTIONS, pipeline=FILL_PIPELINE)

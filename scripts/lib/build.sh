@@ -54,10 +54,11 @@ check_rust_version() {
 
 build() {
     local extra="$1" state="$2" started=$SECONDS
+    local -A parts=([dev]="test dependencies" [loadgen]="the load generator")
     mkdir -p "$root/build"
     # Invalidate the stamp until the build finishes, but keep the extra that the environment was built with.
     [[ ! -e "$venv/pycluster.stamp" ]] || echo "$extra" >"$venv/pycluster.stamp"
-    echo "pycluster: building${extra:+ (with test dependencies)}; the first build takes a few minutes" >&2
+    echo "pycluster: building${extra:+ (with ${parts[$extra]})}; the first build takes a few minutes" >&2
     echo "pycluster: the build's log is $build_log" >&2
     trap interrupted INT
     if ! { make_venv && install "$extra"; } 2>&1 9<&- | tee "$build_log" | show_steps >&2; then
@@ -81,11 +82,14 @@ make_venv() {
 }
 
 install() {
-    local extra="$1"
+    local extra="$1" project=. skip_loadgen=
+    [[ "$extra" != dev ]] || project=".[dev]"
+    # Remove any previous load generator, so that an outdated one is never used.
+    [[ -n "$extra" ]] || { skip_loadgen=1 && rm -f "$root/bench/_loadgen.abi3.so"; }
     # Without build isolation, cargo always sees the same interpreter and can reuse its build cache.
     # redis-py is for the examples in README.md. With -v, pip streams cargo's output.
     "$python" -m pip install "setuptools>=77" "setuptools-rust>=1.11" "redis>=5.2" &&
-        (cd "$root" && "$python" -m pip install -v --no-build-isolation --editable ".${extra:+[$extra]}")
+        (cd "$root" && PYCLUSTER_SKIP_LOADGEN=$skip_loadgen "$python" -m pip install -v --no-build-isolation --editable "$project")
 }
 
 # Prints the steps found in the build output, one per line. On a terminal, it updates a single line with the elapsed time

@@ -2,7 +2,8 @@
 # Set `root` to the top directory of the checkout before sourcing this file.
 #
 #   ensure_venv           build .venv from the current sources, if necessary
-#   ensure_venv dev       the same, with the test dependencies
+#   ensure_venv loadgen   the same, with the load generator
+#   ensure_venv dev       the same, with the load generator and the test dependencies
 #   ensure_any_engine     accept an outdated engine; for commands that do not run it
 #
 # Set PYCLUSTER_BUILD=quick for a faster development build of the engine: see docs/internals/contributing.md.
@@ -17,7 +18,7 @@ export PYO3_PYTHON="$python"
 source "$root/scripts/lib/build.sh"
 
 ensure_venv() {
-    local extra="${1:-}" state
+    local extra="${1:-}" state previous
     case "${PYCLUSTER_BUILD:-}" in
         "") ;;
         quick) export SETUPTOOLS_RUST_CARGO_PROFILE=quick ;;
@@ -35,9 +36,10 @@ ensure_venv() {
         flock 9
     fi
     if ! is_current "$extra" "$state"; then
-        # Keep the test dependencies if the environment already has them.
-        if [[ -r "$venv/pycluster.stamp" && "$(head -n 1 "$venv/pycluster.stamp")" == dev ]]; then
-            extra=dev
+        # Keep the parts that the environment already has.
+        if [[ -r "$venv/pycluster.stamp" ]]; then
+            previous="$(head -n 1 "$venv/pycluster.stamp")"
+            ! includes "$previous" "$extra" || extra="$previous"
         fi
         build "$extra" "$state"
     fi
@@ -57,17 +59,22 @@ build_state() {
     (
         cd "$root"
         [[ -z "${PYCLUSTER_BUILD:-}" ]] || echo "$PYCLUSTER_BUILD build"
-        find pyproject.toml Cargo.toml Cargo.lock node/engine node/relay bench/loadgen \
+        find pyproject.toml setup.py Cargo.toml Cargo.lock node/engine node/relay bench/loadgen \
             \( -name target -o -name fuzz -o -name tests \) -prune -o \
-            -type f \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.lua' \) \
+            -type f \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.lua' -o -name setup.py \) \
             -printf '%p %s %T@\n' 2>/dev/null || true
     )
 }
 
-# The stamp holds the extra ("dev" or empty), followed by the build state. A dev environment satisfies both.
+# Succeeds if an environment with the extra $1 has everything that the extra $2 provides.
+includes() {
+    [[ "$1" == dev || "$1" == "$2" || -z "$2" ]]
+}
+
+# The stamp holds the extra ("dev", "loadgen" or empty), followed by the build state.
 is_current() {
     local extra="$1" state="$2" stamp="$venv/pycluster.stamp" content
     [[ -x "$python" && -r "$stamp" ]] || return 1
     content="$(<"$stamp")"
-    [[ "$content" == "dev"$'\n'"$state" || ( -z "$extra" && "$content" == $'\n'"$state" ) ]]
+    [[ "${content#*$'\n'}" == "$state" ]] && includes "${content%%$'\n'*}" "$extra"
 }

@@ -5,11 +5,14 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from pycluster.cli.commands import bench as bench_cli
 from pycluster.cli.main import COMMANDS
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
@@ -49,7 +52,9 @@ def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]
             program(name, "exit 0")
         program("rustc", "echo rustc 1.99.0")
         pip = f"while IFS= read -r line; do echo \"$line\"; done <'{checkout}/pip-output'; exit {status}"
-        environment = program(checkout / "python", f'case "$*" in *--editable*) {pip};; esac; echo "ran $*"')
+        record = f"echo \"${{*: -1}} skip=$PYCLUSTER_SKIP_LOADGEN\" >>'{checkout}/installs'"
+        script = f'case "$*" in *--editable*) {record}; {pip};; esac; echo "ran $*"'
+        environment = program(checkout / "python", script)
         # The fake `python3` only needs to handle `python3 -m venv FOLDER`.
         make = f'mkdir -p "$3/bin"; {shutil.which("ln")} -s "{environment}" "$3/bin/python"'
         program("python3", f'if [[ "$2" == venv ]]; then {make}; fi')
@@ -110,6 +115,32 @@ def test_failed_build_keeps_test_dependencies_for_next_build(
     assert run("pycluster", "up").returncode == 2
     builder(SUCCESS)
     assert "with test dependencies" in run("pycluster", "up").stderr
+
+
+def test_load_generator_is_built_on_first_use_and_then_kept_up_to_date(
+    checkout: Path, run: Run, builder: Callable[..., None]
+) -> None:
+    builder(SUCCESS)
+    for command in ("up", "bench", "bench", "up"):
+        run("pycluster", command)
+    (checkout / "Cargo.toml").write_text((checkout / "Cargo.toml").read_text() + "\n")
+    run("pycluster", "up")
+    run("test", "--only", "ruff")
+    run("pycluster", "bench")
+    installs = (checkout / "installs").read_text().splitlines()
+    assert installs == [". skip=1", ". skip=", ". skip=", ".[dev] skip="]
+
+
+def test_bench_command_builds_a_missing_load_generator_without_the_launcher(
+    checkout: Path, tools: Path, builder: Callable[..., None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    builder(FAILURE, status=1)
+    monkeypatch.setenv("PATH", str(tools))
+    assert (bench_cli.CHECKOUT / "scripts" / "lib" / "venv.sh").exists()
+    monkeypatch.setattr(bench_cli, "CHECKOUT", checkout)
+    monkeypatch.setitem(sys.modules, "pycluster.bench._loadgen", None)
+    assert CliRunner().invoke(bench_cli.bench, ["127.0.0.1:1"]).exit_code == 2
+    assert (checkout / "installs").read_text() == ". skip=\n"
 
 
 # Whether each command runs the engine from the current sources, and so must rebuild an outdated engine first.
