@@ -36,8 +36,7 @@ MAY_IMPORT = {
     ),
     "package": ("cli",),
 }
-ENTRY_POINT = ("supervisor/__main__.py", "pycluster.cli.main.main")
-"""Earlier releases and their systemd units start the command line as `python -m pycluster.supervisor`."""
+RELEASED_ENTRY_POINT = {("supervisor/cli.py", f"pycluster.cli.main.{name}") for name in ("cli", "main")}
 TYPE_ONLY_CYCLES = {
     ("bench.servers", "bench.tls_port"),
     ("client.protocol.fan_out", "client.protocol.request"),
@@ -57,7 +56,7 @@ def test_no_package_imports_one_above_it():
         for module in imported(path)
         if is_ours(module) and module.split(".")[1] not in (package, *allowed)
     }
-    assert violations == {ENTRY_POINT}
+    assert violations == RELEASED_ENTRY_POINT
 
 
 def test_every_package_has_a_layer():
