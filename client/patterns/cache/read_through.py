@@ -348,7 +348,7 @@ class ReadThrough(Lookup):
         flight, is_leader = self.flights.join(request.key)
         if not is_leader:
             return None
-        outcome = None
+        outcome = claim = None
         try:
             assert seen.raw is not None
             claim = yield from self.load_locks.mark_fresh(
@@ -362,7 +362,8 @@ class ReadThrough(Lookup):
             # The old value remains usable until it expires. It stays marked as fresh for a while, so the
             # loader is not retried immediately.
             log.warning("failed to refresh %s; serving the cached value: %r", request.key, exc)
-            outcome = LoadOutcome(error=exc)
+            # Without a claim the loader has not run, so callers that wait for this load must run it.
+            outcome = None if claim is None else LoadOutcome(error=exc)
             return None
         finally:
             self.flights.complete(request.key, flight, outcome)

@@ -5,9 +5,11 @@ import random
 import pytest
 from unit.client.patterns.simulated_cluster import KEYS, SERVERS, Event, Simulation
 
+from pycluster.client import Address, ConnectionFailedError
 from pycluster.client.patterns.cache import shared_reads
+from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
 from pycluster.client.patterns.cache.policy import Policy
-from pycluster.client.patterns.steps.steps import Sleep, Steps, WaitForEvent
+from pycluster.client.patterns.steps.steps import CallLoader, Sleep, Steps, WaitForEvent
 
 
 def seeds(count: int) -> pytest.MarkDecorator:
@@ -150,3 +152,17 @@ def test_waiting_process_takes_over_after_twice_the_load_timeout(timeout_ms: int
         for task in list(world.tasks):
             world.advance(task)
     assert 0 <= world.now_ms - start_ms - 2 * timeout_ms < 70
+
+
+def test_refresh_that_cannot_reach_the_cluster_does_not_fail_a_waiting_caller() -> None:
+    world = Simulation(random.Random(0))
+    reader, request = world.readers[0], CacheRequest("key", world.tags, world.policy)
+    outage = ConnectionFailedError(Address("127.0.0.1", 1), "Connection refused")
+    refresh = reader._reload(request, ReadResult(b"stale"))
+    next(refresh)
+    caller = reader.fetch(request)
+    next(caller)
+    assert isinstance(caller.throw(outage), WaitForEvent)
+    with pytest.raises(StopIteration):
+        refresh.throw(outage)
+    assert isinstance(caller.send(True), CallLoader)
