@@ -5,12 +5,12 @@ from typing import TypeVar
 
 from pycluster.supervisor.connections.exchange import (
     Exchange,
+    pack_command,
     request_replies,
     run_exchange_blocking,
 )
 from pycluster.supervisor.connections.node_login import log_in_blocking
 from pycluster.supervisor.connections.probe import Target
-from pycluster.supervisor.report.node_replies import pack_command
 
 T = TypeVar("T")
 

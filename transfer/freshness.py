@@ -21,8 +21,8 @@ from pycluster.client import Address, ClusterError, ResponseError
 from pycluster.client.connections.connection import Connection
 from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll, retry_on
-from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.errors import StaleDataError
 from pycluster.transfer.replies import reply_to_dict
 from pycluster.transfer.slot_ownership import SlotOwnership, format_slot_bitmap

@@ -14,8 +14,8 @@ import hiredis
 from pycluster.client import Address, ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.runtime.member_login import INTERNAL_USER
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.supervisor.connections.probe import Target, execute
-from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
 from pycluster.transfer.replies import keys_by_database

@@ -51,17 +51,17 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     """
     import trio
 
-    from pycluster.supervisor.stats.collector import Collector
-    from pycluster.supervisor.stats.hot_keys import HotKeysQuery, merge_hot_keys
+    from pycluster.supervisor.state.collector import Collector
+    from pycluster.supervisor.stats.hot_keys import hot_keys_query, merge_hot_keys
 
     directory, _config = open_running_cluster(path)
-    query = HotKeysQuery.for_top_lists(["MEMORY"] if big else ["READS", "WRITES"], count)
-    collector = Collector(directory, lambda *, is_plain: query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
+    query = hot_keys_query(["MEMORY"] if big else ["READS", "WRITES"], count)
+    collector = Collector(directory, query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
     sample = trio.run(collector.collect)
-    errors = [f"{answer.plan.name}: {answer.problem}" for answer in sample.results if answer.value is None]
-    if len(errors) == len(sample.results):
+    errors = [f"{answer.plan.name}: {answer.problem}" for answer in sample.nodes if answer.reply is None]
+    if len(errors) == len(sample.nodes):
         raise SupervisorError(f"no node reported its hot keys: {', '.join(errors[:1])}")
-    keys = merge_hot_keys(sample, by_size=big)[:count]
+    keys = merge_hot_keys(sample, sample.replies, by_size=big)[:count]
     if as_json:
         for each in keys:
             click.echo(json.dumps(each.to_plain()))

@@ -4,7 +4,6 @@ import json
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 import click
@@ -15,8 +14,6 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.client_sockets import listeners_match_pids, socket_directory
 from pycluster.supervisor.backups.schedule import last_backup_error
-from pycluster.supervisor.connections import control
-from pycluster.supervisor.connections.probe import Target, probe_nodes
 from pycluster.supervisor.diagnostics.history import (
     HISTORY_BYTES_MAX,
     collect_history,
@@ -30,13 +27,10 @@ from pycluster.supervisor.diagnostics.versions import known_versions, mixed_vers
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
-from pycluster.supervisor.report.databases import describe_database
-from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.report.report import (
     CUT_OFF,
     SERVING,
@@ -44,10 +38,9 @@ from pycluster.supervisor.report.report import (
     STARTING,
     STOPPED,
     ClusterReport,
+    DatabaseReport,
     NodeReport,
     ProcessReport,
-    UsageMeter,
-    build_report,
     unavailable_shards,
 )
 from pycluster.supervisor.report.table import (
@@ -60,10 +53,11 @@ from pycluster.supervisor.report.table import (
     terminal_width,
 )
 from pycluster.supervisor.settings.tls_settings import certificate_warnings
-from pycluster.supervisor.wording import join_truncated
-
-if TYPE_CHECKING:
-    from pycluster.cluster.messages.local import BusStatus
+from pycluster.supervisor.state.collector import probe_nodes
+from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.state.meters import UsageMeter
+from pycluster.supervisor.state.report_builder import build_report, with_remote_nodes
+from pycluster.supervisor.wording import join_truncated, pluralize
 
 BUS_TIMEOUT_S = 2.0
 
@@ -84,7 +78,8 @@ def status(*, path: Path, as_json: bool) -> None:
       pycluster status --json
     """
     directory, config = open_cluster(path)
-    report = cluster_report(directory, config)
+    host = HostState(directory, config)
+    report = cluster_report(host)
     if as_json:
         click.echo(json.dumps(report.to_plain(), indent=2))
     else:
@@ -95,7 +90,7 @@ def status(*, path: Path, as_json: bool) -> None:
             *missing_replica_warnings(report, config, path),
             *certificate_warnings(config.settings, has_hosts=bool(config.bus_port)),
             *exposure_warnings(directory, config),
-            *describe_hosts(directory, config, is_up=report.bus.pid is not None),
+            *describe_hosts(host, is_up=report.bus.pid is not None),
         ]
         click.echo(status_text(report, up=up, width=terminal_width(), notes=notes))
     sys.exit(0 if report.state == "ok" else 1)
@@ -128,13 +123,19 @@ def missing_replica_warnings(report: ClusterReport, config: ClusterConfig, path:
     ]
 
 
-def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
+def cluster_report(host: HostState) -> ClusterReport:
     """Collect the cluster's current state, its unavailable shards and its failover history."""
-    report = _current_report(directory, config)
-    bus = None if report.bus.pid is None else _query_bus(directory, with_nodes=bool(config.bus_port))
+    directory, config = host.directory, host.config
+    try:
+        report = host.query_supervisor()
+    except NotRunningError:
+        report = _report_without_supervisor(host, hung_supervisor=None)
+    except NoAnswerError:
+        report = _report_without_supervisor(host, hung_supervisor=host.supervisor)
+    bus = None
+    if report.bus.pid is not None:
+        bus = host.query_bus(with_nodes=bool(config.bus_port), timeout_s=BUS_TIMEOUT_S)
     if bus is not None and bus.nodes:
-        from pycluster.supervisor.report.remote_nodes import with_remote_nodes
-
         leaving = {plan.node_id for plan in config.nodes if plan.is_leaving}
         records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
         report = with_remote_nodes(report, records)
@@ -147,36 +148,11 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
         elsewhere=known[len(report.nodes) :],
         waits=unavailable_shards(bus),
         replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
-        versions=known_versions(directory, config),
+        versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
-        hosts_away=fenced_hosts(directory) if config.bus_port else (),
+        hosts_away=fenced_hosts(host) if config.bus_port else (),
         unix_sockets=str(socket_directory(directory.path)) if has_sockets else "",
     )
-
-
-def _query_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | None":
-    """Query the bus for its status. Return None if it does not respond."""
-    from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-    from pycluster.supervisor.connections.bus_watchdog import try_query_bus
-
-    request = BusStatusRequest(with_nodes=with_nodes)
-    return try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
-
-
-def _current_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
-    """Return the supervisor's report or, if it is unavailable, build one by querying the processes
-    directly.
-    """
-    supervisor = adoption.running_supervisor(directory)
-    # A suspended supervisor (Ctrl-Z) cannot respond, so do not wait for the timeout.
-    if supervisor is None or not supervisor.is_suspended():
-        try:
-            return control.request_report(directory.control_socket)
-        except NotRunningError:
-            supervisor = None
-        except NoAnswerError:
-            pass
-    return _report_without_supervisor(directory, config, hung_supervisor=supervisor)
 
 
 def status_text(
@@ -241,50 +217,45 @@ def status_text(
     return "\n".join(map(escape_line, lines))
 
 
+def describe_database(plain_port: int, database: DatabaseReport) -> str:
+    """Format a database's line for `status`."""
+    keys = pluralize(database.keys_count, "key")
+    expires = f" ({database.expires_count} with an expiry)" if database.expires_count else ""
+    load = f"{database.commands_per_s:.0f} commands/s"
+    return f"port {plain_port}, database {database.number}: {keys}{expires}, {load}"
+
+
 def _was_promoted(node: NodeReport) -> bool:
     return node.leads_because not in ("", "started")
 
 
-def _report_without_supervisor(
-    directory: ClusterDirectory, config: ClusterConfig, *, hung_supervisor: ProcessIdentity | None
-) -> ClusterReport:
-    meter = UsageMeter()
-    bus = adoption.running_bus(directory)
-    alive = adoption.running_nodes(directory, config)
-    hidden = adoption.processes_in_other_namespace(directory, config)
-    plans = [plan for plan in config.nodes if plan.node_id in alive or plan.name in hidden]
-    targets = [Target.for_local_node(config, plan) for plan in plans]
-    answers = dict(zip((plan.node_id for plan in plans), probe_nodes(targets), strict=True))
-    node_replies: dict[str, NodeReply] = {}
-    processes: dict[str, ProcessReport] = {}
+def _report_without_supervisor(host: HostState, *, hung_supervisor: ProcessIdentity | None) -> ClusterReport:
+    """Build the report by querying the nodes directly."""
+    config, meter = host.config, UsageMeter()
+
+    def process_report(identity: ProcessIdentity | None, state: str) -> ProcessReport:
+        pid = identity.pid if identity else None
+        return ProcessReport(pid=pid, state=state, usage=meter.read(pid) if pid else None)
+
+    hidden = adoption.processes_in_other_namespace(host.directory, config)
+    plans = [plan for plan in config.nodes if plan.node_id in host.nodes or plan.name in hidden]
+    answers = zip(plans, probe_nodes(config, plans), strict=True)
+    replies = {plan.node_id: reply for plan, reply in answers if reply and reply.myself == plan.node_id}
+    processes = {}
     for plan in config.nodes:
-        node = alive.get(plan.node_id)
-        state = STOPPED
-        if plan.node_id in answers:
-            node_reply = answers[plan.node_id]
-            state = SILENT if node_reply is None else SERVING if node_reply.state_ok else STARTING
-            if node_reply is not None and node_reply.myself == plan.node_id:
-                node_replies[plan.node_id] = node_reply
-        processes[plan.node_id] = _process_report(node.identity if node else None, state, meter)
+        node, reply = host.nodes.get(plan.node_id), replies.get(plan.node_id)
+        state = (SERVING if reply.state_ok else STARTING) if reply else SILENT if plan in plans else STOPPED
+        processes[plan.node_id] = process_report(node.identity if node else None, state)
+    bus_state = STOPPED
+    if host.bus is not None:
+        # Only a witness is reported as cut off. On other hosts, the node states show a partition.
+        bus_state = CUT_OFF if not config.nodes and lease_problem(host.directory) else SERVING
     report = build_report(
-        directory.path,
+        host.directory.path,
         config,
         supervisor_pid=hung_supervisor.pid if hung_supervisor else None,
-        bus=_process_report(bus, _bus_state(directory, config, bus), meter),
+        bus=process_report(host.bus, bus_state),
         processes=processes,
-        node_replies=node_replies,
+        node_replies=replies,
     )
     return attrs.evolve(report, supervisor_answers=hung_supervisor is None)
-
-
-def _bus_state(directory: ClusterDirectory, config: ClusterConfig, bus: ProcessIdentity | None) -> str:
-    if bus is None:
-        return STOPPED
-    # Only a witness is reported as cut off. On other hosts, the node states show a partition.
-    return CUT_OFF if not config.nodes and lease_problem(directory) else SERVING
-
-
-def _process_report(identity: ProcessIdentity | None, state: str, meter: UsageMeter) -> ProcessReport:
-    if identity is None:
-        return ProcessReport(pid=None, state=state)
-    return ProcessReport(pid=identity.pid, state=state, usage=meter.read(identity.pid))

@@ -9,9 +9,9 @@ import attrs
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import ShardId
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.supervisor.diagnostics.shards import Shard, query_primary
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.report.node_replies import parse_info_fields
 
 LOAD_SAMPLE_DURATION_S = 2.0
 """The duration of the load measurement."""

@@ -1,13 +1,16 @@
 """Sans-I/O exchanges with a node, and the blocking and trio drivers that run them.
 
-An exchange raises `OSError` for every failure, including a reply that is too long or not valid RESP.
+An exchange raises `OSError` for any transport failure, including a reply that is too long or not RESP.
 """
 
 import socket
-from collections.abc import Generator
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from collections.abc import Callable, Generator, Mapping, Sequence
+from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
 
+import attrs
 import hiredis
+
+from pycluster.runtime.parsing.info import PARSE_ERRORS
 
 if TYPE_CHECKING:
     import trio
@@ -16,19 +19,52 @@ T = TypeVar("T")
 
 Exchange: TypeAlias = Generator[bytes, bytes, T]
 """A generator that yields bytes to send (possibly none), is sent the next received bytes, and returns `T`."""
+Command: TypeAlias = tuple[str, ...]
+Replies: TypeAlias = Mapping[Command, object]
+"""The reply to each command of a query, with error replies as values."""
 
 RECEIVE_BYTES = 64 * 1024
 REPLIES_BYTES_MAX = 16 * 1024 * 1024
 """Larger than any statistics or CLUSTER NODES reply, even with a thousand nodes and fragmented slots."""
 
 
-def request_replies(
-    request: bytes, count: int, *, bytes_max: int = REPLIES_BYTES_MAX, text_errors: str = "replace"
-) -> Exchange[list[object]]:
-    """Send pipelined commands and return their `count` replies, with error replies as values.
+class ProbeError(Exception):
+    """The node is unreachable or sent an invalid reply."""
+
+
+@attrs.frozen
+class Query(Generic[T]):
+    """A pipeline of commands, and the parser for its replies, which may raise `ProbeError`.
 
     `text_errors` is the error handler for invalid UTF-8, as in `codecs.decode`.
     """
+
+    commands: Sequence[Command] = attrs.field(repr=False)
+    parse: Callable[[Replies], T]
+    text_errors: str = "replace"
+
+    def exchange(self, *, is_plain: bool) -> Exchange[T]:
+        """Send the commands and parse the replies. A node behind a plain port gets no cluster commands."""
+        commands = [each for each in self.commands if not (is_plain and each[0] == "CLUSTER")]
+        request = b"".join(map(pack_command, commands))
+        replies = yield from request_replies(request, len(commands), text_errors=self.text_errors)
+        try:
+            return self.parse(dict(zip(commands, replies, strict=True)))
+        except PARSE_ERRORS as exc:
+            raise ProbeError(f"malformed reply: {exc!r:.200}") from exc
+
+
+def pack_command(args: Command) -> bytes:
+    """Encode a command in RESP."""
+    # The hiredis type stub declares a one-element tuple.
+    packed: bytes = hiredis.pack_command(args)  # type: ignore[arg-type]
+    return packed
+
+
+def request_replies(
+    request: bytes, count: int, *, bytes_max: int = REPLIES_BYTES_MAX, text_errors: str = "replace"
+) -> Exchange[list[object]]:
+    """Send pipelined commands and return their `count` replies, with error replies as values."""
     reader = hiredis.Reader(encoding="utf-8", errors=text_errors)
     replies: list[object] = []
     received_bytes = 0

@@ -1,17 +1,16 @@
 """A persistent connection to a node, so that frequent polling does not have to authenticate each time."""
 
 from functools import partial
+from typing import TypeVar
 
 import attrs
 import trio
 
-from pycluster.supervisor.connections.exchange import (
-    request_replies,
-    run_exchange,
-)
+from pycluster.supervisor.connections.exchange import ProbeError, Query, run_exchange
 from pycluster.supervisor.connections.node_login import log_in
 from pycluster.supervisor.connections.probe import Target
-from pycluster.supervisor.report.node_replies import ProbeError
+
+T = TypeVar("T")
 
 
 @attrs.define
@@ -22,23 +21,15 @@ class NodeConnection:
     _stream: trio.abc.Stream | None = attrs.field(default=None, init=False)
     _lock: trio.Lock = attrs.field(factory=trio.Lock, init=False)
 
-    async def query(
-        self, request: bytes, replies_count: int, *, timeout_s: float, text_errors: str = "replace"
-    ) -> list[object]:
-        """Send pipelined commands and return their replies. Error replies are returned as values.
-
-        Args:
-            request: The encoded commands.
-            replies_count: The number of replies to expect.
-            timeout_s: The timeout for the whole call.
-            text_errors: The error handler for invalid UTF-8, as in `codecs.decode`.
-
-        Raises:
-            ProbeError: the node is unreachable or does not reply in time.
-        """
+    async def query(self, query: Query[T], *, timeout_s: float, keep_open: bool = True) -> T:
+        """Run a query. Raises `ProbeError` if there is no valid reply within `timeout_s`."""
         with trio.move_on_after(timeout_s):
             async with self._lock:
-                return await self._query(request, replies_count, text_errors)
+                try:
+                    return await self._query(query)
+                finally:
+                    if not keep_open:
+                        await self._disconnect()
         raise ProbeError("no response")
 
     async def close(self) -> None:
@@ -46,8 +37,8 @@ class NodeConnection:
         async with self._lock:
             await self._disconnect()
 
-    async def _query(self, request: bytes, replies_count: int, text_errors: str) -> list[object]:
-        new_exchange = partial(request_replies, request, replies_count, text_errors=text_errors)
+    async def _query(self, query: Query[T]) -> T:
+        new_exchange = partial(query.exchange, is_plain=self.target.is_plain)
         try:
             if self._stream is not None:
                 try:
@@ -61,6 +52,9 @@ class NodeConnection:
         except OSError as exc:
             await self._disconnect()
             raise ProbeError(str(exc)) from exc
+        except ProbeError:
+            # The parser rejected the replies. All have been read, so the connection remains usable.
+            raise
         except BaseException:
             # Otherwise the pending replies would be mistaken for those of the next request.
             await self._disconnect()

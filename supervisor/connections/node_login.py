@@ -5,8 +5,12 @@ import socket
 import hiredis
 
 from pycluster.runtime.member_login import WRONG_SECRET_MESSAGE, Args, new_login
-from pycluster.supervisor.connections.exchange import Exchange, request_replies, run_exchange_blocking
-from pycluster.supervisor.report.node_replies import pack_command
+from pycluster.supervisor.connections.exchange import (
+    Exchange,
+    pack_command,
+    request_replies,
+    run_exchange_blocking,
+)
 
 REPLY_BYTES_MAX = 4_096
 

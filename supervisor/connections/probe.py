@@ -1,37 +1,29 @@
-"""Queries a node on its client port for its own status and its view of the cluster.
-
-This lets the supervisor check a node's health the way a client would. `probe_node` and `probe_node_blocking`
-are the async and blocking drivers of the same exchange.
-"""
+"""The address and credentials of a node, and blocking requests on its client port."""
 
 import socket
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import attrs
 
 from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.supervisor.connections.exchange import (
     Exchange,
+    ProbeError,
+    Query,
+    pack_command,
     request_replies,
-    run_exchange,
     run_exchange_blocking,
 )
-from pycluster.supervisor.connections.node_login import log_in, log_in_blocking
+from pycluster.supervisor.connections.node_login import log_in_blocking
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.report.node_replies import (
-    NodeReply,
-    ProbeError,
-    pack_command,
-    parse_probe_replies,
-    probe_commands,
-)
 
 if TYPE_CHECKING:
     import trio
 
     from pycluster.runtime.certificates import TlsFiles
+
+T = TypeVar("T")
 
 # A node that does not reply within this time is busy or suspended.
 PROBE_TIMEOUT_S = 0.5
@@ -113,34 +105,12 @@ def client_options(config: ClusterConfig) -> dict[str, Any]:
     return {**login, **({"ssl_context": tls.context(server_side=False)} if tls else {})}
 
 
-async def probe_node(target: Target) -> NodeReply:
-    """Probe a node. Raises `ProbeError` if there is no valid reply within `PROBE_TIMEOUT_S`."""
-    import trio
-
+def query_blocking(target: Target, query: Query[T], *, timeout_s: float = PROBE_TIMEOUT_S) -> T:
+    """Run a query on a new connection, with a timeout per socket operation. Raises `ProbeError`."""
     try:
-        with trio.fail_after(PROBE_TIMEOUT_S):
-            async with await target.open_stream() as stream:
-                return await run_exchange(stream, _probe(target))
-    except trio.TooSlowError as exc:
-        raise ProbeError("no response") from exc
+        return _run(target, query.exchange(is_plain=target.is_plain), timeout_s)
     except OSError as exc:
         raise ProbeError(str(exc)) from exc
-
-
-def probe_node_blocking(target: Target) -> NodeReply:
-    """Blocking version of `probe_node`."""
-    try:
-        with target.connect() as connection:
-            return run_exchange_blocking(connection, _probe(target))
-    except OSError as exc:
-        raise ProbeError(str(exc)) from exc
-
-
-def _probe(target: Target) -> Exchange[NodeReply]:
-    yield from log_in(target.secret)
-    commands = probe_commands(is_plain=target.is_plain)
-    replies = yield from request_replies(b"".join(map(pack_command, commands)), len(commands))
-    return parse_probe_replies(replies, is_plain=target.is_plain)
 
 
 def execute(
@@ -150,6 +120,10 @@ def execute(
     exchange = request_replies(
         b"".join(map(pack_command, commands)), len(commands), bytes_max=COMMAND_REPLIES_BYTES_MAX
     )
+    return _run(target, exchange, timeout_s)
+
+
+def _run(target: Target, exchange: Exchange[T], timeout_s: float) -> T:
     with target.connect() as connection:
         connection.settimeout(timeout_s)
         log_in_blocking(connection, target.secret)
@@ -160,20 +134,3 @@ def reply_to_dict(reply: object) -> dict[str, object]:
     """Convert a flat field-value reply to a dict."""
     items = reply if isinstance(reply, list) else []
     return dict(zip(map(str, items[::2]), items[1::2], strict=True))
-
-
-def probe_nodes(targets: Sequence[Target]) -> list[NodeReply | None]:
-    """Probe the nodes concurrently, because some may hang. The result is None for a node that does not
-    reply.
-    """
-    if not targets:
-        return []
-    with ThreadPoolExecutor(min(len(targets), CONCURRENT_PROBES_MAX)) as pool:
-        return list(pool.map(_probe_or_none, targets))
-
-
-def _probe_or_none(target: Target) -> NodeReply | None:
-    try:
-        return probe_node_blocking(target)
-    except ProbeError:
-        return None

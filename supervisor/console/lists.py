@@ -1,14 +1,14 @@
 """The slow log and the hot and big keys of all nodes; no I/O."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any
 
 import attrs
 
+from pycluster.supervisor.connections.exchange import ProbeError, Query, Replies
 from pycluster.supervisor.report.key_names import format_key
-from pycluster.supervisor.report.node_replies import ProbeError, pack_command
-from pycluster.supervisor.stats.collector import NodeResult, Sample
-from pycluster.supervisor.stats.hot_keys import HotKey, HotKeysQuery, merge_hot_keys
+from pycluster.supervisor.state.sample import Sample
+from pycluster.supervisor.stats.hot_keys import HotKey, hot_keys_query, merge_hot_keys, parse_hot_keys
 from pycluster.supervisor.web.credentials import is_auth_error
 
 ROWS_MAX = 10
@@ -37,34 +37,22 @@ class NodeTopLists:
     big: tuple[HotKey, ...] | None = None
 
 
-class TopListsQuery:
-    """A pipelined query for a node's slow log, hot keys and big keys."""
+def _parse_top_lists(replies: Replies) -> NodeTopLists:
+    slow, reads, writes, big = replies.values()
+    return NodeTopLists(slow=_parse_slowlog(slow), hot=_parse_keys(reads, writes), big=_parse_keys(big))
 
-    decode_errors = "surrogateescape"
 
-    def __init__(self) -> None:
-        self._hot = HotKeysQuery.for_top_lists(["READS", "WRITES"], ROWS_MAX)
-        self._big = HotKeysQuery.for_top_lists(["MEMORY"], ROWS_MAX)
-        slow = pack_command(("SLOWLOG", "GET", str(SLOWLOG_FETCH_COUNT)))
-        self.request = slow + self._hot.request + self._big.request
-        self.reply_count = 1 + self._hot.reply_count + self._big.reply_count
-
-    def parse(self, replies: Sequence[object]) -> NodeTopLists:
-        """Parse the replies. Older nodes do not support hot keys."""
-        slow, *rest = replies
-        hot, big = rest[: self._hot.reply_count], rest[self._hot.reply_count :]
-        return NodeTopLists(
-            slow=_parse_slowlog(slow), hot=_parse_keys(self._hot, hot), big=_parse_keys(self._big, big)
-        )
+_KEYS_QUERY = hot_keys_query(["READS", "WRITES", "MEMORY"], ROWS_MAX)
+TOP_LISTS_QUERY = Query(
+    [("SLOWLOG", "GET", str(SLOWLOG_FETCH_COUNT)), *_KEYS_QUERY.commands], _parse_top_lists, "surrogateescape"
+)
 
 
 def slowlog_entries(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
     """Return the newest slow log entries of all nodes, or None if the user may not read them."""
     if _is_denied(sample, lambda lists: lists.slow):
         return None
-    calls = [
-        (each.plan.name, call) for each in sample.results if each.value for call in each.value.slow or ()
-    ]
+    calls = [(each.plan.name, call) for each in sample.nodes if each.reply for call in each.reply.slow or ()]
     newest = sorted(calls, key=lambda each: -each[1].unix_s)[:ROWS_MAX]
     return [
         {
@@ -95,11 +83,8 @@ def _key_rows(
 ) -> list[dict[str, Any]] | None:
     if _is_denied(sample, select):
         return None
-    answers = tuple(
-        NodeResult(plan=answer.plan, host=answer.host, value=select(answer.value or NodeTopLists()))
-        for answer in sample.results
-    )
-    keys = merge_hot_keys(Sample(config=sample.config, results=answers, bus=sample.bus), by_size=by_size)
+    by_node = {node_id: select(lists) or () for node_id, lists in sample.replies.items() if lists}
+    keys = merge_hot_keys(sample, by_node, by_size=by_size)
     return [
         {**each.to_plain(), "key": format_key(each.key.name, width=KEY_NAME_WIDTH)}
         for each in keys[:ROWS_MAX]
@@ -109,7 +94,7 @@ def _key_rows(
 
 def _is_denied(sample: Sample[NodeTopLists | None], select: Callable[[NodeTopLists], object]) -> bool:
     """True if every responding node denied access to a list."""
-    answered = [answer.value or NodeTopLists() for answer in sample.results if not answer.problem]
+    answered = [answer.reply or NodeTopLists() for answer in sample.nodes if not answer.problem]
     return bool(answered) and all(select(lists) is None for lists in answered)
 
 
@@ -124,10 +109,11 @@ def _parse_slowlog(reply: object) -> tuple[SlowLogEntry, ...] | None:
     )
 
 
-def _parse_keys(query: HotKeysQuery, replies: Sequence[object]) -> tuple[HotKey, ...] | None:
+def _parse_keys(*replies: object) -> tuple[HotKey, ...] | None:
     if any(map(is_auth_error, replies)):
         return None
     try:
-        return query.parse(replies)
+        return parse_hot_keys(replies)
     except ProbeError:
+        # Older nodes do not support hot keys.
         return ()

@@ -12,17 +12,18 @@ from pycluster.runtime import clock
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.console.keyspaces import keyspaces
-from pycluster.supervisor.console.lists import TopListsQuery, big_keys, hot_keys, slowlog_entries
+from pycluster.supervisor.console.lists import TOP_LISTS_QUERY, big_keys, hot_keys, slowlog_entries
 from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.stats.collector import NodeConnections, Sample, endpoints
-from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.state.collector import NodeConnections
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.sample import Sample, all_nodes
 from pycluster.supervisor.stats.poller import FIRST_INTERVAL_S, OverviewPoller
-from pycluster.supervisor.web.credentials import AuthenticatedQuery, Credentials
+from pycluster.supervisor.web.credentials import Credentials, as_user
 
 log = logging.getLogger(__name__)
 
@@ -43,9 +44,9 @@ class ClusterMonitor:
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
         self._poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
-        self._user_links = NodeConnections(NODE_TIMEOUT_S)
+        self._user_links = NodeConnections(NODE_TIMEOUT_S, as_member=False)
         self._timeline = Timeline()
-        self._last_point_sample: Sample[NodeStats] | None = None
+        self._last_point_sample: Sample[NodeInfo] | None = None
         self._page_data: dict[str, Any] = {}
         self._has_data = trio.Event()
         self._last_request_s = float("-inf")
@@ -87,9 +88,9 @@ class ClusterMonitor:
     async def query_top_lists(self, credentials: Credentials) -> dict[str, Any]:
         """Query the slow log and the hot and big keys as this user, so that each node applies its own ACL."""
         config, bus = self._poller.collector.config, self._poller.collector.bus
-        query = AuthenticatedQuery(credentials, TopListsQuery())
-        answers = await self._user_links.query(endpoints(config, bus, as_member=False), lambda _plan: query)
-        sample = Sample(config=config, results=answers, bus=bus)
+        query = as_user(credentials, TOP_LISTS_QUERY)
+        answers = await self._user_links.query(all_nodes(config, bus), query)
+        sample = Sample(config=config, nodes=answers, bus=bus)
         return {"slow": slowlog_entries(sample), "hot": hot_keys(sample), "big": big_keys(sample)}
 
     async def _poll(self) -> None:
@@ -109,7 +110,9 @@ class ClusterMonitor:
         self._has_data.set()
         before = self._last_point_sample = self._last_point_sample or sample
         if (seconds := sample.time_s - before.time_s) >= STEP_S:
-            self._timeline.add(point_between(before.values, sample, seconds, unix_s=clock.unix_ms() // 1_000))
+            self._timeline.add(
+                point_between(before.replies, sample, seconds, unix_s=clock.unix_ms() // 1_000)
+            )
             self._last_point_sample = sample
 
 

@@ -1,13 +1,13 @@
 """The last hour of cluster stats, for the charts; no I/O."""
 
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Mapping
 from typing import Any
 
 import attrs
 
-from pycluster.supervisor.stats.collector import Sample
-from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.sample import Sample
 from pycluster.supervisor.stats.rates import Rates, histogram_delta, percentile, total_hit_share
 
 STEP_S = 10
@@ -33,33 +33,23 @@ class Point:
 
 
 def point_between(
-    before: Mapping[str, NodeStats], now: Sample[NodeStats], seconds: float, *, unix_s: int
+    before: Mapping[str, NodeInfo], now: Sample[NodeInfo], seconds: float, *, unix_s: int
 ) -> Point:
     """Compute a point from two samples taken `seconds` apart. `before` holds the earlier stats by node id."""
     # Skip replicas, which only replay the commands of their primaries.
-    samples = [
-        (before.get(answer.plan.node_id), answer.value)
-        for answer in now.results
-        if answer.value is not None and answer.value.info.get("role") == "master"
-    ]
+    samples = [(before.get(node_id), each) for node_id, each in now.replies.items() if each.role == "primary"]
     if not samples:
         return Point(unix_s=unix_s)
     rates = [Rates.between(*sample, seconds) for sample in samples]
-    calls: Counter[int] = Counter()
-    for earlier, later in samples:
-        same_process = earlier is not None and earlier.info.get("run_id") == later.info.get("run_id")
-        calls.update(
-            histogram_delta(earlier.histograms if earlier and same_process else {}, later.histograms)
-        )
-    ascending = dict(sorted(calls.items()))
-    limits = [later.numeric_field("maxmemory") for _, later in samples]
+    calls = histogram_delta(samples)
+    limits = [later.number("maxmemory") for _, later in samples]
     return Point(
         unix_s=unix_s,
         ops_per_s=sum(each.ops_per_s for each in rates),
         hit_share=total_hit_share(rates),
-        memory_bytes=sum(later.numeric_field("used_memory") for _, later in samples),
-        p50_us=percentile(ascending, 0.5),
-        p99_us=percentile(ascending, 0.99),
+        memory_bytes=sum(later.number("used_memory") for _, later in samples),
+        p50_us=percentile(calls, 0.5),
+        p99_us=percentile(calls, 0.99),
         maxmemory_bytes=sum(limits) if all(limits) else None,
         keys=sum(later.keys_count for _, later in samples),
         evictions_per_s=sum(each.evictions_per_s for each in rates),

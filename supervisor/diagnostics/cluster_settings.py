@@ -2,12 +2,10 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
-from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.user_lines import (
     USER_SETTING_PREFIX,
     join_args,
@@ -15,10 +13,12 @@ from pycluster.runtime.user_lines import (
     user_name,
     users_in_setting_names,
 )
-from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target, execute, reply_to_dict
+from pycluster.supervisor.connections.exchange import Query
+from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES
+from pycluster.supervisor.state.collector import query_nodes
+from pycluster.supervisor.state.sample import locate_node
 
 PER_NODE_SETTINGS = frozenset(
     {"port", "dir", "logfile", "pidfile", "cluster-announce-port", "replica-announce-port"}
@@ -116,25 +116,9 @@ def _query_all(
     config: ClusterConfig, cluster_map: ClusterMap, members: Sequence[MemberRecord], command: tuple[str, ...]
 ) -> tuple[dict[str, list[str]], list[str]]:
     """Send a command to `members`. Return the replies by node name, and the nodes that failed."""
-
-    def query(member: MemberRecord) -> list[str] | None:
-        try:
-            [reply] = execute(_target(config, cluster_map, member), [command])
-        except OSError:
-            return None
-        return reply if isinstance(reply, list) else None
-
-    names = [member_display_name(member, config) for member in members]
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        results = zip(names, pool.map(query, members), strict=True)
-        replies = {name: reply for name, reply in results if reply is not None}
-    return replies, [name for name in names if name not in replies]
-
-
-def _target(config: ClusterConfig, cluster_map: ClusterMap, member: MemberRecord) -> Target:
-    for plan in config.nodes:
-        if plan.node_id == member.node_id:
-            return Target.for_local_node(config, plan)
-    host = member.bus_host if member.host in WILDCARD_HOSTS else member.host
-    is_plain = bool(cluster_map.shards_by_id[member.shard_id].plain_port)
-    return Target.for_node(config, host, member.port, is_plain=is_plain)
+    nodes = [
+        locate_node(config, each, cluster_map.shards_by_id[each.shard_id].plain_port) for each in members
+    ]
+    answers = query_nodes(nodes, Query([command], lambda replies: replies[command]))
+    replies = {node.name: node.reply for node in answers if isinstance(node.reply, list)}
+    return replies, [node.name for node in answers if node.name not in replies]

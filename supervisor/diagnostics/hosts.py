@@ -6,16 +6,15 @@ from typing import TYPE_CHECKING
 
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
 from pycluster.runtime.bind import is_loopback
-from pycluster.supervisor.diagnostics.versions import query_versions
-from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state, multi_host_state
+from pycluster.supervisor.directory.bus_state import lease_error, multi_host_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import save_points_hint
 from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap
+    from pycluster.supervisor.state.host import HostState
 
 
 def multi_host_warnings(config: ClusterConfig) -> list[str]:
@@ -72,15 +71,11 @@ def _unsaved_data_warning(directory: ClusterDirectory) -> str:
     )
 
 
-def fenced_hosts(directory: ClusterDirectory) -> tuple[str, ...]:
+def fenced_hosts(host: "HostState") -> tuple[str, ...]:
     """Return the names of the fenced hosts; empty if this host's state is unreadable."""
     from pycluster.bus.runner.shared_lease import host_display_name
 
-    try:
-        cluster_map = load_persistent_state(directory).committed_map
-    except SupervisorError:
-        return ()
-    return tuple(host_display_name(host) for host in cluster_map.hosts if host.is_fenced)
+    return tuple(host_display_name(each) for each in host.hosts if each.is_fenced)
 
 
 def is_needed_for_quorum(cluster_map: "ClusterMap", host_id: str) -> bool:
@@ -90,18 +85,18 @@ def is_needed_for_quorum(cluster_map: "ClusterMap", host_id: str) -> bool:
     return bool(others) and cluster_map.has_quorum(live_hosts) and not cluster_map.has_quorum(others)
 
 
-def describe_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up: bool) -> list[str]:
+def describe_hosts(host: "HostState", *, is_up: bool) -> list[str]:
     """Describe each host and the cluster's fault tolerance. Return nothing for a single host.
 
     If the bus `is_up`, also report connection problems, the reason for any refusal of writes, and shards
     whose writes are acknowledged only on the primary's host.
     """
-    if (state := multi_host_state(directory)) is None:
+    if (state := host.saved) is None or len(host.hosts) == 1:
         return []
-    problem = lease_problem(directory) if is_up else ""
-    answer = query_versions(directory) if is_up else None
+    problem = lease_problem(host.directory) if is_up else ""
+    answer = host.versions if is_up else None
     lines = format_host_lines(state.committed_map, state.host_id, {} if answer is None else answer.problems)
-    if is_up and spec_fields_from_settings(config.settings)["ack_replicas"]:
+    if is_up and spec_fields_from_settings(host.config.settings)["ack_replicas"]:
         lines += single_host_ack_warnings(state.committed_map)
     return [*lines, *([problem] if problem else [])]
 

@@ -1,9 +1,8 @@
 """Checks the supervisor, and chooses the remedies for the processes of this host, for `doctor`."""
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.probe import Target, execute
-from pycluster.supervisor.diagnostics.cluster_checks import BUS_NAME, ClusterProbe
+from pycluster.supervisor.diagnostics.context import BUS_NAME, CheckContext
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
@@ -12,26 +11,23 @@ from pycluster.supervisor.diagnostics.remedies import (
     restart_cluster_remedy,
     start_cluster_remedy,
 )
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
 from pycluster.supervisor.report.report import FAILED_COMMANDS_PREFIX, NodeReport
+from pycluster.supervisor.state.host import HostState
 
 SUPERVISOR_NAME = "supervisor"
 
 
-def check_processes(
-    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
-) -> list[Finding]:
+def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
     """Report a missing or hung supervisor, or else the nodes that it has had to restart. Blocks."""
-    supervisor = adoption.running_supervisor(directory)
+    supervisor = host.supervisor
     if supervisor is not None and supervisor.is_suspended():
         return [_supervisor_finding("suspended", _resume_remedy(SUPERVISOR_NAME, supervisor))]
     try:
-        report = control.request_report(directory.control_socket)
+        report = host.query_supervisor()
     except NotRunningError:
-        if not config.nodes:
+        if not host.config.nodes:
             return []
         problem = "not running, so crashed processes are not restarted"
         remedy = start_cluster_remedy(format_cmd, "start a supervisor")
@@ -52,29 +48,22 @@ def check_processes(
     ]
 
 
-def recovery_remedies(
-    directory: ClusterDirectory,
-    config: ClusterConfig,
-    probe: ClusterProbe,
-    format_cmd: CommandFormatter,
-    supervisor: Remedy | None,
-) -> dict[str, Remedy]:
+def recovery_remedies(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> dict[str, Remedy]:
     """Return the remedies for the unresponsive local nodes, by node id, and for `BUS_NAME`. Blocks.
 
     `supervisor` is the remedy for a failed supervisor, or None if the supervisor is healthy.
     """
-    found = {}
+    config, format_cmd, bus, found = host.config, cluster.format_cmd, host.bus, {}
     for plan in config.nodes:
-        if probe.nodes.get(plan.node_id) is not None:
+        if plan.node_id in cluster.replies:
             continue
-        node = adoption.running_node(directory, plan)
+        node = host.nodes.get(plan.node_id)
         if node is None:
             found[plan.node_id] = supervisor or _startup_failure_remedy(plan.name, format_cmd)
         elif node.identity.is_suspended():
             found[plan.node_id] = _resume_remedy(plan.name, node.identity)
         else:
             found[plan.node_id] = _hung_node_remedy(config, plan, format_cmd)
-    bus = adoption.running_bus(directory)
     if bus is not None and bus.is_suspended():
         found[BUS_NAME] = _resume_remedy(BUS_NAME, bus)
     elif not config.nodes:

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterator
 
-from pycluster.supervisor.diagnostics.cluster_checks import ClusterProbe
+from pycluster.supervisor.diagnostics.context import CheckContext
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy, redis_cli_for_node
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -12,7 +12,6 @@ from pycluster.supervisor.directory.node_settings import (
     port_overrides,
     shard_settings,
 )
-from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.settings.memory import (
     NOEVICTION,
     POLICY_SETTING,
@@ -20,24 +19,23 @@ from pycluster.supervisor.settings.memory import (
     cache_bytes,
 )
 from pycluster.supervisor.settings.resolver import Source
+from pycluster.supervisor.state.node_info import NodeInfo
 
 MEMORY_GROWTH_FACTOR = 1.5
 """The suggested memory limit for a full node, as a multiple of its current usage."""
 _MIB = 1 << 20
 
 
-def check_resources(
-    config: ClusterConfig, probe: ClusterProbe, format_cmd: CommandFormatter
-) -> Iterator[Finding]:
+def check_resources(cluster: CheckContext) -> Iterator[Finding]:
     """Report the disk and memory problems that the nodes themselves report. Works without a supervisor."""
+    config, format_cmd = cluster.config, cluster.format_cmd
     for plan in config.active_nodes:
-        answer = probe.nodes.get(plan.node_id)
-        if answer is None or (reply := answer.reply) is None:
+        if (reply := cluster.replies.get(plan.node_id)) is None:
             continue
-        if problem := reply.disk_problem:
+        if problem := reply.problems.disk:
             remedy = _retry_write_remedy(config, plan, problem, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
-        if problem := reply.memory_problem:
+        if problem := reply.problems.memory:
             remedy = _raise_memory_limit_remedy(config, plan, reply, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
 
@@ -56,14 +54,13 @@ def _retry_write_remedy(
 
 
 def _raise_memory_limit_remedy(
-    config: ClusterConfig, plan: NodePlan, reply: NodeReply, format_cmd: CommandFormatter
+    config: ClusterConfig, plan: NodePlan, reply: NodeInfo, format_cmd: CommandFormatter
 ) -> Remedy:
     """Raise the limit through the setting that determines it, as other settings would have no effect."""
     action = "delete keys, choose an evicting maxmemory-policy, or"
     configured = maxmemory_bytes(config, plan.plain_port)
-    suggested = _MIB * math.ceil(
-        max(MEMORY_GROWTH_FACTOR * max(reply.used_bytes, reply.maxmemory_bytes), SHARE_BYTES_MIN) / _MIB
-    )
+    usage = max(reply.number("used_memory"), reply.number("maxmemory"))
+    suggested = _MIB * math.ceil(max(MEMORY_GROWTH_FACTOR * usage, SHARE_BYTES_MIN) / _MIB)
     if not configured or configured >= suggested:
         command = f"{redis_cli_for_node(config, plan)} config set maxmemory {configured}"
         return Remedy(f"{action} undo the CONFIG SET that lowered this node's limit", command)

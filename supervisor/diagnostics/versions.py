@@ -5,10 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.lifecycle.release import VERSION
-from pycluster.supervisor.directory.bus_state import (
-    multi_host_state,
-    state_file_problem,
-)
+from pycluster.supervisor.directory.bus_state import state_file_problem
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -18,10 +15,8 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
-    from pycluster.cluster.messages.versions import Versions
+    from pycluster.supervisor.state.host import HostState
 
-BUS_TIMEOUT_S = 1.0
-"""Timeout for the bus's reply."""
 SUPERVISOR, BUS = "supervisor", "bus"
 
 
@@ -35,27 +30,15 @@ def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict
     }
 
 
-def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
+def known_versions(host: "HostState") -> dict[str, str]:
     """Return the versions of this host's processes and of the other hosts known to the bus."""
     from pycluster.bus.runner.shared_lease import host_display_name
 
-    running = running_versions(directory, config)
-    state = multi_host_state(directory) if BUS in running else None
-    if state is None or (answer := query_versions(directory)) is None:
-        return running
-    hosts = state.committed_map.hosts_by_id
-    others = {
-        f"host {host_display_name(hosts[key])}": each for key, each in answer.hosts.items() if key in hosts
-    }
-    return {**running, **others}
-
-
-def query_versions(directory: ClusterDirectory) -> "Versions | None":
-    """Query the bus for the versions of other hosts. Return None if it is down or too old to report them."""
-    from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-    from pycluster.supervisor.connections.bus_watchdog import try_query_bus
-
-    return try_query_bus(directory.bus_socket, VersionsQuestion(), Versions, timeout_s=BUS_TIMEOUT_S)
+    versions = running_versions(host.directory, host.config)
+    if BUS in versions and host.versions is not None:
+        names = {each.host_id: f"host {host_display_name(each)}" for each in host.hosts}
+        versions |= {names[key]: version for key, version in host.versions.hosts.items() if key in names}
+    return versions
 
 
 def mixed_version_notes(versions: Mapping[str, str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Cluster-level metrics: roles, slot ownership, unavailable data and failover counts."""
+"""Cluster-level metrics: hosts, roles, slot ownership, unavailable data and failover counts."""
 
 import socket
 from collections import Counter
@@ -9,11 +9,13 @@ from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.diagnostics.tail import Tail
+from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
+from pycluster.supervisor.metrics.exposition import Series
 from pycluster.supervisor.report.report import unavailable_shards
-from pycluster.supervisor.stats.collector import Sample
-from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.sample import Sample
 
 FAILOVER_REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
 """The reasons for a failover. Each counter is exported from 0, because Prometheus sees no increase in a
@@ -48,19 +50,16 @@ class FailoverCounters:
         failovers._count_failovers(read_history(path))
         return failovers
 
-    def add_to(self, page: MetricsPage) -> None:
-        """Add the current failover counters to `page`."""
+    def add_to(self, cluster: Series) -> None:
+        """Add the current failover counters to `cluster`."""
         self._count_failovers(parse_failover_records(self._tail.new_lines()))
         name, help_text = "pycluster_failovers_total", "Primary changes performed by this host, by reason"
         for reason, count in sorted(self._counts.items()):
-            page.add(name, "counter", help_text, count, format_labels(reason=reason))
-        name, help_text = "pycluster_lost_bytes_total", "Bytes of replication stream lost in failovers"
-        page.add(name, "counter", help_text, self._lost_bytes)
-        name, help_text = (
-            "pycluster_last_failover_timestamp_seconds",
-            "Unix time of the last primary change performed by this host",
-        )
-        page.add(name, "gauge", help_text, self._last_unix_ms / 1_000)
+            cluster.with_labels(reason=reason).counter(name, help_text, count)
+        name = "pycluster_lost_bytes_total"
+        cluster.counter(name, "Bytes of replication stream lost in failovers", self._lost_bytes)
+        help_text = "Unix time of the last primary change performed by this host"
+        cluster.gauge("pycluster_last_failover_timestamp_seconds", help_text, self._last_unix_ms / 1_000)
 
     def _count_failovers(self, records: list[FailoverRecord]) -> None:
         for each in records:
@@ -71,29 +70,39 @@ class FailoverCounters:
             self._last_unix_ms = max(self._last_unix_ms, each.unix_ms)
 
 
-def add_cluster_metrics(page: MetricsPage, gathered: Sample[NodeStats]) -> None:
+def add_cluster_metrics(cluster: Series, sample: Sample[NodeInfo]) -> None:
     """Add the metrics that come from the bus."""
-    config, bus = gathered.config, gathered.bus
-    info_labels = format_labels(cluster_id=config.cluster_id, version=VERSION)
-    page.add("pycluster_info", "gauge", "Cluster id and pycluster version of this host", 1, info_labels)
-    page.add("pycluster_bus_up", "gauge", "Whether this host's bus is responding", int(bus is not None))
+    config, bus = sample.config, sample.bus
+    identity = cluster.with_labels(cluster_id=config.cluster_id, version=VERSION)
+    identity.gauge("pycluster_info", "Cluster id and pycluster version of this host", 1)
+    cluster.gauge("pycluster_bus_up", "Whether this host's bus is responding", int(bus is not None))
     if bus is None:
         return
-    page.add("pycluster_epoch", "gauge", "Latest version of the cluster map", bus.current_epoch)
+    cluster.gauge("pycluster_epoch", "Latest version of the cluster map", bus.current_epoch)
     local_ids = {plan.node_id for plan in config.active_nodes}
-    for node in gathered.records.values():
+    for node in sample.records.values():
         if node.node_id in local_ids:
-            _add_member_metrics(page, node, gathered.primaries.get(node.shard_id))
-    name, help_text = (
-        "pycluster_waits",
-        "Slots or ports that are unavailable for writes, and what they are waiting for",
-    )
+            _add_member_metrics(cluster, node, sample.primaries.get(node.shard_id))
+    help_text = "Slots or ports that are unavailable for writes, and what they are waiting for"
     for wait in unavailable_shards(bus)[:UNAVAILABLE_SHARDS_MAX]:
         data = f"port {wait.plain_port}" if wait.plain_port else wait.slots
-        labels = format_labels(data=data[:LABEL_LENGTH_MAX], waits_for=wait.waits_for[:LABEL_LENGTH_MAX])
-        page.add(name, "gauge", help_text, 1, labels)
-    name, help_text = "pycluster_replication_stalls", "Writable shards with running replicas out of sync"
-    page.add(name, "gauge", help_text, len(bus.stalls))
+        shard = cluster.with_labels(data=data[:LABEL_LENGTH_MAX], waits_for=wait.waits_for[:LABEL_LENGTH_MAX])
+        shard.gauge("pycluster_waits", help_text, 1)
+    help_text = "Writable shards with running replicas out of sync"
+    cluster.gauge("pycluster_replication_stalls", help_text, len(bus.stalls))
+
+
+def add_host_metrics(cluster: Series, host: HostState) -> None:
+    """Add this host's quorum status and the state of every host, so that the remaining hosts report a lost
+    host. Raises `OSError` if the lease page cannot be read.
+    """
+    help_text = "Whether this host holds a lease from a majority of the voters"
+    cluster.gauge("pycluster_has_quorum", help_text, int(lease_error(host.directory) is None))
+    help_text = "0 if a majority of the voters has declared the host unreachable"
+    for each in host.hosts:
+        address = f"{each.bus_host}:{each.bus_port}" if each.bus_port else ""
+        series = cluster.with_labels(host_id=each.host_id, address=address)
+        series.gauge("pycluster_host_up", help_text, int(not each.is_fenced))
 
 
 def instance_label(host: str, port: int) -> str:
@@ -103,26 +112,16 @@ def instance_label(host: str, port: int) -> str:
     return f"{socket.gethostname() if host in WILDCARD_HOSTS else host}:{port}"
 
 
-def _add_member_metrics(page: MetricsPage, node: NodeRecord, primary: NodeRecord | None) -> None:
-    instance = format_labels(instance=instance_label(node.host, node.port))
+def _add_member_metrics(cluster: Series, node: NodeRecord, primary: NodeRecord | None) -> None:
+    member = cluster.with_labels(instance=instance_label(node.host, node.port))
     primary_label = instance_label(primary.host, primary.port) if primary and primary is not node else ""
     shard = f"port {node.plain_port}" if node.plain_port else node.shard_id
-    info_labels = format_labels(
+    identity = member.with_labels(
         node_id=node.node_id, role=node.role.value, primary=primary_label, shard=shard
     )
-    page.add(
-        "pycluster_node_info",
-        "gauge",
-        "Id, role, primary and shard of the node",
-        1,
-        f"{instance},{info_labels}",
-    )
+    identity.gauge("pycluster_node_info", "Id, role, primary and shard of the node", 1)
     is_online = int(node.health is Health.ONLINE)
-    page.add(
-        "pycluster_node_online", "gauge", "Whether the cluster considers the node online", is_online, instance
-    )
-    page.add("pycluster_slots", "gauge", "Number of slots that the node owns", node.slot_count, instance)
+    member.gauge("pycluster_node_online", "Whether the cluster considers the node online", is_online)
+    member.gauge("pycluster_slots", "Number of slots that the node owns", node.slot_count)
     moving = sum(len(slots) for each in node.imports for slots in each.slots)
-    page.add(
-        "pycluster_slots_arriving", "gauge", "Number of slots being migrated to the node", moving, instance
-    )
+    member.gauge("pycluster_slots_arriving", "Number of slots being migrated to the node", moving)

@@ -2,6 +2,8 @@
 
 import re
 
+import attrs
+
 _SPECIAL_CHAR_PATTERN = re.compile(r'[\\"\n]')
 _ESCAPES = {"\\": r"\\", '"': r"\"", "\n": r"\n"}
 _METRIC_NAME_PATTERN = re.compile(r"[a-zA-Z_]\w*", re.ASCII)
@@ -40,17 +42,35 @@ class MetricsPage:
             lines = self._metrics[name] = [f"# HELP {name} {help_text}\n# TYPE {name} {kind}"]
         return lines
 
-    def add(self, name: str, kind: str, help_text: str, value: float | str, labels: str = "") -> None:
-        """Add a sample. It is skipped if `name` is invalid or `value` is not numeric."""
-        if isinstance(value, str) and not is_number(value):
-            return
-        if name not in self._metrics and not _METRIC_NAME_PATTERN.fullmatch(name):
-            return
-        self.metric_lines(name, kind, help_text).append(
-            f"{name}{{{labels}}} {value}" if labels else f"{name} {value}"
-        )
+    def series(self, **labels: str) -> "Series":
+        """Return a writer for samples with these labels."""
+        return Series(self, format_labels(**labels))
 
     def encode(self) -> bytes:
         """Render the page, omitting metrics without samples."""
         text = "\n".join("\n".join(lines) for lines in self._metrics.values() if len(lines) > 1)
         return f"{text}\n".encode()
+
+
+@attrs.frozen
+class Series:
+    """Adds samples that share the formatted `labels` to a page."""
+
+    page: MetricsPage
+    labels: str
+
+    def with_labels(self, **labels: str) -> "Series":
+        """Return a writer with additional labels."""
+        return Series(self.page, ",".join(filter(None, (self.labels, format_labels(**labels)))))
+
+    def gauge(self, name: str, help_text: str, value: float | str) -> None:
+        self._add(name, "gauge", help_text, value)
+
+    def counter(self, name: str, help_text: str, value: float | str) -> None:
+        self._add(name, "counter", help_text, value)
+
+    def _add(self, name: str, kind: str, help_text: str, value: float | str) -> None:
+        """Add a sample. It is skipped if `name` is invalid or `value` is not numeric."""
+        if _METRIC_NAME_PATTERN.fullmatch(name) and (not isinstance(value, str) or is_number(value)):
+            line = f"{name}{{{self.labels}}} {value}" if self.labels else f"{name} {value}"
+            self.page.metric_lines(name, kind, help_text).append(line)

@@ -18,13 +18,18 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.certificate import CertificateExpiry
-from pycluster.supervisor.metrics.cluster_samples import FailoverCounters, add_cluster_metrics, instance_label
-from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage, format_labels
-from pycluster.supervisor.metrics.host_samples import add_host_metrics
+from pycluster.supervisor.metrics.cluster_samples import (
+    FailoverCounters,
+    add_cluster_metrics,
+    add_host_metrics,
+    instance_label,
+)
+from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
 from pycluster.supervisor.metrics.readiness import Readiness
-from pycluster.supervisor.stats.collector import Collector
-from pycluster.supervisor.stats.node_stats import StatsQuery
+from pycluster.supervisor.state.collector import Collector
+from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.state.queries import METRICS_QUERY
 from pycluster.supervisor.web.basic_auth import AuthResult, BasicAuth
 from pycluster.supervisor.web.http_server import Request, Response
 from pycluster.supervisor.web.listener import HttpListener
@@ -35,7 +40,7 @@ NODE_TIMEOUT_S = 2.0
 """Timeout for querying a node. Prometheus's default scrape timeout is ten seconds."""
 CACHE_TTL_MS = 100
 """The rendered page is cached for this long."""
-UP = ("redis_up", "gauge", "Whether the node is responding")
+UP = ("redis_up", "Whether the node is responding")
 
 
 @attrs.frozen(kw_only=True)
@@ -97,7 +102,7 @@ class MetricsHandler:
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
-        self._collector = Collector(directory, StatsQuery.full, timeout_s=NODE_TIMEOUT_S)
+        self._collector = Collector(directory, METRICS_QUERY, timeout_s=NODE_TIMEOUT_S)
         self._failovers = FailoverCounters.from_directory(directory)
         self._certificate = CertificateExpiry()
         self._readiness = Readiness(directory)
@@ -142,7 +147,7 @@ class MetricsHandler:
         """Render only `redis_up 0`: no node can authenticate the request, but alerts must still fire."""
         config, page = self.config(), MetricsPage()
         for plan in config.active_nodes:
-            page.add(*UP, 0, format_labels(instance=instance_label(config.public_host, plan.port)))
+            page.series(instance=instance_label(config.public_host, plan.port)).gauge(*UP, 0)
         return page.encode()
 
     async def _fresh_page(self) -> bytes:
@@ -155,37 +160,25 @@ class MetricsHandler:
             return self._page
 
     async def _render_page(self) -> bytes:
-        gathered = await self._collector.collect()
-        page = MetricsPage()
-        certificate_left_s = self._certificate.seconds_left(gathered.config.settings)
-        for answer in gathered.results:
-            instance = instance_label(answer.host, answer.plan.port)
-            node = format_labels(instance=instance)
-            page.add(*UP, int(answer.value is not None), node)
-            problem = f"{node},{format_labels(err=answer.problem)}"
-            name, has_failed = "redis_exporter_last_scrape_error", int(answer.value is None)
-            page.add(
-                name,
-                "gauge",
-                "1 if the last scrape of the node failed; the err label has the cause",
-                has_failed,
-                problem,
-            )
-            name = "redis_exporter_last_scrape_duration_seconds"
-            page.add(name, "gauge", "Duration of the last scrape of the node", answer.duration_s, node)
-            name, help_text = (
-                "redis_tls_server_cert_expires_in_seconds",
-                "Time until the TLS certificate expires; 0 if expired or absent",
-            )
-            page.add(name, "gauge", help_text, certificate_left_s, node)
-            if answer.value is not None:
-                for parse_error in add_node_metrics(page, answer.value, instance):
-                    self._limited_log.warning("skipped unparsable stats of %s: %s", instance, parse_error)
-        add_cluster_metrics(page, gathered)
-        if gathered.bus is not None:
+        sample, page = await self._collector.collect(), MetricsPage()
+        certificate_left_s = self._certificate.seconds_left(sample.config.settings)
+        for each in sample.nodes:
+            instance = instance_label(each.host, each.plan.port)
+            node, name = page.series(instance=instance), "redis_exporter_last_scrape"
+            node.gauge(*UP, int(each.reply is not None))
+            help_text = "1 if the last scrape of the node failed; the err label has the cause"
+            node.with_labels(err=each.problem).gauge(f"{name}_error", help_text, int(each.reply is None))
+            node.gauge(f"{name}_duration_seconds", "Duration of the last scrape of the node", each.duration_s)
+            help_text = "Time until the TLS certificate expires; 0 if expired or absent"
+            node.gauge("redis_tls_server_cert_expires_in_seconds", help_text, certificate_left_s)
+            for parse_error in add_node_metrics(node, each.reply) if each.reply else ():
+                self._limited_log.warning("skipped unparsable stats of %s: %s", instance, parse_error)
+        cluster = page.series()
+        add_cluster_metrics(cluster, sample)
+        if sample.bus is not None:
             try:
-                add_host_metrics(page, self._directory)
-            except (SupervisorError, OSError) as exc:
+                add_host_metrics(cluster, HostState(self._directory, sample.config))
+            except OSError as exc:
                 self._limited_log.warning("cannot report the state of the hosts: %s", exc)
-        self._failovers.add_to(page)
+        self._failovers.add_to(cluster)
         return page.encode()

@@ -13,7 +13,7 @@ from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.spec import STATUS_UNSAVED
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections.probe import Target, execute, probe_nodes
+from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -28,6 +28,7 @@ from pycluster.supervisor.processes.process import (
     terminate_all,
     wait_for_exit,
 )
+from pycluster.supervisor.state.collector import probe_nodes
 
 SIGTERM_SETTING = "shutdown-on-sigterm"
 # With less free space, an RDB or AOF write may fail.
@@ -63,15 +64,14 @@ def stop_nodes(
         waiting = {plan: identity for plan, identity in waiting.items() if identity in remaining}
         if waiting:
             on_progress()
-        targets = [Target.for_local_node(config, plan) for plan in waiting]
-        for plan, node_reply in zip(list(waiting), probe_nodes(targets), strict=True):
+        for plan, node_reply in zip(list(waiting), probe_nodes(config, waiting), strict=True):
             now_ms = clock.monotonic_ms()
             saves = (
                 node_reply is not None and node_reply.is_saving and now_ms - started_ms < SAVING_TIMEOUT_MS
             )
             if saves or (node_reply is not None and node_reply.awaits_replicas):
                 busy_ms[plan] = now_ms
-            elif node_reply is not None and node_reply.disk_problem and plan not in forced:
+            elif node_reply is not None and node_reply.problems.disk and plan not in forced:
                 forced.add(plan)
                 _force_shutdown(Target.for_local_node(config, plan), waiting[plan])
             elif now_ms - busy_ms[plan] >= STOP_TIMEOUT_MS:

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from pycluster.supervisor.connections.probe import Target, probe_nodes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.state.collector import probe_nodes
 
 # The engine's default, which matches Redis.
 DATABASES_DEFAULT = 16
@@ -29,11 +29,7 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
     plans = [plan for plan in before.nodes if plan.plain_port]
     alive = adoption.running_nodes(directory, before) if plans else {}
     running_plans = [plan for plan in plans if plan.node_id in alive]
-    for plan, reply in zip(
-        running_plans,
-        probe_nodes([Target.for_local_node(before, plan) for plan in running_plans]),
-        strict=True,
-    ):
+    for plan, reply in zip(running_plans, probe_nodes(before, running_plans), strict=True):
         if reply is None or reply.is_loading:
             raise InputError(
                 f"--databases {count}: cannot check which databases node {plan.name} uses, because it "

@@ -11,13 +11,13 @@ from typing import ClassVar
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.progress import create_progress
-from pycluster.supervisor.report.node_replies import parse_info_fields
 
 POLL_INTERVAL_S = 0.05
 # How long a node may be unresponsive, for example while it runs a script or restarts. There is no timeout

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 
 import hiredis
 
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
 from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory import adoption
@@ -20,7 +21,6 @@ from pycluster.supervisor.directory.node_settings import (
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.provisioning.machine import memory_warnings
-from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING, check_node_limit
 from pycluster.supervisor.settings.settings import (
     MAXCLIENTS_DEFAULT,

@@ -1,17 +1,11 @@
 """The cluster report that `status` shows and `status --json` prints."""
 
 from collections.abc import Mapping
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, get_args
 
 import attrs
-import psutil
 
 from pycluster.cluster.slots import SLOT_COUNT
-from pycluster.runtime import clock
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.report.databases import CommandRateMeter, DatabaseReport
-from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 
 if TYPE_CHECKING:
@@ -47,6 +41,16 @@ class ProcessReport:
     restarts: int = 0
     usage: Usage | None = None
     trouble: str = ""
+
+
+@attrs.frozen(kw_only=True)
+class DatabaseReport:
+    """One database's keys, keys with an expiry, and commands per second since the previous sample."""
+
+    number: int
+    keys_count: int
+    expires_count: int
+    commands_per_s: float
 
 
 @attrs.frozen(kw_only=True)
@@ -237,236 +241,15 @@ class ClusterReport:
     @classmethod
     def from_plain(cls, fields: Mapping[str, Any]) -> Self:
         """Build a report from the output of `to_plain`."""
-        values = _known_fields(cls, fields)
-        bus = _known_fields(ProcessReport, values.pop("bus"))
-        usage = bus.pop("usage")
-        return cls(
-            waits=tuple(
-                UnavailableShardReport(**_known_fields(UnavailableShardReport, each))
-                for each in values.pop("waits", ())
-            ),
-            bus=ProcessReport(**bus, usage=usage and Usage(**_known_fields(Usage, usage))),
-            nodes=tuple(map(_node_from_plain, values.pop("nodes"))),
-            elsewhere=tuple(map(_node_from_plain, values.pop("elsewhere", ()))),
-            hosts_away=tuple(values.pop("hosts_away", ())),
-            replication_stalls=tuple(values.pop("replication_stalls", ())),
-            memcached_ports=MemcachedPort.deserialize_all(values.pop("memcached_ports", ())) or (),
-            **values,
-        )
+        report: Self = _decode(cls, fields)
+        return report
 
 
-def _node_from_plain(fields: Mapping[str, Any]) -> NodeReport:
-    slots = tuple((start, end) for start, end in fields["slots"])
-    databases = tuple(
-        DatabaseReport(**_known_fields(DatabaseReport, each)) for each in fields.get("databases", ())
-    )
-    return NodeReport(**{**_known_fields(NodeReport, fields), "slots": slots, "databases": databases})
-
-
-def _known_fields(kind: type[attrs.AttrsInstance], fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Drop the fields that `kind` does not define, as a newer supervisor may send more."""
-    names = {field.name for field in attrs.fields(kind)}
-    return {name: value for name, value in fields.items() if name in names}
-
-
-def build_report(
-    directory: Path,
-    config: ClusterConfig,
-    *,
-    supervisor_pid: int | None,
-    bus: ProcessReport,
-    processes: Mapping[str, ProcessReport],
-    node_replies: Mapping[str, NodeReply],
-    loads: CommandRateMeter | None = None,
-) -> ClusterReport:
-    """Build the report of a host. Nodes that are being removed are omitted.
-
-    `processes` and `node_replies` are indexed by node id. A node's own reply takes precedence over what other
-    nodes report about it. `loads` holds the database counters of the previous sample.
-    """
-    return ClusterReport(
-        cluster_id=config.cluster_id,
-        directory=str(directory),
-        host=config.host,
-        port=config.port,
-        supervisor_pid=supervisor_pid,
-        bus=bus,
-        nodes=tuple(
-            _node_report(config, plan, processes[plan.node_id], node_replies, loads or CommandRateMeter())
-            for plan in config.active_nodes
-        ),
-        elsewhere=remote_node_reports(config, node_replies),
-        memcached_ports=config.open_memcached_ports,
-    )
-
-
-def remote_node_reports(
-    config: ClusterConfig, node_replies: Mapping[str, NodeReply]
-) -> tuple[NodeReport, ...]:
-    """Build the reports of the nodes on other hosts from the local nodes' replies."""
-    local_names = {plan.node_id: plan.name for plan in config.active_nodes}
-    roles = {
-        node_id: role for node_reply in node_replies.values() for node_id, role in node_reply.roles.items()
-    }
-    reports = []
-    for node_id, role in roles.items():
-        if node_id in local_names:
-            continue
-        host, _, port = role.address.rpartition(":")
-        primary_id = role.primary_id or ""
-        primary = roles.get(primary_id)
-        reports.append(
-            NodeReport(
-                name=role.address,
-                node_id=node_id,
-                host=host,
-                port=int(port or 0),
-                role=role.role,
-                primary=local_names.get(primary_id) or (primary.address if primary else role.primary_id),
-                slots=role.slots,
-                state=_remote_state(role),
-            )
-        )
-    return tuple(sorted(reports, key=lambda node: (node.host, node.port)))
-
-
-def _remote_state(role: ClusterNodesEntry) -> str:
-    if role.flags & {"fail", "fail?"}:
-        return FAILED
-    return SERVING if role.is_connected else SILENT
-
-
-def _node_report(
-    config: ClusterConfig,
-    plan: NodePlan,
-    process: ProcessReport,
-    node_replies: Mapping[str, NodeReply],
-    loads: CommandRateMeter,
-) -> NodeReport:
-    role = _role_of(plan.node_id, node_replies)
-    node_reply = node_replies.get(plan.node_id)
-    replication = node_reply.replication if node_reply else None
-    primary_plan = _primary_of(config, role)
-    primary = node_replies.get(primary_plan.node_id) if primary_plan else None
-    lag_bytes = None
-    if replication and replication.link == "up" and primary and primary.replication:
-        # The two offsets were sampled at different times, so the difference may be negative.
-        lag_bytes = max(primary.replication.offset - replication.offset, 0)
-    return NodeReport(
-        name=plan.name,
-        node_id=plan.node_id,
-        host=config.host,
-        port=plan.port,
-        role=role.role if role else None,
-        primary=primary_plan.name if primary_plan else _primary_address(role, node_replies),
-        slots=role.slots if role else (),
-        pid=process.pid,
-        state=process.state,
-        restarts=process.restarts,
-        trouble=process.trouble or _failed_commands_message(node_reply),
-        link=replication.link if replication else None,
-        offset=replication.offset if replication else None,
-        lag_bytes=lag_bytes,
-        plain_port=plan.plain_port,
-        databases=_database_reports(node_reply, process, loads),
-        **(attrs.asdict(process.usage) if process.usage else {}),
-        **({name: getattr(node_reply, name) for name in _COPIED_FIELDS} if node_reply else {}),
-    )
-
-
-_COPIED_FIELDS = (
-    "disk_problem",
-    "memory_problem",
-    "memory_advice",
-    "link_problem",
-    "maxclients",
-    "used_bytes",
-    "maxmemory_bytes",
-    "maxmemory_policy",
-)
-"""The fields that are copied unchanged from `NodeReply` to `NodeReport`."""
-
-
-def _failed_commands_message(node_reply: NodeReply | None) -> str:
-    """Describe the replicated commands that a replica failed to execute, if any."""
-    if node_reply is None or not node_reply.failed_commands:
-        return ""
-    return (
-        f"{FAILED_COMMANDS_PREFIX} {node_reply.failed_commands} commands replicated from its primary; "
-        "see its log for details"
-    )
-
-
-def _database_reports(
-    node_reply: NodeReply | None, process: ProcessReport, loads: CommandRateMeter
-) -> tuple[DatabaseReport, ...]:
-    """Return the database reports of a primary behind a plain port."""
-    if (
-        node_reply is None
-        or not node_reply.databases
-        or node_reply.roles[node_reply.myself].role != "primary"
-    ):
-        return ()
-    return loads.read(f"{process.pid} {node_reply.myself}", node_reply.databases, node_reply.uptime_s)
-
-
-def _primary_of(config: ClusterConfig, role: ClusterNodesEntry | None) -> NodePlan | None:
-    """Return a replica's primary if it is on this host."""
-    if role is None or role.role == "primary":
-        return None
-    named = (role.primary_id, role.primary_port)
-    return next((plan for plan in config.nodes if plan.node_id == named[0] or plan.port == named[1]), None)
-
-
-def _primary_address(role: ClusterNodesEntry | None, node_replies: Mapping[str, NodeReply]) -> str | None:
-    """Return the address of a replica's remote primary, or its id if the address is unknown."""
-    if role is None or role.primary_id is None:
-        return None
-    named = (node_reply.roles.get(role.primary_id) for node_reply in node_replies.values())
-    return next((each.address for each in named if each is not None and each.address), role.primary_id)
-
-
-def _role_of(node_id: str, node_replies: Mapping[str, NodeReply]) -> ClusterNodesEntry | None:
-    if node_id in node_replies:
-        return node_replies[node_id].roles.get(node_id)
-    return next((view.roles[node_id] for view in node_replies.values() if node_id in view.roles), None)
-
-
-class UsageMeter:
-    """Measures the resource usage of processes. Keeps each previous sample to compute the CPU percentage."""
-
-    def __init__(self) -> None:
-        self._processes: dict[int, psutil.Process] = {}
-
-    def read(self, pid: int) -> Usage | None:
-        """Return a process's usage, or None if it has exited. The first CPU percentage covers its whole
-        lifetime.
-        """
-        process = self._processes.get(pid)
-        try:
-            if process is None or not process.is_running():
-                return self._first_sample(pid)
-            with process.oneshot():
-                return Usage(
-                    cpu_percent=process.cpu_percent(),
-                    memory_bytes=process.memory_info().rss,
-                    uptime_s=_age_s(process),
-                )
-        except psutil.Error:
-            self._processes.pop(pid, None)
-            return None
-
-    def _first_sample(self, pid: int) -> Usage:
-        process = psutil.Process(pid)
-        process.cpu_percent()
-        times, age_s = process.cpu_times(), _age_s(process)
-        self._processes[pid] = process
-        return Usage(
-            cpu_percent=round(100 * (times.user + times.system) / max(age_s, 0.01), 1),
-            memory_bytes=process.memory_info().rss,
-            uptime_s=age_s,
-        )
-
-
-def _age_s(process: psutil.Process) -> float:
-    return round(max(clock.unix_ms() / 1000 - process.create_time(), 0.0), 3)
+def _decode(kind: Any, value: Any) -> Any:
+    """Convert a plain value to its annotated type, dropping the unknown fields of a newer supervisor."""
+    if isinstance(value, list | tuple):
+        return tuple(_decode(get_args(kind)[0], each) for each in value)
+    if isinstance(value, dict) and (cls := next(filter(attrs.has, (kind, *get_args(kind))), None)):
+        known = (field for field in attrs.fields(cls) if field.name in value)
+        return cls(**{field.name: _decode(field.type, value[field.name]) for field in known})
+    return value

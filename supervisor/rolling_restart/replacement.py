@@ -10,7 +10,6 @@ from pycluster.files.state_file import load
 from pycluster.files.state_format import StateFileError
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.bus_watchdog import try_query_bus
-from pycluster.supervisor.diagnostics.versions import query_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -20,8 +19,10 @@ from pycluster.supervisor.errors import NoAnswerError, NotRunningError, Supervis
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.log_tail import last_log_message
 from pycluster.supervisor.report.redundancy import ClusterState
-from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, build_report
+from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport
 from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REEXEC_ERROR, ReexecCommand
+from pycluster.supervisor.state.host import query_versions
+from pycluster.supervisor.state.report_builder import build_report
 
 REPLACE_TIMEOUT_S = 120.0
 """Timeout for the new supervisor. It exceeds Python's startup time even on a busy machine."""

@@ -11,7 +11,6 @@ from pycluster.runtime.user_lines import (
     user_name,
     users_in_setting_names,
 )
-from pycluster.supervisor.connections.probe import Target, probe_nodes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import (
     has_other_hosts,
@@ -24,6 +23,7 @@ from pycluster.supervisor.provisioning.eviction_policies import describe_policie
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.settings.settings import describe_changes, setting_default
+from pycluster.supervisor.state.collector import probe_nodes
 
 
 def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
@@ -56,9 +56,11 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
 def describe_running_limits(config: ClusterConfig) -> list[str]:
     """Query this host's nodes, and describe each port's memory limit and eviction policy."""
     plans = config.active_nodes
-    replies = zip(plans, probe_nodes([Target.for_local_node(config, plan) for plan in plans]), strict=True)
+    replies = zip(plans, probe_nodes(config, plans), strict=True)
     limits = (
-        NodeLimit(plan.name, plan.plain_port, reply.maxmemory_bytes, reply.maxmemory_policy)
+        NodeLimit(
+            plan.name, plan.plain_port, reply.number("maxmemory"), reply.info.get("maxmemory_policy", "")
+        )
         for plan, reply in replies
         if reply is not None
     )

@@ -1,1 +1,1 @@
-"""Collects node statistics for `/metrics` and `top`."""
+"""Rates, hot keys and the overview for `top` and the console, computed from samples of the cluster."""

@@ -1,16 +1,16 @@
 """Merges the hottest and largest keys of all nodes into one list. No I/O."""
 
 from base64 import b64encode
-from collections.abc import Sequence
-from typing import Any, Self
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 import attrs
 
 from pycluster.cluster.view import Role
+from pycluster.supervisor.connections.exchange import ProbeError, Query
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.report.key_names import format_key
-from pycluster.supervisor.report.node_replies import ProbeError, pack_command
-from pycluster.supervisor.stats.collector import Sample
+from pycluster.supervisor.state.sample import Sample
 
 
 @attrs.frozen(kw_only=True)
@@ -28,37 +28,29 @@ class HotKey:
     size_bytes: int
 
 
-@attrs.frozen
-class HotKeysQuery:
-    """Queries a node for its most read, most written or largest keys."""
+def hot_keys_query(lists: Sequence[str], count: int) -> Query[tuple[HotKey, ...]]:
+    """Build a query for the top `count` keys of each of `lists`: `READS`, `WRITES` or `MEMORY`."""
+    commands = [("HOTKEYS", "TOP", each, "COUNT", str(count)) for each in lists]
+    return Query(commands, lambda replies: parse_hot_keys(replies.values()), "surrogateescape")
 
-    request: bytes
-    reply_count: int
-    decode_errors: str = "surrogateescape"
 
-    @classmethod
-    def for_top_lists(cls, lists: Sequence[str], count: int) -> Self:
-        """Build a query for the top `count` keys of each of `lists`: `READS`, `WRITES` or `MEMORY`."""
-        commands = [("HOTKEYS", "TOP", each, "COUNT", str(count)) for each in lists]
-        return cls(b"".join(map(pack_command, commands)), len(commands))
-
-    def parse(self, replies: Sequence[object]) -> tuple[HotKey, ...]:
-        """Return the keys without duplicates. Raise `ProbeError` if the node returned an error."""
-        found: dict[tuple[object, object], HotKey] = {}
-        for reply in replies:
-            if not isinstance(reply, list):
-                raise ProbeError(str(reply))
-            for entry in reply:
-                fields: dict[str, Any] = reply_to_dict(entry)
-                found[fields["db"], fields["key"]] = HotKey(
-                    name=fields["key"],
-                    db=fields["db"],
-                    slot=fields["slot"],
-                    reads_per_s=fields["reads-per-second"],
-                    writes_per_s=fields["writes-per-second"],
-                    size_bytes=fields["bytes"],
-                )
-        return tuple(found.values())
+def parse_hot_keys(replies: Iterable[object]) -> tuple[HotKey, ...]:
+    """Return the keys without duplicates. Raise `ProbeError` if the node returned an error."""
+    found: dict[tuple[object, object], HotKey] = {}
+    for reply in replies:
+        if not isinstance(reply, list):
+            raise ProbeError(str(reply))
+        for entry in reply:
+            fields: dict[str, Any] = reply_to_dict(entry)
+            found[fields["db"], fields["key"]] = HotKey(
+                name=fields["key"],
+                db=fields["db"],
+                slot=fields["slot"],
+                reads_per_s=fields["reads-per-second"],
+                writes_per_s=fields["writes-per-second"],
+                size_bytes=fields["bytes"],
+            )
+    return tuple(found.values())
 
 
 @attrs.frozen(kw_only=True)
@@ -87,16 +79,18 @@ class ClusterKey:
         return {**named, **fields, "owner": self.owner, "plain_port": self.plain_port}
 
 
-def merge_hot_keys(sample: Sample[tuple[HotKey, ...]], *, by_size: bool) -> list[ClusterKey]:
-    """Merge the keys that the nodes reported, sorted by descending access rate or size."""
+def merge_hot_keys(
+    sample: Sample[Any], keys: Mapping[str, Sequence[HotKey]], *, by_size: bool
+) -> list[ClusterKey]:
+    """Merge the `keys` of the sample's nodes (by node id), sorted by descending access rate or size."""
     primaries: dict[str, str] = {}
     found: dict[tuple[str, int, str], ClusterKey] = {}
-    for answer in sample.results:
+    for answer in sample.nodes:
         plan, record = answer.plan, sample.records.get(answer.plan.node_id)
         shard = sample.shard_of(plan)
         if (record.role is Role.PRIMARY if record else plan.replica_of is None) or shard not in primaries:
             primaries[shard] = sample.names[plan.node_id]
-        for key in answer.value or ():
+        for key in keys.get(plan.node_id, ()):
             key_id = shard, key.db, key.name
             # Replicas also serve reads, so a key may be reported by several nodes.
             before = found[key_id].key if key_id in found else None

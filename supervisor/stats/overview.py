@@ -9,11 +9,10 @@ from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.supervisor.report.node_problems import disk_problem, link_problem, memory_problem
 from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.report.table import Column, table_lines
-from pycluster.supervisor.stats.collector import NodeResult, Sample
-from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.sample import NodeState, Sample
 from pycluster.supervisor.stats.rates import Rates, total_hit_share
 
 OK, SILENT, DOWN, LOADING, SYNCING, TROUBLED = "ok", "silent", "down", "loading", "syncing", "trouble"
@@ -137,11 +136,11 @@ class Overview:
         return [line if len(line) <= width else f"{line[: width - 1]}…" for line in escaped]
 
 
-def build_overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds: float) -> Overview:
+def build_overview(before: Mapping[str, NodeInfo], sample: Sample[NodeInfo], seconds: float) -> Overview:
     """Build the overview from two samples taken `seconds` apart. `before` is the earlier sample, by
     node id.
     """
-    rows = [_build_node_row(each, before.get(each.plan.node_id), seconds, sample) for each in sample.results]
+    rows = [_build_node_row(each, before.get(each.plan.node_id), seconds, sample) for each in sample.nodes]
     rows.sort(key=lambda row: (row.shard, row.role != "primary", row.name))
     # Order the shards by the names of their primaries, which users recognize.
     first = {row.shard: row.name for row in reversed(rows)}
@@ -156,10 +155,10 @@ def build_overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], s
 
 
 def _build_node_row(
-    answer: NodeResult[NodeStats], before: NodeStats | None, seconds: float, sample: Sample[NodeStats]
+    answer: NodeState[NodeInfo], before: NodeInfo | None, seconds: float, sample: Sample[NodeInfo]
 ) -> NodeRow:
-    plan, stats, record = answer.plan, answer.value, sample.records.get(answer.plan.node_id)
-    role = record.role.value if record else _role_of(stats)
+    plan, stats, record = answer.plan, answer.reply, sample.records.get(answer.plan.node_id)
+    role = record.role.value if record else stats.role if stats else "-"
     row = NodeRow(
         name=sample.names[plan.node_id],
         role=role,
@@ -170,18 +169,11 @@ def _build_node_row(
     if stats is None:
         is_down = record is None or record.health is Health.FAIL
         return attrs.evolve(row, state=DOWN if is_down else SILENT, problem=answer.problem)
-    lag_bytes = None
-    primary = sample.primaries.get(row.shard) if record and role == "replica" else None
-    if primary and (primary_stats := sample.values.get(primary.node_id)):
-        primary_offset = primary_stats.numeric_field("master_repl_offset")
-        lag_bytes = int(max(primary_offset - stats.numeric_field("slave_repl_offset"), 0))
-    state = OK
-    if stats.info.get("loading") == "1":
-        state = LOADING
-    elif stats.info.get("master_link_status", "up") != "up":
-        state = SYNCING
+    primary = sample.primaries.get(row.shard) if role == "replica" else None
+    primary_stats = sample.replies.get(primary.node_id) if primary else None
+    state = LOADING if stats.is_loading else OK if stats.link in (None, "up") else SYNCING
     try:
-        problems = [check(stats.info) for check in (disk_problem, memory_problem, link_problem)]
+        problems = [stats.problems.disk, stats.problems.memory, stats.problems.link]
     except PARSE_ERRORS as exc:
         problems = [f"reports a malformed INFO field: {exc!r:.200}"]
     problem = " and ".join(filter(None, problems))
@@ -190,20 +182,14 @@ def _build_node_row(
         state=TROUBLED if problem and state == OK else state,
         problem=problem,
         rates=Rates.between(before, stats, seconds),
-        memory_bytes=int(stats.numeric_field("used_memory")),
-        clients=int(stats.numeric_field("connected_clients")),
-        lag_bytes=lag_bytes,
-        maxmemory_bytes=int(stats.numeric_field("maxmemory")),
+        memory_bytes=stats.number("used_memory"),
+        clients=stats.number("connected_clients"),
+        lag_bytes=stats.lag_behind(primary_stats) if primary_stats else None,
+        maxmemory_bytes=stats.number("maxmemory"),
         maxmemory_policy=stats.info.get("maxmemory_policy", ""),
         keys=stats.keys_count,
-        evicted_keys=int(stats.numeric_field("evicted_keys")),
+        evicted_keys=stats.number("evicted_keys"),
     )
-
-
-def _role_of(stats: NodeStats | None) -> str:
-    if stats is None:
-        return "-"
-    return "replica" if stats.info.get("role") == "slave" else "primary"
 
 
 def _display_priority(row: NodeRow) -> tuple[bool, float]:

@@ -7,8 +7,10 @@ import trio
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.stats.collector import Collector, Sample
-from pycluster.supervisor.stats.node_stats import NodeStats, StatsQuery
+from pycluster.supervisor.state.collector import Collector
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.queries import ACTIVITY_QUERY
+from pycluster.supervisor.state.sample import Sample
 from pycluster.supervisor.stats.overview import Overview, build_overview
 
 FIRST_INTERVAL_S = 0.5
@@ -19,19 +21,19 @@ class OverviewPoller:
     """Builds an overview from each two consecutive samples, and retains the last `events_max` events."""
 
     def __init__(self, directory: ClusterDirectory, *, timeout_s: float, events_max: int) -> None:
-        self.collector = Collector(directory, StatsQuery.brief, timeout_s=timeout_s, include_remote=True)
+        self.collector = Collector(directory, ACTIVITY_QUERY, timeout_s=timeout_s, include_remote=True)
         self.events: deque[ClusterEvent] = deque(maxlen=events_max)
         self._watcher = EventWatcher(directory)
-        self._previous: Sample[NodeStats] | None = None
+        self._previous: Sample[NodeInfo] | None = None
 
-    async def poll(self) -> tuple[Sample[NodeStats], Overview]:
+    async def poll(self) -> tuple[Sample[NodeInfo], Overview]:
         """Return a new sample and its overview. Raises like `Collector.collect`."""
         while True:
             sample = await self.collector.collect()
             self.events.extend(await self._watcher.poll())
             before, self._previous = self._previous, sample
             # Rates need a second sample, but there is no point in waiting for it if no node responds.
-            if before is not None or not sample.values:
+            if before is not None or not sample.replies:
                 before = before or sample
-                return sample, build_overview(before.values, sample, sample.time_s - before.time_s)
+                return sample, build_overview(before.replies, sample, sample.time_s - before.time_s)
             await trio.sleep(FIRST_INTERVAL_S)

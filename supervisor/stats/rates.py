@@ -1,12 +1,13 @@
 """Computes a node's rates and latency percentiles from two samples."""
 
 import itertools
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Self
 
 import attrs
 
-from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
+from pycluster.supervisor.state.node_info import Histogram, NodeInfo
 
 MONITORING_COMMANDS = frozenset({
     *("auth", "ping", "info", "cluster|info", "cluster|nodes", "latency|histogram", "latency|latest"),
@@ -36,20 +37,20 @@ class Rates:
     evictions_per_s: float = 0.0
 
     @classmethod
-    def between(cls, before: NodeStats | None, after: NodeStats, seconds: float) -> Self:
+    def between(cls, before: NodeInfo | None, after: NodeInfo, seconds: float) -> Self:
         """Compute the rates since the sample `before`, which was taken `seconds` ago.
 
         If `before` is None or the node has restarted since, the rates cover the lifetime of the process.
         """
-        if before is None or before.info.get("run_id") != after.info.get("run_id"):
-            before, seconds = None, after.numeric_field("uptime_in_seconds")
+        if not _is_same_incarnation(before, after):
+            before, seconds = None, after.number("uptime_in_seconds")
 
         def delta(field: str) -> float:
             # CONFIG RESETSTAT may have reset the counter.
-            return max(after.numeric_field(field) - (before.numeric_field(field) if before else 0), 0)
+            return max(after.number(field) - (before.number(field) if before else 0), 0)
 
         hits, misses = delta("keyspace_hits"), delta("keyspace_misses")
-        calls = histogram_delta(before.histograms if before else {}, after.histograms)
+        calls = histogram_delta([(before, after)])
         return cls(
             # Without `latency-tracking` there are no per-command histograms.
             ops_per_s=(sum(calls.values()) if after.histograms else delta("total_commands_processed"))
@@ -85,16 +86,20 @@ def percentile(calls: Mapping[int, int], quantile: float) -> float | None:
     return None
 
 
-def histogram_delta(before: Mapping[str, Histogram], after: Mapping[str, Histogram]) -> dict[int, int]:
-    """Return the call counts between two samples by bucket upper bound, ascending."""
-    calls: dict[int, int] = {}
-    for command, histogram in after.items():
-        if command in MONITORING_COMMANDS:
-            continue
-        old = dict(_bucket_counts(before[command])) if command in before else {}
-        for end, count in _bucket_counts(histogram):
-            calls[end] = calls.get(end, 0) + max(count - old.get(end, 0), 0)
+def histogram_delta(nodes: Iterable[tuple[NodeInfo | None, NodeInfo]]) -> dict[int, int]:
+    """Return the call counts between two samples of each node, by bucket upper bound, ascending."""
+    calls: Counter[int] = Counter()
+    for before, after in nodes:
+        earlier = before.histograms if before and _is_same_incarnation(before, after) else {}
+        for command in after.histograms.keys() - MONITORING_COMMANDS:
+            old = dict(_bucket_counts(earlier[command])) if command in earlier else {}
+            for end, count in _bucket_counts(after.histograms[command]):
+                calls[end] += max(count - old.get(end, 0), 0)
     return dict(sorted(calls.items()))
+
+
+def _is_same_incarnation(before: NodeInfo | None, after: NodeInfo) -> bool:
+    return before is not None and before.info.get("run_id") == after.info.get("run_id")
 
 
 def _bucket_counts(histogram: Histogram) -> Iterator[tuple[int, int]]:

@@ -11,14 +11,15 @@ from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections.bus_watchdog import watch_bus
-from pycluster.supervisor.connections.probe import Target, probe_node
+from pycluster.supervisor.connections.exchange import ProbeError
+from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.crash_diagnosis import CrashDiagnoser
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.process import describe_exit_status
-from pycluster.supervisor.report.node_replies import ProbeError
+from pycluster.supervisor.state.collector import probe_node
 from pycluster.supervisor.supervision.bus_link import BusLink
 from pycluster.supervisor.supervision.children import Child, ChildEvent, Listener, State
 from pycluster.supervisor.supervision.starter import ChildLauncher

@@ -10,8 +10,8 @@ from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.processes.backoff import Backoff
-from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.report.report import Usage
+from pycluster.supervisor.state.node_info import NodeInfo
 
 
 class State(enum.StrEnum):
@@ -51,7 +51,7 @@ class Child:
     backoff: Backoff = attrs.field(factory=Backoff)
     restart_requested: bool = False
     has_restart_snapshot: bool = False
-    node_reply: NodeReply | None = None
+    node_reply: NodeInfo | None = None
     is_loading: bool = False
     usage: Usage | None = None
     spawned: trio.Event = attrs.field(factory=trio.Event)

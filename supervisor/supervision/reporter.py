@@ -5,17 +5,14 @@ import os
 
 import trio
 
-from pycluster.supervisor.connections.probe import Target, probe_node
+from pycluster.supervisor.connections.exchange import ProbeError
+from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.report.databases import CommandRateMeter
-from pycluster.supervisor.report.node_replies import NodeReply, ProbeError
-from pycluster.supervisor.report.report import (
-    SILENT,
-    ClusterReport,
-    ProcessReport,
-    UsageMeter,
-    build_report,
-)
+from pycluster.supervisor.report.report import SILENT, ClusterReport, ProcessReport
+from pycluster.supervisor.state.collector import probe_node
+from pycluster.supervisor.state.meters import CommandRateMeter, UsageMeter
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.report_builder import build_report
 from pycluster.supervisor.supervision.children import Child, State
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 
@@ -42,7 +39,7 @@ class ClusterReporter:
         children = (self._tree.bus, *self._tree.nodes)
         for each in children:
             each.usage = self._meter.read(each.identity.pid) if each.identity else None
-        node_replies: dict[str, NodeReply] = {}
+        node_replies: dict[str, NodeInfo] = {}
         async with trio.open_nursery() as tasks:
             for each in self._tree.nodes:
                 tasks.start_soon(self._probe, each, node_replies)
@@ -59,7 +56,7 @@ class ClusterReporter:
         }
         return self._build_report(known, marks_unresponsive=False)
 
-    def _build_report(self, node_replies: dict[str, NodeReply], *, marks_unresponsive: bool) -> ClusterReport:
+    def _build_report(self, node_replies: dict[str, NodeInfo], *, marks_unresponsive: bool) -> ClusterReport:
         """Build a report. With `marks_unresponsive`, a serving node without a reply is reported as
         unresponsive.
         """
@@ -84,7 +81,7 @@ class ClusterReporter:
             loads=self._loads,
         )
 
-    async def _probe(self, each: Child, node_replies: dict[str, NodeReply]) -> None:
+    async def _probe(self, each: Child, node_replies: dict[str, NodeInfo]) -> None:
         if each.plan is None or each.identity is None:
             return
         with contextlib.suppress(ProbeError):

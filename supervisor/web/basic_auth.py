@@ -1,12 +1,14 @@
 """Authorizes HTTP requests: a page is served to users who may run INFO on this host's nodes."""
 
 import enum
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
+from pycluster.supervisor.connections.exchange import ProbeError, Query, Replies
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.report.node_replies import ProbeError, pack_command
-from pycluster.supervisor.stats.collector import NodeConnections, endpoints
-from pycluster.supervisor.web.credentials import AuthenticatedQuery, Credentials, is_auth_error
+from pycluster.supervisor.state.collector import NodeConnections
+from pycluster.supervisor.state.queries import FULL_INFO
+from pycluster.supervisor.state.sample import all_nodes
+from pycluster.supervisor.web.credentials import Credentials, as_user, is_auth_error
 
 TIMEOUT_S = 2.0
 
@@ -31,7 +33,7 @@ class BasicAuth:
 
     def __init__(self, config: Callable[[], ClusterConfig]) -> None:
         self._config = config
-        self._links = NodeConnections(TIMEOUT_S)
+        self._links = NodeConnections(TIMEOUT_S, as_member=False)
 
     async def authorize(self, authorization: str, *, is_local: bool) -> AuthResult:
         """Authorize a request; ``authorization`` is the header's value, empty if there is none."""
@@ -49,24 +51,17 @@ class BasicAuth:
 
     async def _check(self, credentials: Credentials | None) -> AuthResult:
         """A page combines the data of all nodes, so every node that answers must grant access."""
-        query = AuthenticatedQuery(credentials, _InfoCheck())
-        nodes = endpoints(self._config(), None, as_member=False)
-        answers = await self._links.query(nodes, lambda _plan: query)
-        granted = [answer.value for answer in answers if not answer.problem]
+        query = as_user(credentials, Query([FULL_INFO], _may_run_info))
+        answers = await self._links.query(all_nodes(self._config(), None), query)
+        granted = [answer.reply for answer in answers if not answer.problem]
         if not granted:
             return AuthResult.UNKNOWN
         return AuthResult.ALLOWED if all(granted) else AuthResult.DENIED
 
 
-class _InfoCheck:
-    """Checks that the connection's user may run INFO. A rule such as ``+info|server`` is not enough."""
-
-    request = pack_command(("INFO", "all"))
-    reply_count = 1
-    decode_errors = "replace"
-
-    def parse(self, replies: Sequence[object]) -> bool:
-        [reply] = replies
-        if not isinstance(reply, str) and not is_auth_error(reply):
-            raise ProbeError(str(reply))
-        return isinstance(reply, str)
+def _may_run_info(replies: Replies) -> bool:
+    """Check that the connection's user may run INFO. A rule such as ``+info|server`` is not enough."""
+    reply = replies[FULL_INFO]
+    if not isinstance(reply, str) and not is_auth_error(reply):
+        raise ProbeError(str(reply))
+    return isinstance(reply, str)

@@ -1,15 +1,13 @@
 """HTTP Basic credentials, and queries that run on a node with the permissions of those credentials."""
 
 import base64
-from collections.abc import Sequence
-from typing import Generic, Self, TypeVar
+from typing import Self, TypeVar
 
 import attrs
 import hiredis
 
 from pycluster.runtime.user_lines import DEFAULT_USER
-from pycluster.supervisor.report.node_replies import ProbeError, pack_command
-from pycluster.supervisor.stats.collector import Query
+from pycluster.supervisor.connections.exchange import Command, ProbeError, Query, Replies
 
 F = TypeVar("F")
 
@@ -33,32 +31,26 @@ class Credentials:
         return cls(name or DEFAULT_USER, password)
 
 
-class AuthenticatedQuery(Generic[F]):
-    """Runs ``query`` as the user of ``credentials``, or without AUTH if they are None.
+def as_user(credentials: Credentials | None, query: Query[F]) -> Query[F | None]:
+    """Wrap ``query`` to run as the user of ``credentials``, or without AUTH if they are None.
 
     RESET comes first, so nothing remains of the connection's previous user. The result is None if the node
-    rejects the credentials.
+    rejects the credentials. Any other failure of the login raises `ProbeError`.
     """
+    login: list[Command] = [("RESET",)]
+    if credentials is not None:
+        login.append(("AUTH", credentials.name, credentials.password))
 
-    def __init__(self, credentials: Credentials | None, query: Query[F]) -> None:
-        login: list[tuple[str, ...]] = [("RESET",)]
-        if credentials is not None:
-            login.append(("AUTH", credentials.name, credentials.password))
-        self._login_count = len(login)
-        self._query = query
-        self.request = b"".join(map(pack_command, login)) + query.request
-        self.reply_count = len(login) + query.reply_count
-        self.decode_errors = query.decode_errors
-
-    def parse(self, replies: Sequence[object]) -> F | None:
-        """Parse the replies; raises ProbeError if the login fails for a reason other than access control."""
+    def parse(replies: Replies) -> F | None:
         # After a failed AUTH the remaining commands have run as the default user: discard their replies.
-        for reply in replies[: self._login_count]:
+        for reply in (replies[command] for command in login):
             if is_auth_error(reply):
                 return None
             if isinstance(reply, hiredis.ReplyError):
                 raise ProbeError(str(reply))
-        return self._query.parse(replies[self._login_count :])
+        return query.parse({command: reply for command, reply in replies.items() if command not in login})
+
+    return Query((*login, *query.commands), parse, query.text_errors)
 
 
 def is_auth_error(reply: object) -> bool:

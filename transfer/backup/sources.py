@@ -11,8 +11,8 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Topology
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
 from pycluster.runtime import clock
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, online_replicas

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from pycluster.client.commands import info
+from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.parsing.text import split_lines, split_on_spaces
 from pycluster.runtime.secret_settings import read_password
-from pycluster.supervisor.report.node_replies import parse_info_fields
 
 UNICODE_SEPARATORS = "a\x0b\x0c\x1c\x85\xa0\u2028\u2029b"
 

@@ -1,16 +1,18 @@
 """The web console: its data and its access checks."""
 
 import re
+from collections.abc import Sequence
 from importlib import resources
 
 import attrs
 import pytest
 from unit.cluster.plans import CLUSTER_ID
+from unit.supervisor.samples import sample_of
 
 from pycluster.supervisor.console.keyspaces import Keyspace, keyspaces
 from pycluster.supervisor.console.lists import (
+    TOP_LISTS_QUERY,
     NodeTopLists,
-    TopListsQuery,
     big_keys,
     hot_keys,
     slowlog_entries,
@@ -23,8 +25,8 @@ from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.ports import parse_console_port
-from pycluster.supervisor.stats.collector import NodeResult, Sample
-from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
+from pycluster.supervisor.state.node_info import Histogram, NodeInfo
+from pycluster.supervisor.state.sample import Sample
 from pycluster.supervisor.stats.overview import NodeRow, Overview
 from pycluster.supervisor.stats.rates import Rates
 
@@ -33,25 +35,17 @@ PAGE_BYTES_MAX = 60_000
 HOSTILE_KEY = "<img src=x onerror=alert(1)>\n\udcff"
 
 
-def node_stats(role: str = "master", *, run_id: str = "a", calls: int = 0, hits: int = 0) -> NodeStats:
+def node_stats(role: str = "master", *, run_id: str = "a", calls: int = 0, hits: int = 0) -> NodeInfo:
     info = {"role": role, "run_id": run_id, "keyspace_hits": str(hits), "keyspace_misses": "0"}
     info |= {"used_memory": "1000", "uptime_in_seconds": "10", "maxmemory": "4000"}
     info |= {"evicted_keys": str(hits), "db0": "keys=3,expires=1", "db12": "keys=4,expires=0"}
-    return NodeStats(info=info, cluster={}, histograms={"get": Histogram(calls, ((2, calls),))})
-
-
-def sample_of(*node_stats: NodeStats | None) -> Sample[NodeStats]:
-    results = [
-        NodeResult(plan=plan, host="h", value=each)
-        for plan, each in zip(CONFIG.nodes, node_stats, strict=True)
-    ]
-    return Sample(config=CONFIG, results=tuple(results), bus=None)
+    return NodeInfo(info=info, histograms={"get": Histogram(calls, ((2, calls),))})
 
 
 def test_timeline_point_aggregates_activity_since_the_previous_sample() -> None:
     first, second = (plan.node_id for plan in CONFIG.nodes)
     before = {first: node_stats(calls=100, hits=50), second: node_stats("slave", calls=100)}
-    now = sample_of(node_stats(calls=300, hits=150), node_stats("slave", calls=300))
+    now = sample_of(CONFIG, node_stats(calls=300, hits=150), node_stats("slave", calls=300))
     point = point_between(before, now, 10, unix_s=5)
     assert point == Point(
         unix_s=5,
@@ -68,7 +62,7 @@ def test_timeline_point_aggregates_activity_since_the_previous_sample() -> None:
 
 
 def test_timeline_point_is_empty_when_no_primary_responds() -> None:
-    assert point_between({}, sample_of(None, node_stats("slave")), 10, unix_s=5) == Point(unix_s=5)
+    assert point_between({}, sample_of(CONFIG, None, node_stats("slave")), 10, unix_s=5) == Point(unix_s=5)
 
 
 def test_timeline_keeps_only_the_last_hour() -> None:
@@ -117,15 +111,14 @@ def test_keyspaces_aggregate_their_primaries() -> None:
     assert (memcached.name, memcached.keys, memcached.maxmemory_bytes) == ("memcached port 11211", 5, 0)
 
 
+def parse_top_lists(replies: Sequence[object]) -> NodeTopLists:
+    return TOP_LISTS_QUERY.parse(dict(zip(TOP_LISTS_QUERY.commands, replies, strict=True)))
+
+
 def test_lists_escape_unprintable_keys_and_commands() -> None:
-    query = TopListsQuery()
     key = ["key", HOSTILE_KEY, "db", 0, "slot", 1, "reads-per-second", 5, "writes-per-second", 1, "bytes", 9]
     replies = [[[1, 50, 20_000, ["get", HOSTILE_KEY], "127.0.0.1:5", ""]], [key], [], [key]]
-    now: Sample[NodeTopLists | None] = Sample(
-        config=CONFIG,
-        results=(NodeResult(plan=CONFIG.nodes[0], host="h", value=query.parse(replies)),),
-        bus=None,
-    )
+    now: Sample[NodeTopLists | None] = sample_of(CONFIG, parse_top_lists(replies))
     expected = r"<img src=x onerror=alert(1)>\x0a\xff"
     assert slowlog_entries(now) == [
         {"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {expected}"}
@@ -135,7 +128,7 @@ def test_lists_escape_unprintable_keys_and_commands() -> None:
 
 def test_older_node_provides_only_slow_log() -> None:
     unknown = "ERR unknown command"
-    lists = TopListsQuery().parse([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
+    lists = parse_top_lists([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
     assert (len(lists.slow or ()), lists.hot, lists.big) == (1, (), ())
 
 

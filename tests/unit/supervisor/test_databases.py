@@ -2,18 +2,15 @@
 
 import pytest
 
+from pycluster.cli.commands.status import describe_database
 from pycluster.runtime import clock
-from pycluster.supervisor.report.databases import (
-    CommandRateMeter,
-    DatabaseState,
-    describe_database,
-    parse_databases,
-)
+from pycluster.supervisor.state.meters import CommandRateMeter
+from pycluster.supervisor.state.node_info import DatabaseState, NodeInfo
 
 
 def test_databases_are_parsed_with_or_without_keys() -> None:
     fields = {"db0": "keys=3,expires=1,avg_ttl=0", "db0_commands": "70", "db15_commands": "4", "dbx": "?"}
-    assert parse_databases(fields) == {
+    assert NodeInfo(info=fields).databases == {
         0: DatabaseState(keys_count=3, expires_count=1, commands_count=70),
         15: DatabaseState(commands_count=4),
     }

@@ -6,12 +6,12 @@ import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair
 
+from pycluster.supervisor.connections.exchange import ProbeError
 from pycluster.supervisor.connections.node_connection import NodeConnection
 from pycluster.supervisor.console.monitor import ClusterMonitor
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.process import MetricsHandler
-from pycluster.supervisor.report.node_replies import ProbeError
 from pycluster.supervisor.web.http_server import HttpServer, Request, Response
 
 

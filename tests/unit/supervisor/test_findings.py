@@ -15,6 +15,7 @@ from pycluster.supervisor.diagnostics.remedies import Remedy, redis_cli_command
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.state.host import HostState
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 
@@ -83,7 +84,7 @@ def test_unreadable_state_is_reported(directory: ClusterDirectory) -> None:
 
 
 def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDirectory) -> None:
-    files = read_cluster_files(directory, CONFIG)
+    files = read_cluster_files(HostState(directory, CONFIG))
     fewer = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
     assert finding_locations(attrs.evolve(files, config=fewer)) == [("nodes", "cluster.json")]
     [finding] = check_files(attrs.evolve(files, config=fewer, is_up=True), format_command)
@@ -95,7 +96,7 @@ def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDi
 
 
 def test_remote_nodes_need_not_be_in_local_config(directory: ClusterDirectory) -> None:
-    files = read_cluster_files(directory, CONFIG)
+    files = read_cluster_files(HostState(directory, CONFIG))
     remote_id = CONFIG.nodes[3].node_id
     fewer = CONFIG.without_nodes([remote_id])
     assert finding_locations(attrs.evolve(files, config=fewer, local_ids=files.local_ids - {remote_id})) == []
@@ -103,7 +104,7 @@ def test_remote_nodes_need_not_be_in_local_config(directory: ClusterDirectory) -
 
 def test_corrupt_saved_view_is_reported(directory: ClusterDirectory) -> None:
     (directory.node_directory(CONFIG.nodes[1]) / VIEW_FILE_NAME).write_bytes(b"bytes")
-    assert finding_locations(read_cluster_files(directory, CONFIG)) == [("kept-view", "7001")]
+    assert finding_locations(read_cluster_files(HostState(directory, CONFIG))) == [("kept-view", "7001")]
 
 
 def test_problem_is_persistent_only_if_found_in_both_passes() -> None:

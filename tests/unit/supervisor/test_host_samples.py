@@ -1,14 +1,16 @@
 """Metrics by which the remaining hosts report a lost host."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.files import lease_page
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.metrics import host_samples
+from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
 from pycluster.supervisor.metrics.exposition import MetricsPage
+from pycluster.supervisor.state import host
 
 UP, DOWN = "a" * 40, "b" * 40
 
@@ -20,10 +22,10 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
         HostRecord(host_id=DOWN, bus_host="two", bus_port=17000, is_fenced=True),
     ]
     state = SimpleNamespace(committed_map=SimpleNamespace(hosts=hosts))
-    monkeypatch.setattr(host_samples, "load_persistent_state", lambda _directory: state)
+    monkeypatch.setattr(host, "load_persistent_state", lambda _directory: state)
     monkeypatch.setattr(lease_page, "read_page", lambda _path: (lease_until_ms, ""))
     page = MetricsPage()
-    host_samples.add_host_metrics(page, ClusterDirectory(tmp_path))
+    add_host_metrics(page.series(), host.HostState(ClusterDirectory(tmp_path), Mock()))
     assert [line for line in page.encode().decode().splitlines() if not line.startswith("#")] == [
         f"pycluster_has_quorum {has_quorum}",
         f'pycluster_host_up{{host_id="{UP}",address="one:17000"}} 1',

@@ -4,13 +4,13 @@ from typing import Any
 
 import attrs
 import pytest
+from unit.supervisor.samples import sample_of
 
 from pycluster.cli.commands.hotkeys import format_table
+from pycluster.supervisor.connections.exchange import ProbeError
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.report.key_names import format_key
-from pycluster.supervisor.report.node_replies import ProbeError
-from pycluster.supervisor.stats.collector import NodeResult, Sample
-from pycluster.supervisor.stats.hot_keys import ClusterKey, HotKey, HotKeysQuery, merge_hot_keys
+from pycluster.supervisor.stats.hot_keys import ClusterKey, HotKey, merge_hot_keys, parse_hot_keys
 
 
 def reply(name: str, reads: int, writes: int = 0, size: int = 50) -> list[Any]:
@@ -24,20 +24,16 @@ def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:
         NodePlan(node_id="b", port=7001, replica_of="a"),
         NodePlan(node_id="c", port=7002, plain_port=6379),
     ]
-    query = HotKeysQuery.for_top_lists(["READS", "WRITES"], 5)
     node_replies = [
         [[reply("k", 100, 9)], [reply("k", 100, 9)]],
         [[reply("k", 50)], []],
         [[reply("k", 120)], []],
     ]
-    results = [
-        NodeResult(plan=plan, host="::1", value=query.parse(replies))
-        for plan, replies in zip(plans, node_replies, strict=True)
-    ]
     config = ClusterConfig(
         cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=1, nodes=tuple(plans)
     )
-    keys = merge_hot_keys(Sample(config=config, results=tuple(results), bus=None), by_size=False)
+    sample = sample_of(config, *map(parse_hot_keys, node_replies))
+    keys = merge_hot_keys(sample, sample.replies, by_size=False)
     assert [(each.key.reads_per_s, each.key.writes_per_s, each.owner, each.plain_port) for each in keys] == [
         (150, 9, "7000", 0),
         (120, 0, "7002", 6379),
@@ -46,7 +42,7 @@ def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:
 
 def test_error_reply_raises_with_its_message() -> None:
     with pytest.raises(ProbeError, match="unknown subcommand"):
-        HotKeysQuery.for_top_lists(["READS"], 5).parse([Exception("ERR unknown subcommand 'TOP'")])
+        parse_hot_keys([Exception("ERR unknown subcommand 'TOP'")])
 
 
 def test_json_adds_base64_for_binary_key_names() -> None:

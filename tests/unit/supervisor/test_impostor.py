@@ -13,15 +13,11 @@ from pycluster.client import Address, ClientOptions, Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.node.replication.handshake import HandshakeError, ReplicaInfo
 from pycluster.node.replication.primary_link import PrimaryAddress, connect
-from pycluster.supervisor.connections.probe import (
-    Target,
-    client_options,
-    execute,
-    probe_node,
-    probe_node_blocking,
-)
+from pycluster.supervisor.connections.exchange import ProbeError
+from pycluster.supervisor.connections.probe import Target, client_options, execute, query_blocking
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.report.node_replies import ProbeError
+from pycluster.supervisor.state.collector import probe_node
+from pycluster.supervisor.state.queries import STATUS_QUERY
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.errors import SourceError
 
@@ -94,7 +90,7 @@ def connect_as_backup(config: ClusterConfig, target: Target) -> None:
 @pytest.mark.parametrize(
     "contact",
     [
-        lambda _config, target: probe_node_blocking(target),
+        lambda _config, target: query_blocking(target, STATUS_QUERY),
         lambda _config, target: trio.run(probe_node, target),
         lambda _config, target: execute(target, [("SHUTDOWN",)]),
         connect_as_replica,

@@ -5,16 +5,17 @@ import json
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
+from unit.supervisor.samples import run_query, sample_of
 
 from pycluster.client.commands import info as client_info
 from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.supervisor.connections.exchange import ProbeError
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.metrics.exposition import MetricsPage
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
-from pycluster.supervisor.report.node_replies import ProbeError, parse_probe_replies
-from pycluster.supervisor.stats.collector import NodeResult, Sample
-from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.queries import STATUS_QUERY
 from pycluster.supervisor.stats.overview import build_overview
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text")
@@ -92,17 +93,16 @@ def test_malformed_field_does_not_crash_any_info_parser(field):
     for value in MALFORMED:
         info = text_of({**FIELDS, field: value})
         with contextlib.suppress(ProbeError):
-            parse_probe_replies([info], is_plain=True)
+            run_query(STATUS_QUERY, info, is_plain=True)
 
-        stats = NodeStats(info=parse_info_fields(info), cluster={}, histograms={})
-        result = NodeResult(plan=CONFIG.nodes[0], host="h", value=stats)
-        now = Sample(config=CONFIG, results=(result,), bus=None)
+        stats = NodeInfo(info=parse_info_fields(info))
+        now = sample_of(CONFIG, stats)
         summary, timeline = build_overview({}, now, 1), Timeline()
         assert summary.render_lines([], width=100, height=20)
         timeline.add(point_between({}, now, 1, unix_s=1))
         json.dumps([summary.to_plain(), timeline.to_plain()], allow_nan=False)
 
         page = MetricsPage()
-        add_node_metrics(page, stats, "h:7000")
+        add_node_metrics(page.series(instance="h:7000"), stats)
         assert page.encode().isascii() or field == "role"
         assert list(text_string_to_metric_families(page.encode().decode()))

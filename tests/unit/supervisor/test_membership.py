@@ -28,7 +28,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.ports import bind_errno, find_free_port_range
-from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply
+from pycluster.supervisor.state.node_info import ClusterNodesEntry, NodeInfo
 from pycluster.supervisor.supervision import child_manager, membership, process_tree
 from pycluster.supervisor.supervision.membership import Membership, RefusedError
 
@@ -115,15 +115,15 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     directory.create_cluster_files(config)
     forker = SleepingForker()
 
-    async def fake_probe(target: Target) -> NodeReply:
+    async def fake_probe(target: Target) -> NodeInfo:
         """Report every node as serving."""
         loaded = directory.load_config()
         assert loaded is not None
         node_id = loaded.find_node(str(target.port)).node_id
         role = ClusterNodesEntry(
-            node_id=node_id, role="primary", primary_id=None, slots=(), flags=frozenset()
+            node_id=node_id, role="primary", primary_id=None, slots=(), flags=frozenset({"myself"})
         )
-        return NodeReply(state_ok=True, myself=node_id, roles={node_id: role})
+        return NodeInfo(info={}, roles={node_id: role})
 
     def fake_shutdown(_target: Target, identity: ProcessIdentity) -> None:
         forker.processes[identity.pid].kill()

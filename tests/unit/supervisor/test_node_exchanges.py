@@ -15,9 +15,11 @@ from support.certificates import Authority
 from pycluster.chaos.connections import IndeterminateError, MemcachedConnection, RespConnection
 from pycluster.runtime.certificates import TlsFiles
 from pycluster.supervisor.connections import probe
+from pycluster.supervisor.connections.exchange import ProbeError, Query
 from pycluster.supervisor.connections.node_connection import NodeConnection
-from pycluster.supervisor.connections.probe import Target, execute, probe_node, probe_node_blocking
-from pycluster.supervisor.report.node_replies import ProbeError, pack_command
+from pycluster.supervisor.connections.probe import Target, execute, query_blocking
+from pycluster.supervisor.state.collector import probe_node
+from pycluster.supervisor.state.queries import STATUS_QUERY
 
 TIMEOUT_S = 60
 INFO = b"node_id:a\r\nrole:master\r\nmaster_repl_offset:4\r\n"
@@ -51,7 +53,9 @@ def server(reply: bytes, context: ssl.SSLContext | None = None) -> Iterator[Targ
 async def query(target: Target) -> object:
     connection = NodeConnection(target)
     try:
-        return await connection.query(pack_command(("INFO",)), 1, timeout_s=TIMEOUT_S)
+        return await connection.query(
+            Query([("INFO",)], lambda replies: [*replies.values()]), timeout_s=TIMEOUT_S
+        )
     finally:
         await connection.close()
 
@@ -65,7 +69,7 @@ def execute_in_chaos_test(target: Target) -> object:
 
 
 CALLERS = [
-    pytest.param(probe_node_blocking, ProbeError, id="blocking probe"),
+    pytest.param(lambda target: query_blocking(target, STATUS_QUERY), ProbeError, id="blocking probe"),
     pytest.param(lambda target: trio.run(probe_node, target), ProbeError, id="async probe"),
     pytest.param(lambda target: trio.run(query, target), ProbeError, id="persistent connection"),
     pytest.param(lambda target: execute(target, [("INFO",)], timeout_s=TIMEOUT_S), OSError, id="execute"),
@@ -103,7 +107,7 @@ def test_reply_size_is_limited(secret: str, monkeypatch: pytest.MonkeyPatch) -> 
 
 def test_reason_for_a_rejected_connection_is_reported() -> None:
     with server(b"-ERR max number of clients\r\n") as target, pytest.raises(ProbeError, match="max number"):
-        probe_node_blocking(attrs.evolve(target, is_plain=False))
+        query_blocking(attrs.evolve(target, is_plain=False), STATUS_QUERY)
 
 
 def test_memcached_reply_is_read_to_its_end() -> None:

@@ -1,10 +1,10 @@
 """The overview that `top` computes from two samples of a cluster."""
 
 import pytest
+from unit.supervisor.samples import sample_of
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.stats.collector import NodeResult, Sample
-from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
+from pycluster.supervisor.state.node_info import Histogram, NodeInfo
 from pycluster.supervisor.stats.overview import (
     NodeRow,
     Overview,
@@ -15,12 +15,10 @@ from pycluster.supervisor.stats.overview import (
 from pycluster.supervisor.stats.rates import Rates, percentile
 
 
-def node_stats(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeStats:
+def node_stats(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeInfo:
     info = {"run_id": run_id, "uptime_in_seconds": "10", "keyspace_hits": hits, "keyspace_misses": misses}
     histograms = {"get": Histogram(calls, ((4, calls),)), "info": Histogram(99, ((1_000, 99),))}
-    return NodeStats(
-        info={name: str(value) for name, value in info.items()}, cluster={}, histograms=histograms
-    )
+    return NodeInfo(info={name: str(value) for name, value in info.items()}, histograms=histograms)
 
 
 def test_rates_are_computed_from_difference_between_samples():
@@ -71,9 +69,8 @@ def test_small_screen_shows_unhealthy_and_busiest_nodes_first():
 def test_node_that_refuses_writes_is_unhealthy():
     plan = NodePlan(node_id="a" * 40, port=7000)
     full = {"role": "master", "maxmemory": "100", "used_memory": "100", "maxmemory_policy": "noeviction"}
-    result = NodeResult(plan=plan, host="::1", value=NodeStats(info=full, cluster={}, histograms={}))
     config = ClusterConfig(cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=0, nodes=(plan,))
-    summary = build_overview({}, Sample(config=config, results=(result,), bus=None), 1)
+    summary = build_overview({}, sample_of(config, NodeInfo(info=full)), 1)
     assert (summary.state, summary.rows[0].state) == ("degraded", "trouble")
     assert summary.render_lines([], width=200, height=20)[-1].startswith("7000 refuses writes with OOM")
 

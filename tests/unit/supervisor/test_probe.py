@@ -1,17 +1,12 @@
 """The status probe of a node: parsing of CLUSTER INFO, CLUSTER NODES and INFO replies."""
 
 import pytest
+from unit.supervisor.samples import run_query
 
-from pycluster.supervisor.connections.exchange import request_replies
-from pycluster.supervisor.report.node_problems import memory_advice
-from pycluster.supervisor.report.node_replies import (
-    NodeReply,
-    ProbeError,
-    ReplicationState,
-    parse_plain_port_reply,
-    parse_probe_replies,
-    parse_reply,
-)
+from pycluster.supervisor.connections.exchange import ProbeError
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.node_problems import memory_advice
+from pycluster.supervisor.state.queries import STATUS_QUERY
 
 A, B = "a" * 40, "b" * 40
 NODES = (
@@ -29,40 +24,34 @@ def _bulk(text: str) -> bytes:
 REPLIES = _bulk(INFO) + _bulk(NODES) + _bulk(REPLICATION)
 
 
-def _probe(data: bytes, piece: int = 1_000, *, is_plain: bool = False) -> NodeReply:
-    """Parse `data` as the replies to a probe, received in chunks of `piece` bytes and followed by EOF."""
-    exchange = request_replies(b"", 1 if is_plain else 3)
-    next(exchange)
-    with pytest.raises(StopIteration) as stop:  # noqa: PT012
-        for at in range(0, len(data) + piece, piece):
-            exchange.send(data[at : at + piece])
-    return parse_probe_replies(stop.value.value, is_plain=is_plain)
+def _probe(*replies: str | bytes, piece: int = 1_000, is_plain: bool = False) -> NodeInfo:
+    return run_query(STATUS_QUERY, *replies, piece=piece, is_plain=is_plain)
 
 
 @pytest.mark.parametrize("piece", [1, 7, 1_000])
 def test_parsing_is_independent_of_chunk_boundaries(piece: int) -> None:
-    node_reply = _probe(REPLIES, piece)
+    node_reply = _probe(REPLIES, piece=piece)
     assert node_reply.state_ok
     assert node_reply.myself == A
     assert node_reply.roles[A].slots == ((0, 5460), (9000, 9000))
-    assert node_reply.replication == ReplicationState(offset=42, link="up")
+    assert (node_reply.offset, node_reply.link) == (42, "up")
     assert (node_reply.roles[B].role, node_reply.roles[B].primary_id) == ("replica", A)
 
 
 def test_loading_state_is_parsed() -> None:
-    assert parse_reply(INFO, NODES, REPLICATION + "# Persistence\r\nloading:1\r\n").is_loading
-    assert not parse_reply(INFO, NODES, REPLICATION + "# Persistence\r\nloading:0\r\n").is_loading
+    assert _probe(INFO, NODES, REPLICATION + "# Persistence\r\nloading:1\r\n").is_loading
+    assert not _probe(INFO, NODES, REPLICATION + "# Persistence\r\nloading:0\r\n").is_loading
 
 
 def test_failed_save_or_aof_rewrite_is_reported() -> None:
     good = REPLICATION + "rdb_last_bgsave_status:ok\r\naof_last_write_status:ok\r\n"
-    assert parse_reply(INFO, NODES, good).disk_problem == ""
+    assert _probe(INFO, NODES, good).problems.disk == ""
     bad = good.replace("bgsave_status:ok", "bgsave_status:err")
-    assert parse_reply(INFO, NODES, bad).disk_problem == "could not save its RDB snapshot"
+    assert _probe(INFO, NODES, bad).problems.disk == "could not save its RDB snapshot"
     rewritten = good + "aof_enabled:%d\r\naof_last_bgrewrite_status:err\r\n"
     expected = "could not rewrite its append-only file"
-    assert parse_reply(INFO, NODES, rewritten % 1).disk_problem == expected
-    assert parse_reply(INFO, NODES, rewritten % 0).disk_problem == ""
+    assert _probe(INFO, NODES, rewritten % 1).problems.disk == expected
+    assert _probe(INFO, NODES, rewritten % 0).problems.disk == ""
 
 
 @pytest.mark.parametrize(
@@ -80,8 +69,8 @@ def test_primary_refusing_writes_with_oom_is_reported(
 ) -> None:
     memory = f"used_memory:{used_bytes}\r\nmaxmemory:20971520\r\nmaxmemory_policy:{policy}\r\n"
     info = REPLICATION + memory + f"db0:keys=9,expires={expires},avg_ttl=0\r\n"
-    assert parse_reply(INFO, NODES, info).memory_problem == ""
-    problem = parse_reply(INFO, NODES, info.replace("slave", "master")).memory_problem
+    assert _probe(INFO, NODES, info).problems.memory == ""
+    problem = _probe(INFO, NODES, info.replace("slave", "master")).problems.memory
     assert ("maxmemory (20.0 MiB) is reached" in problem) is is_refusing
 
 
@@ -99,36 +88,39 @@ def test_primary_with_only_protected_keys_is_reported_as_refusing_writes(
 ) -> None:
     memory = f"used_memory:21031584\r\nmaxmemory:20971520\r\nmaxmemory_policy:{policy}\r\n"
     info = REPLICATION.replace("slave", "master") + memory + "db0:keys=9,expires=9,avg_ttl=0\r\n" + stats
-    problem = parse_reply(INFO, NODES, info).memory_problem
+    problem = _probe(INFO, NODES, info).problems.memory
     assert problem.endswith("no evictable keys remain") is is_refusing
 
 
 def test_stalled_replication_link_is_reported_after_five_seconds() -> None:
     lines = "master_link_problem:lost the primary: closed\r\nmaster_link_problem_since_seconds:%d\r\n"
-    assert parse_reply(INFO, NODES, REPLICATION + lines % 4).link_problem == ""
+    assert _probe(INFO, NODES, REPLICATION + lines % 4).problems.link == ""
     expected = "has made no replication progress for 5 s: lost the primary: closed"
-    assert parse_reply(INFO, NODES, REPLICATION + lines % 5).link_problem == expected
+    assert _probe(INFO, NODES, REPLICATION + lines % 5).problems.link == expected
     primary = REPLICATION.replace("slave", "master") + "connected_slaves:1\r\n"
     primary += "slave0:ip=::1,port=7001,state=online,offset=1,lag=0,type=replica\r\n"
-    assert parse_reply(INFO, NODES, primary).link_problem == ""
-    behind = parse_reply(INFO, NODES, primary + "slave0_behind:seconds=9,bytes=30\r\n").link_problem
+    assert _probe(INFO, NODES, primary).problems.link == ""
+    behind = _probe(INFO, NODES, primary + "slave0_behind:seconds=9,bytes=30\r\n").problems.link
     assert behind == "has a replica that has been lagging for 9 s: ::1:7001 is 30 bytes behind"
 
 
 def test_failed_replicated_commands_are_counted() -> None:
-    assert parse_reply(INFO, NODES, REPLICATION).failed_commands == 0
-    assert parse_reply(INFO, NODES, REPLICATION + "master_commands_not_run:2\r\n").failed_commands == 2
+    assert _probe(INFO, NODES, REPLICATION).number("master_commands_not_run") == 0
+    assert (
+        _probe(INFO, NODES, REPLICATION + "master_commands_not_run:2\r\n").number("master_commands_not_run")
+        == 2
+    )
 
 
 def test_link_state_reflects_full_sync_and_is_absent_on_a_primary() -> None:
     loading = REPLICATION.replace("up", "down") + "master_sync_in_progress:1\r\n"
-    assert parse_reply(INFO, NODES, loading).replication == ReplicationState(offset=42, link="sync")
+    assert _probe(INFO, NODES, loading).link == "sync"
     primary = REPLICATION.replace("slave", "master")
-    assert parse_reply(INFO, NODES, primary).replication == ReplicationState(offset=42, link=None)
+    assert _probe(INFO, NODES, primary).link is None
 
 
 def test_cluster_state_fail_is_not_ok() -> None:
-    assert not parse_reply(INFO.replace("ok", "fail"), NODES, REPLICATION).state_ok
+    assert not _probe(INFO.replace("ok", "fail"), NODES, REPLICATION).state_ok
 
 
 @pytest.mark.parametrize(
@@ -164,10 +156,10 @@ def test_plain_port_node_is_probed_with_info_only() -> None:
         7006,
     )
     # A replica that has just started has no primary yet.
-    assert not parse_plain_port_reply(replica.replace("7006", "0")).state_ok
-    assert parse_plain_port_reply(f"node_id:{A}\r\nrole:master\r\nmaster_repl_offset:4\r\n").state_ok
+    assert not _probe(replica.replace("7006", "0"), is_plain=True).state_ok
+    assert _probe(f"node_id:{A}\r\nrole:master\r\nmaster_repl_offset:4\r\n", is_plain=True).state_ok
     with pytest.raises(ProbeError):
-        parse_plain_port_reply("role:master\r\n")
+        _probe("role:master\r\n", is_plain=True)
 
 
 def test_memory_advice_is_given_only_for_clearly_higher_hit_rate() -> None:

@@ -7,7 +7,6 @@ from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import Health, NodeRecord
-from pycluster.supervisor.report.remote_nodes import with_remote_nodes
 from pycluster.supervisor.report.report import (
     CUT_OFF,
     SERVING,
@@ -17,6 +16,7 @@ from pycluster.supervisor.report.report import (
     ProcessReport,
     UnavailableShardReport,
 )
+from pycluster.supervisor.state.report_builder import with_remote_nodes
 
 
 def _node(index: int, role: str, primary: str | None, plain_port: int) -> NodeReport:

@@ -14,7 +14,6 @@ from pycluster.cli.commands.status import (
     unassigned_slot_warnings,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply, ReplicationState
 from pycluster.supervisor.report.report import (
     CUT_OFF,
     SERVING,
@@ -22,10 +21,10 @@ from pycluster.supervisor.report.report import (
     STOPPED,
     ClusterReport,
     ProcessReport,
-    UsageMeter,
-    build_report,
-    remote_node_reports,
 )
+from pycluster.supervisor.state.meters import UsageMeter
+from pycluster.supervisor.state.node_info import ClusterNodesEntry, NodeInfo
+from pycluster.supervisor.state.report_builder import build_report
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = (plan.node_id for plan in CONFIG.nodes)
@@ -40,7 +39,7 @@ ROLES = {
 
 
 def _report(
-    states: dict[str, str], node_replies: dict[str, NodeReply], config: ClusterConfig = CONFIG
+    states: dict[str, str], node_replies: dict[str, NodeInfo], config: ClusterConfig = CONFIG
 ) -> ClusterReport:
     processes = {node_id: ProcessReport(pid=1, state=state) for node_id, state in states.items()}
     bus = ProcessReport(pid=2, state=SERVING, usage=UsageMeter().read(os.getpid()))
@@ -49,8 +48,10 @@ def _report(
     )
 
 
-def _node_reply(myself: str, roles: dict[str, ClusterNodesEntry]) -> NodeReply:
-    return NodeReply(state_ok=True, myself=myself, roles=roles)
+def _node_reply(myself: str, roles: dict[str, ClusterNodesEntry], **info: str) -> NodeInfo:
+    return NodeInfo(
+        info={"role": "master" if roles[myself].role == "primary" else "slave", **info}, roles=roles
+    )
 
 
 @pytest.mark.parametrize(
@@ -106,9 +107,9 @@ def test_remote_node_state_comes_from_local_nodes(flags: str, is_connected: bool
         ROLES[REPLICA], flags=frozenset(flags.split(",")), is_connected=is_connected, address="10.0.0.2:7001"
     )
     local_config = CONFIG.without_nodes([REPLICA])
-    (node,) = remote_node_reports(
-        local_config, {PRIMARY: _node_reply(PRIMARY, {**ROLES, REPLICA: remote_role})}
-    )
+    (node,) = _report(
+        {PRIMARY: SERVING}, {PRIMARY: _node_reply(PRIMARY, {**ROLES, REPLICA: remote_role})}, local_config
+    ).elsewhere
     assert (node.name, node.primary, node.state) == ("10.0.0.2:7001", "7000", state)
 
 
@@ -125,12 +126,8 @@ def test_role_of_unresponsive_node_comes_from_other_nodes() -> None:
 
 def test_replica_lag_is_offset_difference_to_primary() -> None:
     node_replies = {
-        PRIMARY: attrs.evolve(
-            _node_reply(PRIMARY, ROLES), replication=ReplicationState(offset=50, link=None)
-        ),
-        REPLICA: attrs.evolve(
-            _node_reply(REPLICA, ROLES), replication=ReplicationState(offset=42, link="up")
-        ),
+        PRIMARY: _node_reply(PRIMARY, ROLES, master_repl_offset="50"),
+        REPLICA: _node_reply(REPLICA, ROLES, master_repl_offset="42", master_link_status="up"),
     }
     primary, replica = _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies).nodes
     assert (primary.link, primary.offset, primary.lag_bytes) == (None, 50, None)
@@ -153,34 +150,42 @@ def test_status_text_has_one_line_per_node() -> None:
 
 
 def test_failed_save_is_listed_below_node_table() -> None:
-    node_reply = attrs.evolve(_node_reply(PRIMARY, ROLES), disk_problem="could not save its data")
+    node_reply = _node_reply(PRIMARY, ROLES, rdb_last_bgsave_status="err")
     text = status_text(
         _report({PRIMARY: SERVING, REPLICA: STOPPED}, {PRIMARY: node_reply}), up="pycluster up"
     )
-    assert text.endswith("\n\n7000 could not save its data; see its log for the cause")
+    assert text.endswith("\n\n7000 could not save its RDB snapshot; see its log for the cause")
 
 
 def test_node_refusing_writes_is_listed_and_degrades_cluster() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
-    node_replies[PRIMARY] = attrs.evolve(node_replies[PRIMARY], memory_problem="refuses writes")
+    node_replies[PRIMARY] = _node_reply(
+        PRIMARY, ROLES, maxmemory="1048576", used_memory="1048576", maxmemory_policy="noeviction"
+    )
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies)
     assert report.state == "degraded"
-    assert status_text(report, up="pycluster up").endswith("\n\n7000 refuses writes")
+    assert status_text(report, up="pycluster up").endswith(
+        "\n\n7000 refuses writes with OOM: maxmemory (1.0 MiB) is reached and the policy is noeviction"
+    )
 
 
 def test_stalled_replica_is_listed_and_degrades_cluster() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
     states = {PRIMARY: SERVING, REPLICA: SERVING}
     assert _report(states, node_replies).state == "ok"
-    node_replies[REPLICA] = attrs.evolve(node_replies[REPLICA], link_problem="has made no progress for 5 s")
+    node_replies[REPLICA] = _node_reply(
+        REPLICA, ROLES, master_link_problem="closed", master_link_problem_since_seconds="5"
+    )
     report = _report(states, node_replies)
     assert report.state == "degraded"
-    assert status_text(report, up="pycluster up").endswith("\n\n7001 has made no progress for 5 s")
+    assert status_text(report, up="pycluster up").endswith(
+        "\n\n7001 has made no replication progress for 5 s: closed"
+    )
 
 
 def test_failed_replicated_commands_are_listed_below_node_table() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
-    node_replies[REPLICA] = attrs.evolve(node_replies[REPLICA], failed_commands=2)
+    node_replies[REPLICA] = _node_reply(REPLICA, ROLES, master_commands_not_run="2")
     text = status_text(_report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies), up="pycluster up")
     assert text.endswith(
         "\n\n7001: could not run 2 commands replicated from its primary; see its log for details"

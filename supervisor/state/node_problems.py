@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
 _DB_FIELD_PATTERN = re.compile(r"db\d+")
 FULL_MARGIN_BYTES = 1024 * 1024
@@ -20,12 +21,24 @@ or with a large value.
 """
 
 
-def disk_problem(fields: Mapping[str, str]) -> str:
-    """Describe the node's failed disk writes; empty if the last attempts succeeded."""
-    return " and ".join(_disk_problems(fields))
+class NodeProblems(NamedTuple):
+    """Descriptions of failed disk writes, of writes refused with OOM and of stalled replication, and a change
+    that would raise the hit rate. Each is empty if there is none.
+    """
+
+    disk: str = ""
+    memory: str = ""
+    link: str = ""
+    advice: str = ""
 
 
-def memory_problem(fields: Mapping[str, str]) -> str:
+def find_problems(fields: Mapping[str, str]) -> NodeProblems:
+    """Derive a node's problems from its INFO fields."""
+    disk, link = " and ".join(_disk_problems(fields)), " and ".join(_link_problems(fields))
+    return NodeProblems(disk, _memory_problem(fields), link, memory_advice(fields))
+
+
+def _memory_problem(fields: Mapping[str, str]) -> str:
     """Describe a primary that refuses writes because it is full and has no evictable keys; empty
     otherwise.
     """
@@ -34,7 +47,7 @@ def memory_problem(fields: Mapping[str, str]) -> str:
         return ""
     policy = fields.get("maxmemory_policy", "")
     has_expiring = any(
-        int(_parse_pairs(value).get("expires", "0"))
+        int(parse_pairs(value).get("expires", "0"))
         for name, value in fields.items()
         if _DB_FIELD_PATTERN.fullmatch(name)
     )
@@ -77,11 +90,6 @@ def memory_advice(fields: Mapping[str, str]) -> str:
     return f"would have a hit rate of {rate:.0f} % {option}, up from {current_rate:.0f} %"
 
 
-def link_problem(fields: Mapping[str, str]) -> str:
-    """Describe stalled replication from the node's primary or to its replicas; empty if there is none."""
-    return " and ".join(_link_problems(fields))
-
-
 def _disk_problems(fields: Mapping[str, str]) -> Iterator[str]:
     if fields.get("rdb_last_bgsave_status") == "err":
         yield "could not save its RDB snapshot"
@@ -97,13 +105,14 @@ def _link_problems(fields: Mapping[str, str]) -> Iterator[str]:
     if seconds >= LINK_GRACE_S:
         yield f"has made no replication progress for {seconds} s: {fields['master_link_problem']}"
     for number in range(min(int(fields.get("connected_slaves", "0")), len(fields))):
-        lag = _parse_pairs(fields.get(f"slave{number}_behind", ""))
+        lag = parse_pairs(fields.get(f"slave{number}_behind", ""))
         if int(lag.get("seconds", "0")) >= LINK_GRACE_S:
-            replica = _parse_pairs(fields[f"slave{number}"])
+            replica = parse_pairs(fields[f"slave{number}"])
             address = f"{replica['ip']}:{replica['port']}"
             lag_text = f"lagging for {lag['seconds']} s"
             yield f"has a replica that has been {lag_text}: {address} is {lag['bytes']} bytes behind"
 
 
-def _parse_pairs(text: str) -> dict[str, str]:
-    return dict(part.partition("=")[::2] for part in text.split(","))
+def parse_pairs(text: str) -> dict[str, str]:
+    """Parse the value of an INFO field such as `keys=3,expires=1`."""
+    return dict(part.partition("=")[::2] for part in text.split(",")) if text else {}
