@@ -136,7 +136,7 @@ fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
     for length in (0..=complete.len()).rev().step_by(offset_step()) {
         // A power failure can leave zeros in place of unwritten bytes. Test that only at every fifth length,
         // because restarts are slow.
-        for zeros in [0, 7].into_iter().take(if length / offset_step() % 5 == 0 { 2 } else { 1 }) {
+        for zeros in [0, 7].into_iter().take(if (length / offset_step()).is_multiple_of(5) { 2 } else { 1 }) {
             let mut bytes = complete[..length].to_vec();
             bytes.resize(length + zeros, 0);
             fs::write(&path, &bytes).unwrap();
