@@ -10,6 +10,7 @@ import cbor2
 
 from pycluster.cluster.view import ClusterView, NodeId, ShardId
 from pycluster.cluster.wire import MessageError, from_plain, to_plain
+from pycluster.runtime.files import replace_file
 from pycluster.runtime.frames import FrameError, decode_body
 
 VIEW_FILE_NAME = "cluster.view"
@@ -17,11 +18,14 @@ _DIGEST_BYTES = 16
 
 
 def save_view(directory: Path, view: ClusterView) -> None:
-    """Replace the saved view by an atomic rename, without fsync. Raises `OSError` on failure."""
+    """Replace the saved view atomically and durably. Raises `OSError` on failure.
+
+    A power failure must not destroy the view. Without it, a node that was moved to another shard while it was
+    down would not notice that its data belongs to its former shard.
+    """
     body = cbor2.dumps(to_plain(view))
-    temporary = directory / f"{VIEW_FILE_NAME}.tmp"
-    temporary.write_bytes(hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest() + body)
-    temporary.replace(directory / VIEW_FILE_NAME)
+    digest = hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest()
+    replace_file(directory / VIEW_FILE_NAME, digest + body)
 
 
 def load_view(directory: Path) -> ClusterView | None:

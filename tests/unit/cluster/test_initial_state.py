@@ -1,5 +1,7 @@
 """The initial state of a new cluster, and rebuilding a lost state file."""
 
+import os
+
 import attrs
 import pytest
 from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_view, run_id, shard_ids
@@ -65,6 +67,15 @@ def test_rebuild_ignores_damaged_views_and_views_of_other_clusters(tmp_path):
         assert load_view(tmp_path) is None
     with pytest.raises(NoSavedViewError):
         rebuild_state(tmp_path, CLUSTER_ID, {node_id(0): tmp_path, node_id(1): tmp_path / "nowhere"})
+
+
+def test_view_is_fsynced_before_it_replaces_the_previous_view(tmp_path, monkeypatch):
+    save_view(tmp_path, planned_view())
+    previous, visible_at_fsync = load_view(tmp_path), []
+    monkeypatch.setattr(os, "fsync", lambda _descriptor: visible_at_fsync.append(load_view(tmp_path)))
+    save_view(tmp_path, promoted_view())
+    # The file is synced before the rename, and the directory after it.
+    assert visible_at_fsync == [previous, promoted_view()]
 
 
 def test_rebuild_is_refused_in_a_multi_host_cluster(tmp_path):
