@@ -3,6 +3,7 @@
 import math
 from collections.abc import Iterator
 
+from pycluster.node.settings.layers import Source
 from pycluster.supervisor.diagnostics.context import CheckContext
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy, redis_cli_for_node
@@ -18,7 +19,6 @@ from pycluster.supervisor.settings.memory import (
     SHARE_BYTES_MIN,
     cache_bytes,
 )
-from pycluster.supervisor.settings.resolver import Source
 from pycluster.supervisor.state.node_info import NodeInfo
 
 MEMORY_GROWTH_FACTOR = 1.5

@@ -4,15 +4,14 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pycluster.cluster.map.cluster_map import ClusterMap
-from pycluster.node.opening import member_settings
 from pycluster.node.setting_facts import facts_by_name
+from pycluster.node.settings.layers import Resolved, Source
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.supervisor.diagnostics.cluster_settings import query_values, redact
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.settings.resolver import Resolved, Source
 from pycluster.supervisor.settings.settings import trial_engine
 
 _ASSIGNED_SETTINGS = frozenset({"bind", "dir", "logfile", "pidfile", "port", "replicaof", "unixsocket"})
@@ -57,7 +56,7 @@ def explain_node(
     Raises `InputError` if the engine rejects the `configured` settings.
     """
     # An engine normalizes the values and supplies the defaults, some of which depend on other settings.
-    with trial_engine(member_settings(configured.values), member=True) as engine:
+    with trial_engine(configured.values, member=True) as engine:
         expected = engine.config_get("*")
         # `*` does not match hidden settings.
         for name in current.keys() - expected.keys():

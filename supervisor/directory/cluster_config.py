@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 import attrs
 
 from pycluster.cluster.plan import assign_roles
+from pycluster.node.settings.layers import Resolved
 from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
@@ -15,7 +16,7 @@ from pycluster.runtime.reporting.logs import LogFormat
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.settings.resolver import Resolved, resolve_host
+from pycluster.supervisor.settings.resolver import resolve_host
 from pycluster.supervisor.settings.settings import (
     STOP_WRITES_SETTING,
     hash_passwords,

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from pycluster.node.settings.layers import Resolved, Source, resolve_node
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
@@ -12,7 +13,7 @@ from pycluster.supervisor.settings.memory import (
     cache_bytes,
     parse_size,
 )
-from pycluster.supervisor.settings.resolver import Resolved, Source, resolve_shard
+from pycluster.supervisor.settings.resolver import resolve_shard
 
 _MIB = 1 << 20
 
@@ -40,8 +41,7 @@ def settings_at_startup(directory: ClusterDirectory, config: ClusterConfig, plan
     """
     from pycluster.node.kept_settings import read_kept
 
-    saved = read_kept(directory.node_directory(plan))
-    return shard_settings(config, plan.plain_port).overridden(Source.SAVED, saved)
+    return resolve_node(shard_settings(config, plan.plain_port), read_kept(directory.node_directory(plan)))
 
 
 def eviction_policy(config: ClusterConfig, plain_port: int) -> str:

@@ -6,6 +6,7 @@ import attrs
 import hiredis
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
 from pycluster.supervisor.connections.probe import Target, execute
@@ -125,8 +126,6 @@ def changed_settings(
     before: ClusterConfig, after: ClusterConfig, plan: NodePlan, dropped: Collection[str] = ()
 ) -> dict[str, str]:
     """Return the settings of one node that differ between the two configs or are in `dropped`."""
-    from pycluster.node.opening import member_settings
-
     old, new = (member_settings(effective_settings(config, plan)) for config in (before, after))
     if users_in_setting_names(dropped):
         dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}

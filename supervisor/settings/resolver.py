@@ -1,9 +1,11 @@
-"""The precedence rules for settings: computes each effective value and its source. No I/O."""
+"""The precedence rules for a host's settings: computes each effective value and its source. No I/O.
+
+`pycluster.node.settings.layers.resolve_node` adds the layers of a single node.
+"""
 
 from collections.abc import Collection, Mapping
-from enum import StrEnum
-from typing import NamedTuple
 
+from pycluster.node.settings.layers import Resolved, Source
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, with_rules
 from pycluster.supervisor.settings.memory import (
     CACHE_POLICY_DEFAULT,
@@ -12,35 +14,6 @@ from pycluster.supervisor.settings.memory import (
     POLICY_SETTING,
 )
 from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
-
-
-class Source(StrEnum):
-    """The origin of a setting's value, as `config get --explain` shows it."""
-
-    DEFAULT = "default"
-    HOST = "host"
-    CLUSTER_WIDE = "cluster-wide"
-    CACHE = "cache"
-    MEMCACHED = "memcached"
-    PORT = "port"
-    NODE = "node"
-    SAVED = "node.conf"
-    RUNTIME = "runtime"
-
-
-class Resolved(NamedTuple):
-    """Effective settings and their sources. A setting that is not in `values` has the engine's default."""
-
-    values: dict[str, str]
-    sources: dict[str, Source]
-
-    def source(self, name: str) -> Source:
-        """Return the source of one setting."""
-        return self.sources.get(name, Source.DEFAULT)
-
-    def overridden(self, source: Source, layer: Mapping[str, str]) -> "Resolved":
-        """Return a copy in which the settings of `layer` take precedence."""
-        return Resolved({**self.values, **layer}, self.sources | dict.fromkeys(layer, source))
 
 
 def resolve_host(

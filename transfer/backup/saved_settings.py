@@ -4,11 +4,11 @@ from collections.abc import Iterable, Mapping
 
 import attrs
 
+from pycluster.node.settings.layers import Source
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.provisioning.settings_validation import PER_HOST_PREFIXES
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memory import POLICY_SETTING
-from pycluster.supervisor.settings.resolver import Source
 from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES, STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 

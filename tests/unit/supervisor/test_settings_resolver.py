@@ -1,13 +1,19 @@
 """The precedence of settings, and the sources that `config get --explain` reports."""
 
+from contextlib import closing
+from pathlib import Path
+
 import attrs
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pycluster.node.opening import create_member_engine
+from pycluster.node.settings.layers import Source, resolve_node
+from pycluster.node.spec import NodeSpec
 from pycluster.runtime.own_certificate import passing_certificate
 from pycluster.supervisor.diagnostics.setting_sources import explain_node
-from pycluster.supervisor.settings.resolver import Source, resolve_host, resolve_shard
+from pycluster.supervisor.settings.resolver import resolve_host, resolve_shard
 
 POLICY, STOP_WRITES, PROTECT = "maxmemory-policy", "stop-writes-on-bgsave-error", "eviction-protect"
 NAMES = ("maxmemory", POLICY, STOP_WRITES, PROTECT, "save", "hz")
@@ -104,5 +110,27 @@ def test_current_value_is_attributed_to_its_source(
 def test_defaults_that_depend_on_a_certificate_are_not_runtime_changes() -> None:
     current = {"tls-required": "yes", "tls-cluster": "yes", "tls-auto-reload-interval": "10"}
     with passing_certificate("secret") as files:
-        explained = explain_node(resolve_host(files, (), {}), current, is_plain=False)
+        explained = explain_node(resolve_node(resolve_host(files, (), {}), {}), current, is_plain=False)
     assert explained == {name: (value, Source.DEFAULT) for name, value in current.items()}
+
+
+def test_node_starts_with_the_values_that_the_resolver_predicts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "node.conf").write_text("hz 30\n")
+    host = resolve_host({"hz": "20", "timeout": "7"}, (), {})
+    predicted = resolve_node(host, {"hz": "30"})
+    assert predicted.sources == {"hz": Source.SAVED, "timeout": Source.HOST}
+    spec = NodeSpec(
+        node_id="a" * 40,
+        run_id="b" * 40,
+        name="7000",
+        host="127.0.0.1",
+        port=7000,
+        directory=tmp_path,
+        bus_socket=tmp_path / "bus.sock",
+        settings=host.values,
+    )
+    with closing(create_member_engine(spec)[0]) as engine:
+        assert predicted.values.items() <= engine.config_get("*").items()

@@ -1,0 +1,58 @@
+"""Layered settings, and the layers that a cluster node adds to the settings from its host. No I/O.
+
+A starting node and the supervisor's resolver both use this module, so they agree on every value.
+"""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import NamedTuple
+
+CERTIFICATE_RELOAD_INTERVAL_S = "10"
+
+
+class Source(StrEnum):
+    """The origin of a setting's value, as `config get --explain` shows it."""
+
+    DEFAULT = "default"
+    HOST = "host"
+    CLUSTER_WIDE = "cluster-wide"
+    CACHE = "cache"
+    MEMCACHED = "memcached"
+    PORT = "port"
+    NODE = "node"
+    SAVED = "node.conf"
+    RUNTIME = "runtime"
+
+
+class Resolved(NamedTuple):
+    """Effective settings and their sources. A setting that is not in `values` has the engine's default."""
+
+    values: dict[str, str]
+    sources: dict[str, Source]
+
+    def source(self, name: str) -> Source:
+        """Return the source of one setting."""
+        return self.sources.get(name, Source.DEFAULT)
+
+    def overridden(self, source: Source, layer: Mapping[str, str]) -> "Resolved":
+        """Return a copy in which the settings of `layer` take precedence."""
+        return Resolved({**self.values, **layer}, self.sources | dict.fromkeys(layer, source))
+
+
+def resolve_node(assigned: Resolved, saved: Mapping[str, str]) -> Resolved:
+    """Resolve the settings that a cluster node starts with.
+
+    Args:
+        assigned: The settings that the host assigns to the node.
+        saved: The overrides that CONFIG REWRITE has saved in the node's `node.conf`.
+    """
+    with_defaults = assigned._replace(values=member_settings(assigned.values))
+    return with_defaults.overridden(Source.SAVED, saved)
+
+
+def member_settings(settings: Mapping[str, str]) -> dict[str, str]:
+    """Add the defaults for cluster nodes: reload TLS certificates when their files change."""
+    defaults = (
+        {"tls-auto-reload-interval": CERTIFICATE_RELOAD_INTERVAL_S} if settings.get("tls-cert-file") else {}
+    )
+    return {**defaults, **settings}
