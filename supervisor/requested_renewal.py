@@ -4,7 +4,6 @@ The bus starts this process (`pycluster.bus.requests.host_restart`) and relays t
 requesting host.
 """
 
-import os
 import sys
 from pathlib import Path
 
@@ -18,9 +17,7 @@ from pycluster.supervisor.rolling_restart.host import rolling_restart_host
 
 def main(path: Path) -> None:
     """Restart all processes of the cluster in `path`, and record the progress."""
-    identity = ProcessIdentity.from_pid(os.getpid())
-    assert identity is not None, "a running process has a start time"
-    record = RestartRecord(path, identity)
+    record = RestartRecord(path, ProcessIdentity.current())
     try:
         with require_supervisor(path, "this host cannot be restarted"):
             rolling_restart_host(*open_cluster(path), record.add_line, record.add_line)

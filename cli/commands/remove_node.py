@@ -16,8 +16,8 @@ from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.provisioning.node_removal import plan_removal
+from pycluster.supervisor.shutdown.nodes import disk_problem
 from pycluster.supervisor.wording import join_with_and
 
 

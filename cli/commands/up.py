@@ -21,7 +21,6 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.lifecycle.daemon import daemonize
 from pycluster.runtime.lifecycle.pid_file import pid_file
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.service_manager import notify_ready
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import ignore_hangup
@@ -417,11 +416,9 @@ def serve(
     # its own.
     fork_server = ForkServerProcess(directory.supervisor_log)
 
-    from pycluster.supervisor.directory.formats import release_record
+    from pycluster.supervisor.directory.formats import pid_record
 
-    identity = ProcessIdentity.from_pid(os.getpid())
-    assert identity is not None, "a running process has a start time"
-    claimed.lock.write({**release_record(), **identity.to_record()})
+    claimed.lock.write(pid_record())
 
     import trio
 

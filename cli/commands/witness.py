@@ -1,6 +1,5 @@
 """`pycluster witness`: runs a voting host without nodes."""
 
-import os
 import signal
 from collections.abc import Mapping
 from pathlib import Path
@@ -15,7 +14,6 @@ from pycluster.cli.options.common import (
 )
 from pycluster.runtime.bind import PORT_MAX, main_host
 from pycluster.runtime.files import set_private_umask
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.directory.adoption import bus_startup_settings
@@ -75,7 +73,7 @@ def witness(
     """
     from pycluster.bus.process import run
     from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
-    from pycluster.supervisor.directory.formats import release_record
+    from pycluster.supervisor.directory.formats import pid_record
 
     ignore_hangup()
     set_private_umask()
@@ -120,9 +118,7 @@ def witness(
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
     elif config != stored_config:
         directory.write_config(config)
-    identity = ProcessIdentity.from_pid(os.getpid())
-    assert identity is not None, "a running process has a start time"
-    lock.write({**bus_startup_settings(config), **release_record(), **identity.to_record()})
+    lock.write({**bus_startup_settings(config), **pid_record()})
     # Reap children automatically: a child may exit after this process has exec'd a new version, and the new
     # version would not wait for that child.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)

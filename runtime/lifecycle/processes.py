@@ -45,6 +45,11 @@ class ProcessIdentity:
         return None if start_ticks is None else cls(pid, start_ticks)
 
     @classmethod
+    def current(cls) -> Self:
+        """Return the calling process."""
+        return cls(os.getpid(), _state_and_start_ticks(os.getpid())[1])
+
+    @classmethod
     def from_record(cls, record: dict[str, Any]) -> Self | None:
         """Return the process in a record (see :meth:`to_record`), or None if it is invalid or no longer
         alive.

@@ -1,7 +1,6 @@
 """A marker file that lets a stopping node detect that the entire cluster is shutting down."""
 
 import logging
-import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -17,8 +16,7 @@ def create_shutdown_marker(directory: Path) -> None:
 
     Failure is only logged: without the marker, nodes write more data than necessary.
     """
-    identity = ProcessIdentity.from_pid(os.getpid())
-    assert identity is not None, "a running process has a start time"
+    identity = ProcessIdentity.current()
     path = directory / MARKER_NAME
     try:
         path.unlink(missing_ok=True)

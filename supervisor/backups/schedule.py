@@ -8,8 +8,8 @@ from typing import Any, Self
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.runtime.files import replace_file
 from pycluster.runtime.parsing.units import SECOND_US, parse_duration_us
-from pycluster.supervisor.directory.records import write_atomically
 from pycluster.supervisor.errors import InputError
 
 SCHEDULE_FILE_NAME = "backups.json"
@@ -84,9 +84,8 @@ class Schedule:
 
     def store(self, directory: Path) -> None:
         """Write the schedule atomically. Raises `OSError`."""
-        write_atomically(
-            directory / SCHEDULE_FILE_NAME, json.dumps(attrs.asdict(self), indent=2) + "\n", mode=0o600
-        )
+        text = json.dumps(attrs.asdict(self), indent=2) + "\n"
+        replace_file(directory / SCHEDULE_FILE_NAME, text.encode(), mode=0o600)
 
     def with_options(self, *, folder: str | None, every: str | None, keep: int | None) -> Self:
         """Return the schedule with `up` options applied; None leaves a value unchanged. Raises

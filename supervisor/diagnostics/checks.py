@@ -49,9 +49,9 @@ from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import program_name
-from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.settings.settings import trial_engine
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
+from pycluster.supervisor.shutdown.nodes import disk_problem
 from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.wording import join_truncated
 

@@ -4,6 +4,7 @@ from typing import Any
 
 from pycluster.files.state_format import FORMAT_VERSION
 from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 
@@ -18,6 +19,6 @@ FORMAT_VERSION_BY_FILE = {
 """The format version written for each file. This version and all earlier ones can be read."""
 
 
-def release_record() -> dict[str, Any]:
-    """Return the version fields for a pid record."""
-    return {"version": VERSION, "formats": FORMAT_VERSION_BY_FILE}
+def pid_record() -> dict[str, Any]:
+    """Return the fields that identify the calling process and its version in a pid record."""
+    return {"version": VERSION, "formats": FORMAT_VERSION_BY_FILE, **ProcessIdentity.current().to_record()}

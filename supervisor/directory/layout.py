@@ -15,12 +15,12 @@ import attrs
 
 from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.runtime import clock
-from pycluster.runtime.files import make_private
+from pycluster.runtime.files import make_private, replace_file
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
 from pycluster.runtime.sockets.shared_sockets import OFFER_SOCKET_GLOB
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, from_plain, to_plain
-from pycluster.supervisor.directory.records import lock_holder, write_atomically
+from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import InputError, file_error
 
 # `sun_path` of a Unix socket holds 108 bytes, including the terminating NUL.
@@ -244,8 +244,8 @@ class ClusterDirectory:
                 self.node_directory(plan).mkdir(exist_ok=True)
             if config.bus_port:
                 secret = secrets_of(config.bus_secret)[0]
-                write_atomically(self.secret_file, f"{secret}\n", mode=0o600)
-            write_atomically(self.config_file, text, mode=0o600)
+                replace_file(self.secret_file, f"{secret}\n".encode(), mode=0o600)
+            replace_file(self.config_file, text.encode(), mode=0o600)
         except OSError as exc:
             raise file_error(f"cannot write to {self.path}", exc) from exc
 
@@ -255,7 +255,7 @@ class ClusterDirectory:
         """
         test_file = self.path / f".trial-{clock.new_node_id()}"
         try:
-            write_atomically(test_file, " " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
+            replace_file(test_file, b" " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
             test_file.unlink(missing_ok=True)
         except OSError as exc:
             raise file_error(f"cannot write to {self.path}", exc) from exc

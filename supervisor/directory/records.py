@@ -1,4 +1,4 @@
-"""Small record files: pid records, each locked by its process, and atomically replaced files."""
+"""Pid records and other lock files, each locked by its process."""
 
 import fcntl
 import json
@@ -44,10 +44,8 @@ class FileLock:
 
     def write(self, record: dict[str, Any]) -> None:
         """Replace the file's contents with `record`. The lock must be held."""
-        if self._descriptor is None:
-            raise RuntimeError("the lock is not held")
-        os.ftruncate(self._descriptor, 0)
-        os.pwrite(self._descriptor, (json.dumps(record) + "\n").encode(), 0)
+        os.ftruncate(self.descriptor, 0)
+        os.pwrite(self.descriptor, (json.dumps(record) + "\n").encode(), 0)
 
     def release(self) -> None:
         """Release the lock and leave the file empty."""
@@ -92,18 +90,3 @@ def lock_holder(record: Path) -> ProcessIdentity | None:
     """Return the running process that a pid record names, or None."""
     identity = ProcessIdentity.from_record(read_record(record))
     return identity if identity is not None and is_locked(record) else None
-
-
-def write_atomically(path: Path, text: str, *, mode: int = 0o644) -> None:
-    """Replace a file atomically: readers and crash recovery see either the old or the new contents."""
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
-    try:
-        with os.fdopen(descriptor, "w") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
-    except OSError:
-        temporary.unlink()
-        raise

@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.sockets.private_socket import bind_privately
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.processes.cpu_affinity import pin_to_core
@@ -23,7 +22,7 @@ EntryPoints = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
 
 def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPoints) -> int:
     """Run the process that `request` describes, with the given plain port sockets. Return its exit status."""
-    from pycluster.supervisor.directory.formats import release_record
+    from pycluster.supervisor.directory.formats import pid_record
 
     os.setsid()
     _redirect_output(Path(request["log"]))
@@ -32,9 +31,7 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
     if not lock.acquire():
         print(f"{lock.path} is locked by a running process", file=sys.stderr)
         return STATUS_PID_FILE_LOCKED
-    identity = ProcessIdentity.from_pid(os.getpid())
-    assert identity is not None, "a running process has a start time"
-    lock.write({**request["fields"], **release_record(), **identity.to_record()})
+    lock.write({**request["fields"], **pid_record()})
     _set_process_name(request["name"])
     _disable_core_dumps()
     if request["kind"] == "relay":

@@ -16,8 +16,8 @@ from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.progress import create_progress
+from pycluster.supervisor.shutdown.nodes import disk_problem
 
 POLL_INTERVAL_S = 0.05
 # How long a node may be unresponsive, for example while it runs a script or restarts. There is no timeout

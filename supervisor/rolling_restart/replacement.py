@@ -1,6 +1,7 @@
 """Replaces a running supervisor or witness with the installed version, from another process."""
 
 import time
+from collections.abc import Callable
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.messages.host_requests import ExecRequest
@@ -8,6 +9,7 @@ from pycluster.cluster.messages.requests import RequestDone
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import StateFileError
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 from pycluster.supervisor.directory import adoption
@@ -29,6 +31,7 @@ REPLACE_TIMEOUT_S = 120.0
 POLL_INTERVAL_S = 0.05
 WITNESS_REPLY_TIMEOUT_S = 5.0
 """Timeout for a witness to accept the replacement request."""
+_EXITED = "has exited"
 
 
 def replace_supervisor(directory: ClusterDirectory) -> None:
@@ -50,20 +53,14 @@ def replace_supervisor(directory: ClusterDirectory) -> None:
     control.request(
         socket_path, {"t": "GiveWay", **ReexecCommand.from_current_environment(directory.path).to_plain()}
     )
-    deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
-    while _incarnation_token(directory) in (None, before):
-        # The supervisor execs its replacement, so the pid stays the same.
-        has_exited = process is not None and not process.is_alive()
-        if has_exited and _is_stopped(directory):
+    if problem := _wait_for_exec(process, lambda: _incarnation_token(directory) not in (None, before)):
+        if problem == _EXITED and _is_stopped(directory):
             raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
-        if has_exited or time.monotonic() >= deadline_s:
-            raise SupervisorError(
-                f"the new supervisor {'has exited' if has_exited else 'is not responding'}: "
-                f"{last_log_message(directory.supervisor_log)} ({directory.supervisor_log}). The nodes "
-                "and the bus keep running; start a supervisor by running "
-                f"`{format_command('up', directory.path)}` from the version that you want"
-            )
-        time.sleep(POLL_INTERVAL_S)
+        raise SupervisorError(
+            f"the new supervisor {problem}: {last_log_message(directory.supervisor_log)} "
+            f"({directory.supervisor_log}). The nodes and the bus keep running; start a supervisor by "
+            f"running `{format_command('up', directory.path)}` from the version that you want"
+        )
     control.request(socket_path, {"t": "Wait", "without_pids": []})
 
 
@@ -80,15 +77,29 @@ def replace_witness(directory: ClusterDirectory) -> None:
             "cannot replace the witness, because it is hung or runs an older version; stop it and "
             "start it again"
         )
+
+    def has_rejoined() -> bool:
+        return (
+            load_persistent_state(directory).incarnation != before and query_versions(directory) is not None
+        )
+
+    if problem := _wait_for_exec(process, has_rejoined):
+        raise SupervisorError(
+            f"the new witness {problem}; see its output for the cause, and start it with "
+            f"`{format_command('witness', directory.path)}`"
+        )
+
+
+def _wait_for_exec(process: ProcessIdentity | None, is_replaced: Callable[[], bool]) -> str:
+    """Wait for a process to exec its replacement, which keeps the pid. Return the problem, if any."""
     deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
-    while load_persistent_state(directory).incarnation == before or query_versions(directory) is None:
-        has_exited = process is not None and not process.is_alive()
-        if has_exited or time.monotonic() >= deadline_s:
-            raise SupervisorError(
-                f"the new witness {'has exited' if has_exited else 'is not responding'}; see its output "
-                f"for the cause, and start it with `{format_command('witness', directory.path)}`"
-            )
+    while not is_replaced():
+        if process is not None and not process.is_alive():
+            return _EXITED
+        if time.monotonic() >= deadline_s:
+            return "is not responding"
         time.sleep(POLL_INTERVAL_S)
+    return ""
 
 
 def collect_cluster_state(directory: ClusterDirectory, config: ClusterConfig) -> ClusterState:

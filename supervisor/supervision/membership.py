@@ -31,11 +31,11 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.processes.stopping import shutdown_nosave
 from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
 from pycluster.supervisor.provisioning.node_removal import node_names, plan_removal
 from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.shutdown.nodes import shutdown_nosave
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated, join_with_and
 

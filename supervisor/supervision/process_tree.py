@@ -3,6 +3,7 @@
 import logging
 import signal
 from collections.abc import Callable, Collection, Container, Sequence
+from functools import partial
 
 import trio
 
@@ -20,16 +21,16 @@ from pycluster.supervisor.processes.metrics import MetricsManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.processes.process import stop_all
 from pycluster.supervisor.processes.relay import RelayManager
-from pycluster.supervisor.processes.stopping import (
+from pycluster.supervisor.shutdown.nodes import (
     enable_save_on_sigterm,
     shutdown_nosave,
     stop_nodes,
     unsaved_data_message,
 )
+from pycluster.supervisor.shutdown.restart import needs_restart_snapshot, shut_down_for_restart
 from pycluster.supervisor.supervision.bus_link import BusLink
 from pycluster.supervisor.supervision.child_manager import ChildManager
 from pycluster.supervisor.supervision.children import Child, ChildEvent, Listener, State
-from pycluster.supervisor.supervision.restart_shutdown import shut_down_for_restart
 from pycluster.supervisor.supervision.starter import ChildLauncher
 
 log = logging.getLogger(__name__)
@@ -155,16 +156,20 @@ class ProcessTree:
             StartError: the node cannot preserve its data and keeps serving, or it has left the cluster in the
                 meantime.
         """
-        before = node.identity
-        if node.plan is not None and before is not None and before.is_alive():
-            await shut_down_for_restart(
-                self.directory,
-                self.config,
-                node,
-                node.plan,
-                has_no_replica=has_no_replica,
-                is_forced=is_forced,
+        before, plan = node.identity, node.plan
+        if plan is not None and before is not None and before.is_alive():
+            saves = (
+                has_no_replica and not is_forced and needs_restart_snapshot(self.directory, self.config, plan)
             )
+            node.restart_requested, node.has_restart_snapshot = True, saves
+            shut_down = partial(
+                shut_down_for_restart, has_no_replica=has_no_replica, saves=saves, is_forced=is_forced
+            )
+            try:
+                await trio.to_thread.run_sync(shut_down, self.directory, self.config, plan)
+            except StartError:
+                node.restart_requested = False
+                raise
             await self._stop_nodes([node])
         await self._wait_replaced(node, before)
 

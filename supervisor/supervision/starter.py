@@ -14,7 +14,7 @@ from pycluster.supervisor.processes.fork_requests import bus_request, node_reque
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.processes.process import stop_all
-from pycluster.supervisor.processes.stopping import stage_restart_snapshot
+from pycluster.supervisor.shutdown.restart import stage_restart_snapshot
 from pycluster.supervisor.supervision.children import Child
 
 log = logging.getLogger(__name__)

@@ -11,8 +11,8 @@ from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
-from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.report.report import ClusterReport
+from pycluster.supervisor.shutdown.nodes import disk_problem
 from pycluster.supervisor.supervision.children import Child, ChildEvent, State
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated

@@ -319,7 +319,7 @@ def _port_args(option: str, port: int | None) -> tuple[str, ...]:
 
 
 def _stop_cluster_processes(directory: ClusterDirectory) -> None:
-    from pycluster.supervisor.host_shutdown import stop_cluster
+    from pycluster.supervisor.shutdown.host import stop_cluster
 
     config = directory.load_config()
     if config is not None:

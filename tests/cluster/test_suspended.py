@@ -13,7 +13,7 @@ from support.processes import running
 
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.host_shutdown import stop_cluster
+from pycluster.supervisor.shutdown.host import stop_cluster
 
 Up = Callable[..., int]
 

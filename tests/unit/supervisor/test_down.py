@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 from support.waiting import wait_until
 
-from pycluster.supervisor import host_shutdown
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.host_shutdown import stop_cluster
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.shutdown import host
+from pycluster.supervisor.shutdown.host import stop_cluster
 
 
 def test_second_down_command_waits_for_the_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -20,7 +20,7 @@ def test_second_down_command_waits_for_the_first(tmp_path: Path, monkeypatch: py
         reads.append(path)
         return {}
 
-    monkeypatch.setattr(host_shutdown, "read_record", read_record)
+    monkeypatch.setattr(host, "read_record", read_record)
     directory, config = ClusterDirectory(tmp_path), UpOptions(nodes=1, replicas=0).new_config()
     other = FileLock(directory.supervisor_lock_path)
     assert other.acquire()

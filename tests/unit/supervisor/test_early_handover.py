@@ -11,10 +11,10 @@ from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.bus_state import load_cluster_map, write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.formats import release_record
+from pycluster.supervisor.directory.formats import pid_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.supervision import early_handover
-from pycluster.supervisor.supervision.early_handover import runs_legacy_version, switch_over_early
+from pycluster.supervisor.shutdown import restart
+from pycluster.supervisor.shutdown.restart import runs_legacy_version, switch_over_early
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = CONFIG.nodes
@@ -56,9 +56,9 @@ def test_switchover_promotes_only_an_in_sync_replica(
         return [reply]
 
     monkeypatch.setattr(
-        early_handover, "load_cluster_map", lambda _directory: attrs.evolve(cluster_map, shards=shards)
+        restart, "load_cluster_map", lambda _directory: attrs.evolve(cluster_map, shards=shards)
     )
-    monkeypatch.setattr(early_handover, "execute", execute)
+    monkeypatch.setattr(restart, "execute", execute)
     assert switch_over_early(directory, CONFIG, node) is is_promoted
     assert contacted_ports == ([] if reply is None else [REPLICA.port])
 
@@ -67,5 +67,5 @@ def test_node_record_with_old_formats_is_detected_as_a_legacy_version(directory:
     record = directory.node_record_file(PRIMARY)
     record.write_text('{"formats": {"bus.state": 1}}')
     assert runs_legacy_version(directory, PRIMARY)
-    record.write_text(json.dumps(release_record()))
+    record.write_text(json.dumps(pid_record()))
     assert not runs_legacy_version(directory, PRIMARY)

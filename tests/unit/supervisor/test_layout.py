@@ -8,8 +8,8 @@ import pytest
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.records import FileLock, read_record, write_atomically
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.directory.records import FileLock, read_record
+from pycluster.supervisor.errors import InputError, SupervisorError
 
 
 def _config(**changes: object) -> ClusterConfig:
@@ -189,9 +189,9 @@ def test_lock_is_exclusive_and_release_clears_its_record(tmp_path: Path) -> None
 
 def test_failed_atomic_write_leaves_no_temp_file(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").mkdir()
-    with pytest.raises(OSError, match=r"cluster\.json"):
-        write_atomically(tmp_path / "cluster.json", "text")
-    assert [entry.name for entry in tmp_path.iterdir()] == ["cluster.json"]
+    with pytest.raises(SupervisorError, match="cannot write to"):
+        ClusterDirectory(tmp_path).write_config(_config())
+    assert sorted(entry.name for entry in tmp_path.iterdir()) == ["cluster.json", "nodes"]
 
 
 def test_gitignore_is_written_only_in_newly_created_directory(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.processes import stopping
+from pycluster.supervisor.shutdown import nodes as stopping
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.diagnostics.versions import check_upgrade, mixed_version_notes, running_versions
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE, RDB_VERSION, release_record
+from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE, RDB_VERSION, pid_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
@@ -33,14 +33,14 @@ def test_process_without_version_record_blocks_online_upgrade(
 ) -> None:
     bus, node = FileLock(directory.bus_pid_file), FileLock(directory.node_record_file(config.nodes[0]))
     assert bus.acquire()
-    bus.write(release_record())
+    bus.write(pid_record())
     assert node.acquire()
     node.write({"run_id": "of a version before"})
     try:
         assert running_versions(directory, config) == {"bus": VERSION, "7000": ""}
         with pytest.raises(InputError, match="7000: running an old version that cannot be upgraded online"):
             check_upgrade(directory, config)
-        node.write(release_record())
+        node.write(pid_record())
         check_upgrade(directory, config)
     finally:
         bus.release()

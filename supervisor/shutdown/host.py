@@ -24,7 +24,7 @@ from pycluster.supervisor.processes.process import (
     kill_all,
     stop_all,
 )
-from pycluster.supervisor.processes.stopping import enable_save_on_sigterm, stop_nodes, unsaved_data_message
+from pycluster.supervisor.shutdown.nodes import enable_save_on_sigterm, stop_nodes, unsaved_data_message
 from pycluster.supervisor.wording import join_truncated
 
 # Polling interval while waiting for a lock to be released.

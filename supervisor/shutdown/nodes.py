@@ -9,7 +9,6 @@ from pathlib import Path
 import attrs
 import hiredis
 
-from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.spec import STATUS_UNSAVED
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -162,21 +161,6 @@ def save_failure_message(directory: ClusterDirectory, plan: NodePlan) -> str:
         error = last_os_error(log_file)
         reason = f"{error}; see {log_file}" if error else f"see {log_file}"
     return f"{plan.name} could not save its data: {reason}"
-
-
-def stage_restart_snapshot(path: Path, config: ClusterConfig) -> None:
-    """Rename the node's RDB file so that the next start loads it once, and a restart after a crash does
-    not.
-    """
-    with contextlib.suppress(FileNotFoundError):
-        (path / config.settings.get("dbfilename", "dump.rdb")).replace(path / RESTART_FILE_NAME)
-
-
-def shutdown_refusal_message(directory: ClusterDirectory, plan: NodePlan, error: str) -> str:
-    """Return the message for a node that refused to shut down."""
-    if error.startswith("BUSY"):
-        return f"{plan.name} is busy running a script"
-    return save_failure_message(directory, plan)
 
 
 def disk_problem(path: Path) -> str:
