@@ -38,3 +38,10 @@ NO_REPLY: Final = NoReply()
 
 PlainValue: TypeAlias = str | bytes | int | Sequence["PlainValue"] | Mapping[str, "PlainValue"] | None
 CommandReply: TypeAlias = SimpleString | VerbatimString | NoReply | PlainValue
+
+
+def ok_or_raise(problem: str) -> CommandReply:
+    """Return OK if `problem` is empty. Otherwise raise it as a `CommandError`."""
+    if problem:
+        raise CommandError(f"ERR {problem}")
+    return OK

@@ -11,6 +11,7 @@ from pycluster.node._engine import command_names, read_setting
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.node.settings.units import to_engine_units
 from pycluster.runtime.bind import PORT_MAX
+from pycluster.runtime.parsing.text_files import expand_include
 from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, MULTI_VALUE_SETTINGS, Directive, decode, parse
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_option
 from pycluster.runtime.user_lines import USERS, add_user, each_line, user_line, user_name
@@ -86,7 +87,7 @@ class Configuration:
     def _include(self, line: Directive, depth: int) -> None:
         if depth == INCLUDES_DEPTH_MAX:
             raise line.error(f"includes are nested more than {INCLUDES_DEPTH_MAX} levels deep")
-        for path in _expand_include(self.directory, line.values[0]):
+        for path in expand_include(self.directory, line.values[0]):
             try:
                 text = decode(path.read_bytes(), file=path.name)
             except OSError as exc:
@@ -237,11 +238,3 @@ def _single_value(line: Directive) -> str:
     if len(line.values) != 1:
         raise line.error("wrong number of arguments")
     return line.values[0]
-
-
-def _expand_include(directory: Path, pattern: str) -> list[Path]:
-    """Return the files for an ``include``: the sorted matches of a glob pattern, or the single named file."""
-    if not any(character in pattern for character in "*?["):
-        return [directory / pattern]
-    base = Path("/") if pattern.startswith("/") else directory
-    return sorted(base.glob(pattern.lstrip("/")))

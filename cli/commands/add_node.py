@@ -5,6 +5,7 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
+import attrs
 import click
 
 from pycluster.cli.options.common import directory_option
@@ -85,13 +86,7 @@ def add_node(
         control.request(directory.control_socket, {"t": "Ping"})
     new_nodes = AddNodesOptions(count=count, replicas=replicas, replica_of=replica_of, port=port)
     confirm_impact(_predict_memory_impact(directory, config, new_nodes), assume_yes=yes)
-    request = {
-        "t": "AddNodes",
-        "count": count,
-        "replicas": replicas,
-        "replica_of": replica_of,
-        "port": port,
-    }
+    request = {"t": "AddNodes", **attrs.asdict(new_nodes)}
     progress = create_progress("starting")
 
     def show_progress() -> None:

@@ -3,22 +3,18 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-import click
-
-from pycluster.cli.commands.up import serve
+from pycluster.cli.commands.up import supervise
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
-from pycluster.runtime.lifecycle.service_manager import notify_ready
 from pycluster.runtime.reporting import logs
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
 from pycluster.supervisor.provisioning.host_options import BUS_PORT_OFFSET, HostOptions
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
-from pycluster.supervisor.supervision.display_options import DisplayOptions
+from pycluster.supervisor.startup.change_messages import print_notes
+from pycluster.supervisor.startup.claim import claim_directory
 
 CLUSTER_SETTINGS = ("cluster-enabled", "cluster-port", "cluster-config-file")
 """Redis's cluster settings, which this module handles instead of the engine."""
@@ -54,28 +50,10 @@ def run_cluster_node(
     )
     set_private_umask()
     started_ms = clock.monotonic_ms()
-    claimed = _claim_directory(directory, up_options)
-    assert claimed is not None, "claim() with may_be_up=False either succeeds or raises"
-    for note in exposure_warnings(directory, claimed.config):
-        click.echo(note, err=True)
-    audience = DisplayOptions(
-        started_ms=started_ms,
-        status_command=format_command("status", directory.path),
-        cli_command=format_command("cli", directory.path),
-        stop_command=format_command("down", directory.path),
-        needs_password=bool(settings.get("requirepass")),
-        origin=claimed.describe_origin(),
-        is_foreground=True,
-    )
     try:
-        serve(claimed, audience, lifeline=None, on_serving=lambda _is_well: notify_ready())
-    finally:
-        claimed.lock.release()
-
-
-def _claim_directory(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim | None:
-    """Call `claim_directory`, replacing `--bus-port` in its errors with this command's `--cluster-port`."""
-    try:
-        return claim_directory(directory, up_options, allow_running=False)
+        claimed = claim_directory(directory, up_options, allow_running=False)
     except InputError as exc:
         raise InputError(str(exc).replace("--bus-port", "--cluster-port")) from exc
+    assert claimed is not None, "without allow_running, the claim either succeeds or raises"
+    print_notes(exposure_warnings(directory, claimed.config))
+    supervise(claimed, directory.path, started_ms=started_ms)

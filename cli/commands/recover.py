@@ -11,6 +11,7 @@ import click
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime import clock
 from pycluster.supervisor.connections import control
+from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
@@ -50,14 +51,11 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
       pycluster recover --lost 10.0.0.3
       pycluster recover --lost 10.0.0.2 --lost 10.0.0.3
     """
-    from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.consensus.recovery import lost_shards
-    from pycluster.files.initial_state import STATE_FILE_NAME
-    from pycluster.files.state_file import load
 
     directory, _config = open_cluster(path)
-    _state_file, state = load(directory.path / STATE_FILE_NAME)
-    if not isinstance(state, PersistentState) or len(state.committed_map.hosts) == 1:
+    state = load_persistent_state(directory)
+    if len(state.committed_map.hosts) == 1:
         raise InputError("this cluster has no other hosts")
     cluster_map = state.committed_map
     lost = list(dict.fromkeys(_find_host(name, cluster_map, state.host_id) for name in names))

@@ -10,6 +10,7 @@ import click
 from pycluster.cli.options.common import (
     YES_NO,
     host_options,
+    settings_from_options,
     tls_options,
 )
 from pycluster.cli.options.parser import parse_options
@@ -30,7 +31,6 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -59,10 +59,14 @@ from pycluster.supervisor.provisioning.up_options import (
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
 from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
-from pycluster.supervisor.settings.tls_settings import client_files, with_absolute_paths
-from pycluster.supervisor.startup.change_messages import describe_running_limits, print_notes
+from pycluster.supervisor.settings.tls_settings import with_absolute_paths
+from pycluster.supervisor.startup.change_messages import (
+    client_credentials,
+    describe_running_limits,
+    print_notes,
+)
 from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
-from pycluster.supervisor.supervision.display_options import DisplayOptions
+from pycluster.supervisor.supervision.display import DisplayOptions, make_display
 from pycluster.supervisor.wording import join_truncated
 
 # The sections of `pycluster up --help`.
@@ -207,17 +211,8 @@ def up(
     path: Path,
     detach: bool,
     cache: str | None,
-    maxmemory: str | None,
-    maxmemory_policy: str | None,
-    appendonly: str | None,
-    appendfsync: str | None,
-    tls_cert_file: str | None,
-    tls_key_file: str | None,
-    tls_ca_cert_file: str | None,
     makes_certificates: bool,
     tls_names: tuple[str, ...] | None,
-    consistency: str | None,
-    ack_replicas: int | None,
     backup_dir: str | None,
     backup_every: str | None,
     backup_keep: int | None,
@@ -228,6 +223,7 @@ def up(
     is_successor: bool,
     is_check: bool,
     options: tuple[str, ...],
+    **named_settings: str | int | None,
 ) -> None:
     """Start a cluster, or reconfigure a running one.
 
@@ -250,22 +246,8 @@ def up(
     settings = pop_secrets_from_env() | parse_options(options)
     process = ProcessOptions.pop_from(settings)
     detach = detach or process.detach
-    named = {
-        "maxmemory": maxmemory,
-        "maxmemory-policy": maxmemory_policy,
-        "appendonly": appendonly,
-        "appendfsync": appendfsync,
-        "tls-cert-file": tls_cert_file,
-        "tls-key-file": tls_key_file,
-        "tls-ca-cert-file": tls_ca_cert_file,
-        "consistency": consistency,
-        "ack-replicas": None if ack_replicas is None else str(ack_replicas),
-    }
-    settings |= {name: value for name, value in named.items() if value is not None}
+    settings |= settings_from_options(named_settings)
     settings = with_absolute_paths(normalize_units(settings))
-    if aclfile := settings.get("aclfile"):
-        # Resolve a relative path now, because each node runs in its own directory.
-        settings["aclfile"] = str(Path(aclfile).absolute())
     wanted_ports, closed_ports = split_closed_ports(plain_ports)
     ports, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(memcached_ports)
     up_options = UpOptions(
@@ -292,18 +274,15 @@ def up(
             primaries=primaries,
         ),
     )
+    directory, backups = ClusterDirectory(path), BackupOptions(backup_dir, backup_every, backup_keep)
     if is_check:
-        _validate(ClusterDirectory(path), up_options, BackupOptions(backup_dir, backup_every, backup_keep))
+        _validate(directory, up_options, backups)
         return
     ignore_hangup()
     set_private_umask()
-    for note in process.notes:
-        click.echo(note, err=True)
+    print_notes(process.notes)
     check_open_file_limit()
-    directory = ClusterDirectory(path)
-    for note in ownership_warnings(directory.path):
-        click.echo(note, err=True)
-    backups = BackupOptions(backup_dir, backup_every, backup_keep)
+    print_notes(ownership_warnings(directory.path))
     if backups.any_given and backups.apply_to_running(directory) and up_options == UpOptions():
         return
     claimed = claim_directory(
@@ -332,33 +311,16 @@ def up(
             notes += memcached_auth_notes(config)
         if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
             notes += config_file_user_notes(path, config, settings)
-        for note in notes:
-            click.echo(note, err=True)
+        print_notes(notes)
     if claimed is None:
         if config is not None and up_options.affects_memory:
             print_notes(describe_running_limits(config))
         return
     if backups.any_given:
         backups.applied_to(directory).store(directory.path)
-    audience = DisplayOptions(
-        started_ms=started_ms,
-        status_command=format_command("status", path),
-        cli_command=format_command("cli", path),
-        stop_command=format_command("down", path),
-        console=console_url(claimed.config),
-        needs_password=bool(claimed.config.settings.get("requirepass")),
-        tls_files=client_files(claimed.config.settings),
-        metrics_port=claimed.config.metrics_port,
-        maxclients=int(claimed.config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
-        origin=claimed.describe_origin(),
-        is_foreground=not detach,
+    supervise(
+        claimed, path, started_ms=started_ms, detach=detach, lifeline=lifeline, own_pid_file=process.pid_file
     )
-    try:
-        on_serving = daemonize(directory.path, directory.supervisor_log) if detach else _notify_ready
-        with pid_file(process.pid_file):
-            serve(claimed, audience, lifeline=lifeline, on_serving=on_serving, own_pid_file=process.pid_file)
-    finally:
-        claimed.lock.release()
 
 
 def _validate(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOptions) -> None:
@@ -387,26 +349,53 @@ def _is_stdout_redirected_to(log_file: Path) -> bool:
         return False
 
 
-def _notify_ready(_is_healthy: bool) -> None:
-    notify_ready()
-
-
-def serve(
+def supervise(
     claimed: DirectoryClaim,
-    audience: DisplayOptions,
+    path: Path,
     *,
-    lifeline: int | None,
-    on_serving: Callable[[bool], None] | None,
+    started_ms: int,
+    detach: bool = False,
+    lifeline: int | None = None,
     own_pid_file: str = "",
 ) -> None:
-    """Run the supervisor until it is stopped or replaced by another version.
+    """Run the supervisor until it is stopped or replaced by another version, then release the directory.
 
-    `own_pid_file` is passed on to the replacement.
+    `path` is the directory as the user typed it. `own_pid_file` is passed on to the replacement.
 
     Raises:
         StartError: the cluster failed to start.
         SupervisorError: some nodes did not shut down cleanly.
     """
+    directory, config = claimed.directory, claimed.config
+    # The suggested commands depend on the working directory, which a daemon changes.
+    audience = DisplayOptions(
+        started_ms=started_ms,
+        status_command=format_command("status", path),
+        cli_command=format_command("cli", path),
+        stop_command=format_command("down", path),
+        console=console_url(config),
+        credentials=client_credentials(config),
+        maxclients=int(config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
+        origin=claimed.describe_origin(),
+        is_foreground=not detach,
+    )
+    try:
+        on_serving = (
+            daemonize(directory.path, directory.supervisor_log) if detach else lambda _ok: notify_ready()
+        )
+        with pid_file(own_pid_file):
+            _serve(claimed, audience, on_serving, lifeline, own_pid_file)
+    finally:
+        claimed.lock.release()
+
+
+def _serve(
+    claimed: DirectoryClaim,
+    audience: DisplayOptions,
+    on_serving: Callable[[bool], None],
+    lifeline: int | None,
+    own_pid_file: str,
+) -> None:
     from pycluster.supervisor.processes.forker import ForkServerProcess
 
     directory, config = claimed.directory, claimed.config
@@ -422,22 +411,12 @@ def serve(
 
     import trio
 
-    from pycluster.supervisor.supervision.display import make_display
-    from pycluster.supervisor.supervision.run import RunOptions, SupervisorRun
+    from pycluster.supervisor.supervision.run import SupervisorRun
 
-    options = RunOptions(
-        lifeline=lifeline,
-        on_serving=on_serving,
-        keep_on_failure=bool(adoption.running_nodes(directory, config)),
-        to_restart=claimed.to_restart,
-        unapplied_settings=claimed.unapplied_settings,
-        initial_files=claimed.initial_files,
-        settings_rejected=claimed.settings_rejected,
-    )
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)
     display = make_display(audience)
     try:
-        run = SupervisorRun(directory, config, fork_server, display, options, sockets)
+        run = SupervisorRun(claimed, fork_server, display, sockets, lifeline=lifeline, on_serving=on_serving)
         problems = trio.run(run.run, restrict_keyboard_interrupt_to_checkpoints=True)
     finally:
         display.close()

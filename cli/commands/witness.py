@@ -1,7 +1,6 @@
 """`pycluster witness`: runs a voting host without nodes."""
 
 import signal
-from collections.abc import Mapping
 from pathlib import Path
 
 import attrs
@@ -10,6 +9,7 @@ import click
 from pycluster.cli.options.common import (
     YES_NO,
     host_options,
+    settings_from_options,
     tls_options,
 )
 from pycluster.runtime.bind import PORT_MAX, main_host
@@ -17,14 +17,13 @@ from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.directory.adoption import bus_startup_settings
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
-from pycluster.supervisor.provisioning.joining import JoiningHost, write_joined_state
+from pycluster.supervisor.provisioning.joining import write_joined_state
 from pycluster.supervisor.provisioning.ports import check_bus_port
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
@@ -82,16 +81,18 @@ def witness(
     stored_config = directory.load_config()
     # Only the first start reads the secret file; the user may have deleted it but kept the option.
     secret = read_secret(secret_file) if stored_config is None else ""
-    given = {name.replace("_", "-"): value for name, value in tls.items() if value is not None}
-    settings = with_absolute_paths(given)
+    settings = with_absolute_paths(settings_from_options(tls))
     up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
     joiner = None
     if stored_config is None:
         directory.check_empty()
-        joiner = _contact_cluster(
-            up_options, bind or BIND_DEFAULT, settings, makes_certificate=makes_certificates
+        bind = bind or BIND_DEFAULT
+        joiner = attrs.evolve(up_options, bus_port=bus_port or BUS_PORT_DEFAULT).contact_cluster(
+            main_host(bind), 0, settings, makes_certificate=makes_certificates
         )
-        config = _witness_config(joiner, up_options, bind or BIND_DEFAULT, settings)
+        if joiner is None:
+            raise InputError("a new witness needs --join and --secret-file")
+        config = joiner.with_certificate(joiner.host_config(bind, settings))
     elif stored_config.nodes:
         raise InputError(
             f"{directory.path} belongs to a host with nodes: choose another directory for the witness "
@@ -139,38 +140,3 @@ def witness(
     )
     if successor is not None:
         ReexecCommand(words=successor.words, search_path=successor.search_path).execute()
-
-
-def _contact_cluster(
-    up_options: HostOptions, bind: str, settings: Mapping[str, str], *, makes_certificate: bool
-) -> JoiningHost:
-    """Fetch the state of the cluster to join. Raise `InputError` if this host cannot join it."""
-    if not up_options.join:
-        raise InputError("a new witness needs --join and --secret-file")
-    port = BUS_PORT_DEFAULT if up_options.bus_port is None else up_options.bus_port
-    joiner = attrs.evolve(up_options, bus_port=port).contact_cluster(
-        main_host(bind), 0, settings, makes_certificate=makes_certificate
-    )
-    assert joiner is not None, "--join was given"
-    return joiner
-
-
-def _witness_config(
-    joiner: JoiningHost, up_options: HostOptions, bind: str, settings: Mapping[str, str]
-) -> ClusterConfig:
-    """Build the configuration of a witness, which is that of a host without nodes."""
-    host, bus_host = main_host(bind), joiner.identity.bus_host
-    config = ClusterConfig(
-        cluster_id=joiner.cluster.cluster_map.cluster_id,
-        secret=joiner.cluster.secret,
-        bus_secret=up_options.secret,
-        host=host,
-        bind=bind,
-        port=0,
-        replicas=joiner.cluster.replicas,
-        nodes=(),
-        settings=joiner.merge_settings(settings),
-        bus_port=joiner.identity.bus_port,
-        announce_host="" if bus_host == host else bus_host,
-    )
-    return joiner.with_certificate(config)

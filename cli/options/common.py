@@ -1,7 +1,7 @@
 """Options that several commands share."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -67,6 +67,11 @@ def directory_option(command: F) -> F:
         default=DIRECTORY_DEFAULT,
         help=f"Cluster directory.  [default: ./{DIRECTORY_DEFAULT}]",
     )(command)
+
+
+def settings_from_options(named: Mapping[str, object]) -> dict[str, str]:
+    """Convert the click parameters that stand for Redis settings to settings, without the omitted ones."""
+    return {name.replace("_", "-"): str(value) for name, value in named.items() if value is not None}
 
 
 def tls_options(command: F) -> F:

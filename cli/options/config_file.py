@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from pycluster.cli.options.parser import ParsedOption, join_values
-from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
+from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text, expand_include
 from pycluster.runtime.redis_conf import ConfigFileError, Directive, parse
 from pycluster.runtime.secret_settings import (
     SECRET_SETTINGS,
@@ -95,23 +95,14 @@ def _directives(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Direc
                 raise _error(
                     path, line.number, f"includes are nested more than {INCLUDES_DEPTH_MAX} levels deep"
                 )
-            for included in _resolve_include(path, line):
+            if len(line.values) != 1:
+                raise _error(path, line.number, "include takes exactly one file name")
+            for included in expand_include(path.parent, line.values[0]):
                 included_text = _read_text(included, f"{path}, line {line.number}: ")
                 yield from _directives(included, included_text, depth + 1)
     except ConfigFileError as exc:
         # Do not quote the line, which may contain a password.
         raise _error(path, exc.number, exc.reason) from exc
-
-
-def _resolve_include(path: Path, line: Directive) -> Sequence[Path]:
-    """Resolve the file name or glob pattern of an `include`, relative to the including file."""
-    if len(line.values) != 1:
-        raise _error(path, line.number, "include takes exactly one file name")
-    name = Path(line.values[0])
-    if not any(character in str(name) for character in "*?["):
-        return [path.parent / name]
-    base = Path("/") if name.is_absolute() else path.parent
-    return sorted(base.glob(str(name).lstrip("/")))
 
 
 def _parse_directive(

@@ -12,7 +12,7 @@ from pycluster.cluster.topology import NO_VIEW_YET_ERROR
 from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, Role
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
-from pycluster.node.replies import OK, CommandError, CommandReply, VerbatimString
+from pycluster.node.replies import CommandError, CommandReply, VerbatimString, ok_or_raise
 
 
 @attrs.frozen(kw_only=True)
@@ -131,9 +131,7 @@ class ClusterCommands:
         problem = await self._request_switchover(promote_self=True, is_forced=bool(options))
         if problem == SwitchoverOutcome.PRIMARY_DOWN.value:
             raise CommandError("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
-        if problem:
-            raise CommandError(f"ERR {problem}")
-        return OK
+        return ok_or_raise(problem)
 
     @property
     def _replies(self) -> ClusterReplies:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pycluster.node.commands.handling import CommandCall, HandlerTable
-from pycluster.node.replies import OK, CommandError, CommandReply
+from pycluster.node.replies import CommandError, CommandReply, ok_or_raise
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.sockets.supervisor_request import RefusedError, request_supervisor
 
@@ -37,9 +37,7 @@ class MeetCommand:
         if not (0 < int(port) <= PORT_MAX and 0 < int(bus_port) <= PORT_MAX):
             raise CommandError(f"ERR Invalid node address specified: {host}:{port}")
         request = {"t": "Meet", "host": host, "bus_port": int(bus_port)}
-        if problem := await send_supervisor_request(self._directory, request):
-            raise CommandError(f"ERR {problem}")
-        return OK
+        return ok_or_raise(await send_supervisor_request(self._directory, request))
 
 
 async def send_supervisor_request(directory: Path, request: Mapping[str, object]) -> str:

@@ -11,7 +11,7 @@ from pycluster.cluster.view import NodeId, Role, ShardId
 from pycluster.node.commands.cluster import ClusterState, node_from_argument
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.commands.slot_arguments import parse_integer
-from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString
+from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString, ok_or_raise
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -81,7 +81,7 @@ class MemberCommands:
         if len(call.arguments) > 1:
             if [argument.upper() for argument in call.arguments] != [b"NO", b"ONE"]:
                 raise CommandError("ERR syntax error")
-            return OK if me.role is Role.PRIMARY else _ok_or_raise(await self._create_shard())
+            return OK if me.role is Role.PRIMARY else ok_or_raise(await self._create_shard())
         primary = node_from_argument(self._cluster_state().replies.view, call)
         if primary.node_id == me.node_id:
             raise CommandError("ERR Can't replicate myself")
@@ -90,10 +90,10 @@ class MemberCommands:
         if primary.shard_id == me.shard_id:
             return OK
         if me.role is Role.REPLICA:
-            return _ok_or_raise(await self._membership.move_to_shard(primary.shard_id))
+            return ok_or_raise(await self._membership.move_to_shard(primary.shard_id))
         if me.slots or self._keys_count():
             raise CommandError("ERR To set a master the node must be empty and without assigned slots.")
-        return _ok_or_raise(await self._membership.demote_into_shard(primary.shard_id))
+        return ok_or_raise(await self._membership.demote_into_shard(primary.shard_id))
 
     async def _create_shard(self) -> str:
         return await self._membership.create_shard(clock.new_node_id())
@@ -109,7 +109,7 @@ class MemberCommands:
             raise CommandError("ERR Can't forget my master!")
         if not re.fullmatch("[0-9a-f]{40}", node_id):
             raise CommandError(f"ERR Unknown node {node_id}")
-        return _ok_or_raise(await self._membership.forget(node_id))
+        return ok_or_raise(await self._membership.forget(node_id))
 
     async def reset(self, call: CommandCall) -> CommandReply:
         """``CLUSTER RESET [HARD | SOFT]``: leave the cluster and exit."""
@@ -120,7 +120,7 @@ class MemberCommands:
         if not cluster_state.has_left:
             if me.role is Role.PRIMARY and self._keys_count():
                 raise CommandError("ERR CLUSTER RESET can't be called with master nodes containing keys")
-            _ok_or_raise(await self._membership.forget(me.node_id))
+            ok_or_raise(await self._membership.forget(me.node_id))
         self._has_been_reset.set()
         return OK
 
@@ -148,9 +148,3 @@ class MemberCommands:
         nodes.
         """
         return OK
-
-
-def _ok_or_raise(problem: str) -> CommandReply:
-    if problem:
-        raise CommandError(f"ERR {problem}")
-    return OK

@@ -26,7 +26,7 @@ from pycluster.node.commands.slot_arguments import (
     primary_by_id,
     validate_slots,
 )
-from pycluster.node.replies import OK, CommandError, CommandReply
+from pycluster.node.replies import OK, CommandError, CommandReply, ok_or_raise
 
 SETSLOT_TIMEOUT_MS = 2_000
 """The default timeout of SETSLOT, as in Valkey."""
@@ -89,7 +89,7 @@ class SlotCommands:
             raise CommandError("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")
         slots = self._me.slots
         return (
-            _ok_or_raise(await self._request_slot_change(unassign=[UnassignSlots(slots=slots)]))
+            ok_or_raise(await self._request_slot_change(unassign=[UnassignSlots(slots=slots)]))
             if slots
             else OK
         )
@@ -161,13 +161,13 @@ class SlotCommands:
         ranges = validate_slots(self._view, slots, are_owned=False)
         if self._me.role is Role.REPLICA:
             raise CommandError("ERR Slots can only be assigned to a primary, and this node is a replica")
-        return _ok_or_raise(
+        return ok_or_raise(
             await self._request_slot_change(assign=[AssignSlots(shard_id=self._me.shard_id, slots=ranges)])
         )
 
     async def _delete_slots(self, slots: Iterable[int]) -> CommandReply:
         ranges = validate_slots(self._view, slots, are_owned=True)
-        return _ok_or_raise(await self._request_slot_change(unassign=[UnassignSlots(slots=ranges)]))
+        return ok_or_raise(await self._request_slot_change(unassign=[UnassignSlots(slots=ranges)]))
 
     async def _request_slot_change(
         self,
@@ -230,13 +230,7 @@ def _parse_timeout_ms(options: Sequence[bytes]) -> int:
 
 async def _run_with_timeout(timeout_ms: int, change: Callable[[], Awaitable[str]]) -> CommandReply:
     with trio.move_on_after(timeout_ms / 1_000 if timeout_ms else math.inf):
-        return _ok_or_raise(await change())
+        return ok_or_raise(await change())
     raise CommandError(
         f"ERR the change was not committed within {timeout_ms} ms; it may still be committed later"
     )
-
-
-def _ok_or_raise(problem: str) -> CommandReply:
-    if problem:
-        raise CommandError(f"ERR {problem}")
-    return OK

@@ -1,6 +1,7 @@
 """Decodes text files that users supply, in the encodings that editors and Windows shells produce."""
 
 import codecs
+from pathlib import Path
 
 # The UTF-32 BOMs come first, because the UTF-32 LE BOM starts with the UTF-16 LE BOM.
 _BOMS = (
@@ -51,3 +52,11 @@ def detect_wide_encoding(data: bytes) -> str:
     if 4 * max(even, odd) > len(sample) and 4 * min(even, odd) < max(even, odd):
         return "utf-16-be" if even > odd else "utf-16-le"
     return ""
+
+
+def expand_include(directory: Path, pattern: str) -> list[Path]:
+    """Return the files for an ``include``: the sorted matches of a glob pattern, or the single named file."""
+    if not any(character in pattern for character in "*?["):
+        return [directory / pattern]
+    base = Path("/") if pattern.startswith("/") else directory
+    return sorted(base.glob(pattern.lstrip("/")))

@@ -29,6 +29,7 @@ from pycluster.supervisor.provisioning.joining import UNIFORM_SETTINGS
 from pycluster.supervisor.provisioning.settings_validation import cluster_wide_restriction
 from pycluster.supervisor.settings.settings import merge_partial_settings
 from pycluster.supervisor.settings.user_rules import apply_user_rules
+from pycluster.supervisor.settings.users import default_user_rules, login_rule
 from pycluster.supervisor.wording import join_with_and
 
 BUS_SETTINGS = frozenset({*UNIFORM_SETTINGS, "cluster-migration-barrier", "cluster-allow-replica-migration"})
@@ -86,14 +87,12 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
     """
     rules = {name: ["reset", *each] for name, *each in _parse_users(given.get(USERS, ""))}
     if given.get(USERS) == "":
-        login = f">{password}" if (password := config.settings.get("requirepass")) else "nopass"
-        rules[DEFAULT_USER] = ["reset", "on", login, "allkeys", "allchannels", "allcommands"]
+        rules[DEFAULT_USER] = ["reset", *default_user_rules(config.settings.get("requirepass", ""))]
     # Nodes that join by password need the password in plaintext, but ACL users store only its hash.
     if "requirepass" in given and not (
         config.takes_guests and USER_SETTING_PREFIX + DEFAULT_USER not in config.common
     ):
-        login = f">{given['requirepass']}" if given["requirepass"] else "nopass"
-        rules.setdefault(DEFAULT_USER, []).extend(["resetpass", login])
+        rules.setdefault(DEFAULT_USER, []).extend(["resetpass", login_rule(given["requirepass"])])
     if not has_hosts:
         rules = {name: each for name, each in rules.items() if USER_SETTING_PREFIX + name in config.common}
     users = {name: _merged_rules(config, name, each) for name, each in rules.items()}

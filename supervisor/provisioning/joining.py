@@ -10,7 +10,7 @@ import attrs
 
 from pycluster.bus.spec import NODE_TIMEOUT_MS
 from pycluster.runtime import clock
-from pycluster.runtime.bind import PORT_MAX, is_loopback
+from pycluster.runtime.bind import PORT_MAX, is_loopback, main_host
 from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -129,6 +129,23 @@ class JoiningHost:
             )
         host = announce_host or (local_host if bind_host in WILDCARD_HOSTS else bind_host)
         return cls(target, attrs.evolve(new_identity, bus_host=host, bus_port=bus_port), cluster)
+
+    def host_config(self, bind: str, settings: Mapping[str, str]) -> ClusterConfig:
+        """Build this host's config as a member of the cluster, without nodes. Raises `InputError`."""
+        host, bus_host = main_host(bind), self.identity.bus_host
+        return ClusterConfig(
+            cluster_id=self.cluster.cluster_map.cluster_id,
+            secret=self.cluster.secret,
+            bus_secret=self.target.secret,
+            host=host,
+            bind=bind,
+            port=0,
+            replicas=self.cluster.replicas,
+            nodes=(),
+            settings=self.merge_settings(settings),
+            bus_port=self.identity.bus_port,
+            announce_host="" if bus_host == host else bus_host,
+        )
 
     def merge_settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
         """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""

@@ -17,6 +17,7 @@ from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.settings.settings import setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
+from pycluster.supervisor.settings.users import default_user_rules
 from pycluster.supervisor.wording import group_by_problem
 
 # The error text for a setting that is only read at startup.
@@ -169,8 +170,7 @@ def acl_user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
     """Return the ACL commands that define these users. The default user is reset to its defaults unless it is
     listed.
     """
-    login = f">{password}" if password else "nopass"
-    rules = {"default": ["on", login, "allkeys", "allchannels", "allcommands"]}
+    rules = {"default": default_user_rules(password)}
     rules |= {name: given for name, *given in map(split_args, each_line(lines))}
     return [("ACL", "SETUSER", name, "reset", *given) for name, given in rules.items()]
 

@@ -8,13 +8,16 @@ from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
-from pycluster.runtime.bind import PORT_MAX
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.member_names import find_member
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.ports import bind_errno, find_free_ports
+from pycluster.supervisor.provisioning.ports import (
+    bind_errno,
+    check_port_range,
+    describe_ports_in_use,
+    find_free_ports,
+)
 from pycluster.supervisor.provisioning.up_options import PORT_DEFAULT
-from pycluster.supervisor.wording import join_truncated
 
 
 @attrs.frozen(kw_only=True)
@@ -92,11 +95,8 @@ class AddNodesOptions:
             first = config.port or PORT_DEFAULT
             after = max((plan.port for plan in config.nodes), default=first - 1)
             return find_free_ports(count, config.bind, after=after, taken=taken)
+        check_port_range(self.port, count)
         ports = list(range(self.port, self.port + count))
-        if ports[-1] > PORT_MAX:
-            raise InputError(f"{count} nodes starting at port {self.port} would need ports above {PORT_MAX}")
-        in_use = [str(port) for port in ports if port in taken or bind_errno(config.bind, port)]
-        if in_use:
-            subject = f"port {in_use[0]} is" if len(in_use) == 1 else f"ports {join_truncated(in_use)} are"
-            raise InputError(f"{subject} in use; choose other ports with --port")
+        if in_use := [str(port) for port in ports if port in taken or bind_errno(config.bind, port)]:
+            raise InputError(f"{describe_ports_in_use(in_use)}; choose other ports with --port")
         return ports

@@ -4,19 +4,18 @@ import errno
 import os
 import socket
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 import attrs
 
 from pycluster.runtime import clock
 from pycluster.runtime.bind import ADDRESS_UNAVAILABLE_ERRNOS, PORT_MAX, resolve_bind
-from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.port_owner import port_owner_suffix
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError, port_error
-from pycluster.supervisor.hints import BIND_DEFAULT
+from pycluster.supervisor.hints import BIND_DEFAULT, url_host
 from pycluster.supervisor.wording import join_truncated
 
 # Above the common service ports and below Linux's ephemeral range, which starts at 32768.
@@ -66,10 +65,11 @@ def check_ports(
             if problem == errno.EADDRINUSE:
                 taken.append(plan.name)
             elif problem is not None:
-                raise _listen_error(config, plan.port, problem)
+                raise _listen_error(config.bind, plan.port, problem)
     if taken:
-        subject = f"port {taken[0]} is" if len(taken) == 1 else f"ports {join_truncated(taken)} are"
-        raise InputError(f"{subject} in use{holder or port_owner_suffix(int(taken[0]))}{advice}")
+        raise InputError(
+            f"{describe_ports_in_use(taken)}{holder or port_owner_suffix(int(taken[0]))}{advice}"
+        )
     if not alive and adoption.running_bus(directory) is None:
         check_bus_port(config)
         # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
@@ -80,16 +80,20 @@ def check_ports(
                 raise InputError(f"port {plain_port} is in use{port_owner_suffix(plain_port)}{advice}")
 
 
+def describe_ports_in_use(ports: Sequence[str]) -> str:
+    """Return the start of the error for one or more ports that are in use."""
+    return f"port {ports[0]} is in use" if len(ports) == 1 else f"ports {join_truncated(ports)} are in use"
+
+
+def check_port_range(first: int, count: int) -> None:
+    """Raise `InputError` if `count` consecutive node ports do not fit above `first`."""
+    if first + count - 1 > PORT_MAX:
+        raise InputError(f"{count} nodes starting at port {first} would need ports above {PORT_MAX}")
+
+
 def check_bus_port(config: ClusterConfig) -> None:
     """Raise `InputError` if a new bus cannot listen on its port for other hosts."""
-    problem = bind_errno(config.bind, config.bus_port) if config.bus_port else None
-    if problem == errno.EADDRINUSE:
-        raise InputError(
-            f"port {config.bus_port} is in use{port_owner_suffix(config.bus_port)}; choose another "
-            "port with --bus-port"
-        )
-    if problem is not None:
-        raise _listen_error(config, config.bus_port, problem)
+    _check_option_port("--bus-port", config.bind, config.bus_port)
 
 
 def with_http_ports(
@@ -123,41 +127,34 @@ def parse_console_port(text: str) -> tuple[str, int]:
 
 def console_url(config: ClusterConfig) -> str:
     """Return the console's URL for a browser on this host, or an empty string if the console is disabled."""
-    host = Target.from_bind(config.console_bind or BIND_DEFAULT, 0).host
-    shown = f"[{host}]" if ":" in host else host
-    return f"http://{shown}:{config.console_port}/" if config.console_port else ""
+    host = url_host(config.console_bind or BIND_DEFAULT)
+    return f"http://{host}:{config.console_port}/" if config.console_port else ""
 
 
 def check_http_ports(before: ClusterConfig | None, config: ClusterConfig) -> None:
     """Raise `InputError` if a newly configured metrics or console port cannot be bound."""
-    endpoints = [
-        ("--metrics-port", config.bind, config.metrics_port, before and before.metrics_port),
-        (
-            "--console-port",
-            config.console_bind or BIND_DEFAULT,
-            config.console_port,
-            before and before.console_port,
-        ),
-    ]
-    for option, bind, port, port_before in endpoints:
-        if not port or port == port_before:
-            continue
-        problem = bind_errno(bind, port)
-        if problem == errno.EADDRINUSE:
-            raise InputError(
-                f"port {port} is in use{port_owner_suffix(port)}; choose another port with {option}"
-            )
-        if problem is not None:
-            raise _listen_error(attrs.evolve(config, bind=bind), port, problem)
+    if before is None or config.metrics_port != before.metrics_port:
+        _check_option_port("--metrics-port", config.bind, config.metrics_port)
+    if before is None or config.console_port != before.console_port:
+        _check_option_port("--console-port", config.console_bind or BIND_DEFAULT, config.console_port)
 
 
-def _listen_error(config: ClusterConfig, port: int, problem: int) -> SupervisorError:
+def _check_option_port(option: str, bind: str, port: int) -> None:
+    """Raise `InputError` if the port that `option` sets cannot be bound. 0 means that it is disabled."""
+    problem = bind_errno(bind, port) if port else None
+    if problem == errno.EADDRINUSE:
+        raise InputError(f"port {port} is in use{port_owner_suffix(port)}; choose another port with {option}")
+    if problem is not None:
+        raise _listen_error(bind, port, problem)
+
+
+def _listen_error(bind: str, port: int, problem: int) -> SupervisorError:
     advice = ""
     if problem == errno.EADDRNOTAVAIL:
         advice = "; --bind must be an address of this machine, or * for all addresses"
     elif problem == errno.EACCES:
         advice = "; ports below 1024 require root, so choose other ports with --port"
-    return port_error(f"cannot listen on {config.bind} port {port}: {os.strerror(problem)}{advice}", problem)
+    return port_error(f"cannot listen on {bind} port {port}: {os.strerror(problem)}{advice}", problem)
 
 
 def find_free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> list[int]:

@@ -155,9 +155,7 @@ def cluster_wide_restriction(name: str) -> str:
         return _CLUSTER_MANAGED_SETTINGS[name]
     if name in ("requirepass", USERS):
         return f"use `pycluster acl` or `up --{name}` to change users and passwords on all hosts"
-    if name in SECRET_SETTING_NAMES:
-        return f"this is a per-host setting; run `up --{name} VALUE` on each host"
-    if name.startswith(PER_HOST_PREFIXES):
+    if name in SECRET_SETTING_NAMES or name.startswith(PER_HOST_PREFIXES):
         return f"this is a per-host setting; run `up --{name} VALUE` on each host"
     if not facts_by_name()[name]["changes_live"]:
         return f"can't set immutable config: run `up --{name} VALUE` on one host after another"

@@ -10,12 +10,11 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.databases import databases_count
 from pycluster.supervisor.provisioning.ports import find_free_ports
-from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.memcached_ports import MEMCACHED_PORT_OPTION, MemcachedPort
 from pycluster.supervisor.wording import join_with_and
 
 PORTS_MAX = 15
 """Each port listens on up to 16 addresses, and all sockets are passed to a process in one message."""
-MEMCACHED_PORT_OPTION = "--memcached-port"
 
 
 def with_plain_ports(

@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
-from pycluster.runtime.bind import PORT_MAX, main_host
+from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -17,7 +17,7 @@ from pycluster.supervisor.hints import BIND_DEFAULT, format_command
 from pycluster.supervisor.provisioning.host_options import HostOptions, check_bus_port_conflict
 from pycluster.supervisor.provisioning.joining import JoiningHost
 from pycluster.supervisor.provisioning.machine import check_socket_group
-from pycluster.supervisor.provisioning.ports import with_http_ports
+from pycluster.supervisor.provisioning.ports import check_port_range, with_http_ports
 from pycluster.supervisor.provisioning.shared_ports import (
     with_memcached_ports,
     with_plain_ports,
@@ -75,8 +75,7 @@ class UpOptions:
         nodes = NODES_DEFAULT if self.nodes is None else self.nodes
         replicas = REPLICAS_DEFAULT if self.replicas is None else self.replicas
         port = PORT_DEFAULT if self.port is None else self.port
-        if port + nodes - 1 > PORT_MAX:
-            raise InputError(f"{nodes} nodes starting at port {port} would need ports above {PORT_MAX}")
+        check_port_range(port, nodes)
         self._check_settings()
         _check_consistency(self.settings, None if self.hosts.bus_port else replicas, up_options=self.settings)
         try:
@@ -115,24 +114,15 @@ class UpOptions:
             raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
         self._check_settings()
         port = PORT_DEFAULT if self.port is None else self.port
-        bind = self.bind or BIND_DEFAULT
         nodes = joiner.plan_nodes(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
         if not nodes:
             raise InputError("--join needs at least one node")
-        if port + len(nodes) - 1 > PORT_MAX:
-            raise InputError(f"{len(nodes)} nodes starting at port {port} would need ports above {PORT_MAX}")
-        config = ClusterConfig(
-            cluster_id=joiner.cluster.cluster_map.cluster_id,
-            secret=joiner.cluster.secret,
-            bus_secret=self.hosts.secret,
-            host=main_host(bind),
-            bind=bind,
+        check_port_range(port, len(nodes))
+        config = attrs.evolve(
+            joiner.host_config(self.bind or BIND_DEFAULT, self.settings),
             port=port,
-            replicas=joiner.cluster.replicas,
             nodes=nodes,
-            settings=joiner.merge_settings(self.settings),
             log_format=self.log_format or LOG_FORMAT_DEFAULT,
-            bus_port=joiner.identity.bus_port,
             relayed_ports=tuple(set(joiner.plain_ports) - {plan.plain_port for plan in nodes}),
             cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
             port_settings=joiner.cluster.port_settings,
@@ -146,8 +136,6 @@ class UpOptions:
                 raise InputError(
                     f"port {plan.port} is a plain port of the cluster; choose other node ports with --port"
                 )
-        if joiner.identity.bus_host != config.host:
-            config = attrs.evolve(config, announce_host=joiner.identity.bus_host)
         check_bus_port_conflict(config)
         return with_http_ports(config, self.metrics_port, self.console)
 

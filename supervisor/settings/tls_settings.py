@@ -20,8 +20,11 @@ PER_HOST_SETTINGS = (*TLS_FILE_SETTINGS, "tls-key-file-pass", "tls-client-key-fi
 
 def with_absolute_paths(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the settings with absolute file paths, because each node runs in its own directory."""
-    files = {name: str(Path(settings[name]).absolute()) for name in TLS_FILE_SETTINGS if settings.get(name)}
-    return {**settings, **files}
+    names = (*TLS_FILE_SETTINGS, "aclfile")
+    return {
+        **settings,
+        **{name: str(Path(settings[name]).absolute()) for name in names if settings.get(name)},
+    }
 
 
 def check_tls(

@@ -6,6 +6,7 @@ from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, join_args, lines_of_file, user_name
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import hash_passwords
+from pycluster.supervisor.settings.users import default_user_rules
 
 RULE_SYNTAX_HINT = (
     "use '>PASSWORD' for a password, '~PATTERN' for keys, '&PATTERN' for channels, and +NAME or "
@@ -39,9 +40,7 @@ def apply_user_rules(settings: Mapping[str, str], name: str, rules: Sequence[str
     quoted, existing = join_args([name]), each_line(settings.get(USERS, ""))
     before = next((line for line in existing if user_name(line) == quoted), quoted)
     if name == DEFAULT_USER and before == quoted:
-        password = settings.get("requirepass", "")
-        login = f">{password}" if password else "nopass"
-        before = join_args([name, "on", login, "allkeys", "allchannels", "allcommands"])
+        before = join_args([name, *default_user_rules(settings.get("requirepass", ""))])
     after, problem = _try_rules(name, before, rules)
     if problem:
         raise InputError(_explain_error(name, before, rules, problem))

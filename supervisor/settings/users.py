@@ -1,19 +1,17 @@
 """The ACL users in a cluster's settings, and how later options change them."""
 
 from collections.abc import Mapping
-from pathlib import Path
 
-from pycluster.runtime.parsing.text_files import TextEncodingError
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USERS,
     add_user,
     each_line,
-    lines_of_file,
     user_name,
     with_password,
 )
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.settings.open_users import acl_lines
 
 
 def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict[str, str]:
@@ -28,15 +26,9 @@ def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict
     if up_options.get(USERS):
         if before.get("aclfile"):
             up_options.setdefault("aclfile", "")
-        if (
-            default_user_line := None
-            if find_default_user_line(up_options)
-            else find_default_user_line(before)
-        ):
-            default_user_line = (
-                default_user_line if password is None else with_password(default_user_line, password)
-            )
-            up_options[USERS] = add_user(default_user_line, up_options[USERS])
+        if not find_default_user_line(up_options) and (line := find_default_user_line(before)):
+            line = line if password is None else with_password(line, password)
+            up_options[USERS] = add_user(line, up_options[USERS])
     elif (
         USERS not in up_options
         and password is not None
@@ -49,14 +41,17 @@ def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict
 
 def find_default_user_line(settings: Mapping[str, str]) -> str:
     """Return the default user's line from the settings or the ACL file, or an empty string."""
-    lines = settings.get(USERS, "")
-    if path := settings.get("aclfile"):
-        try:
-            lines = lines_of_file(Path(path).read_bytes())
-        except (OSError, TextEncodingError):
-            # Errors in the file are reported by the code that loads it.
-            return ""
-    return next((line for line in each_line(lines) if user_name(line) == DEFAULT_USER), "")
+    return next((line for line in acl_lines(settings) if user_name(line) == DEFAULT_USER), "")
+
+
+def login_rule(password: str) -> str:
+    """Return the ACL rule that sets a password. An empty password means `nopass`."""
+    return f">{password}" if password else "nopass"
+
+
+def default_user_rules(password: str) -> list[str]:
+    """Return the rules that the default user has with this `requirepass`, unless it is defined explicitly."""
+    return ["on", login_rule(password), "allkeys", "allchannels", "allcommands"]
 
 
 def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -> None:

@@ -21,8 +21,10 @@ from pycluster.supervisor.directory.node_settings import describe_share_change, 
 from pycluster.supervisor.hints import format_command, memcached_address, plain_port_url, program_name
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.report.connection_help import Credentials
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.settings.settings import describe_changes, setting_default
+from pycluster.supervisor.settings.tls_settings import client_files
 from pycluster.supervisor.state.collector import probe_nodes
 
 
@@ -65,6 +67,15 @@ def describe_running_limits(config: ClusterConfig) -> list[str]:
         if reply is not None
     )
     return describe_limits(limits, config.memcached_ports)
+
+
+def client_credentials(config: ClusterConfig) -> Credentials:
+    """Return what the connection instructions must include for this cluster."""
+    return Credentials(
+        needs_password=bool(config.settings.get("requirepass")),
+        tls_files=client_files(config.settings),
+        metrics_port=config.metrics_port,
+    )
 
 
 def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:

@@ -3,7 +3,7 @@ applies the `up` options.
 """
 
 import contextlib
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Literal
 
 import attrs
@@ -33,7 +33,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import program_name, save_points_hint
 from pycluster.supervisor.processes.process import stop_all
 from pycluster.supervisor.provisioning.eviction_policies import describe_noeviction_overrides
-from pycluster.supervisor.provisioning.joining import JoiningHost, write_joined_state
+from pycluster.supervisor.provisioning.joining import write_joined_state
 from pycluster.supervisor.provisioning.live_settings import (
     ApplyResult,
     ack_replicas_delta,
@@ -80,20 +80,16 @@ class DirectoryClaim:
 
     Attributes:
         origin: How this process obtained the cluster.
-        to_restart: Running nodes that need a restart to apply the changed settings.
-        unapplied_settings: By node id, the names of settings that the other nodes have not applied yet.
+        applied: The result of applying changed settings to the nodes that were already running.
         initial_files: The initial persistence files that running nodes are writing for the new settings.
-        settings_rejected: True if some nodes rejected the settings.
     """
 
     directory: ClusterDirectory
     config: ClusterConfig
     lock: FileLock
     origin: Origin = "loaded"
-    to_restart: tuple[NodePlan, ...] = ()
-    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    applied: ApplyResult = attrs.field(factory=ApplyResult)
     initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
-    settings_rejected: bool = False
 
     def describe_origin(self) -> str:
         """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
@@ -135,10 +131,7 @@ def claim_directory(
         wait_for_new_supervisor(directory)
     if directory.load_config() is None:
         directory.check_empty()
-        joiner = up_options.contact_cluster()
-        return (
-            _create_cluster(directory, up_options) if joiner is None else _join(directory, up_options, joiner)
-        )
+        return _claim_empty(directory, up_options)
     # The holder of the change lock may be waiting for this replacement supervisor, so locking could deadlock.
     change_guard = (
         contextlib.nullcontext() if is_replacement else change_lock(directory, _print_lock_wait_note)
@@ -188,7 +181,7 @@ def _claim_existing(
                 "another `up` or `down` started in this directory while the supervisor was being replaced"
             )
         if not allow_running:
-            raise _already_running_error(directory)
+            raise InputError(already_running_message(directory))
         wait_for_supervisor(directory)
         reconfigure_running_cluster(directory, before, config, up_options)
         return None
@@ -210,29 +203,25 @@ def _claim_existing(
         return _resume_cluster(directory, before, config, lock, up_options)
 
 
-def _create_cluster(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim:
-    """Create a new cluster."""
-    config = up_options.new_config().with_tls_directory(directory.path)
-    check_new_ports(directory, config, plain_advice="; choose another port with {option}")
-    lock = _lock_directory(directory, config, is_new=True)
-    if lock is None:
-        raise _already_running_error(directory)
-    with _release_on_error(lock):
-        write_initial_state(directory, config, has_slots=up_options.has_slots)
-        directory.create_cluster_files(config)
-        return DirectoryClaim(directory=directory, config=config, lock=lock, origin="created")
-
-
-def _join(directory: ClusterDirectory, up_options: UpOptions, joiner: JoiningHost) -> DirectoryClaim:
-    """Add this host to a cluster that runs on other hosts."""
-    config = up_options.config_for_join(joiner).with_tls_directory(directory.path)
-    config, notes = preserve_noeviction_on_join(config, joiner.cluster)
-    plain_advice = "; it is a plain port of the cluster, so it must be free on every host"
+def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim:
+    """Create a new cluster, or add this host to a cluster that runs on other hosts."""
+    joiner = up_options.contact_cluster()
+    if joiner is None:
+        config = up_options.new_config().with_tls_directory(directory.path)
+        plain_advice = "; choose another port with {option}"
+    else:
+        config = up_options.config_for_join(joiner).with_tls_directory(directory.path)
+        config, notes = preserve_noeviction_on_join(config, joiner.cluster)
+        plain_advice = "; it is a plain port of the cluster, so it must be free on every host"
     check_new_ports(directory, config, plain_advice=plain_advice)
     lock = _lock_directory(directory, config, is_new=True)
     if lock is None:
-        raise _already_running_error(directory)
+        raise InputError(already_running_message(directory))
     with _release_on_error(lock):
+        if joiner is None:
+            write_initial_state(directory, config, has_slots=up_options.has_slots)
+            directory.create_cluster_files(config)
+            return DirectoryClaim(directory=directory, config=config, lock=lock, origin="created")
         cluster_map, config = joiner.join(config)
         config = config.with_cluster_wide_settings(cluster_map.settings)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
@@ -322,10 +311,8 @@ def _resume_cluster(
         config=attrs.evolve(config, supervisor_pid=None),
         lock=lock,
         origin="adopted" if adoption.running_nodes(directory, config) else "loaded",
-        to_restart=outcome.to_restart,
-        unapplied_settings=outcome.unapplied_settings,
+        applied=outcome,
         initial_files=initial_files,
-        settings_rejected=outcome.settings_rejected,
     )
 
 
@@ -349,7 +336,3 @@ def _without_overridden_password(before: ClusterConfig, up_options: UpOptions) -
 
 def _print_lock_wait_note() -> None:
     print_notes(["another `up` is changing this cluster; waiting for it to finish"])
-
-
-def _already_running_error(directory: ClusterDirectory) -> InputError:
-    return InputError(already_running_message(directory))

@@ -15,9 +15,10 @@ from pycluster.supervisor.provisioning.live_settings import (
 )
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, client_files
+from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.startup.change_messages import (
     already_running_message,
+    client_credentials,
     describe_config_changes,
     describe_dropped_overrides,
     multi_host_advice,
@@ -104,15 +105,12 @@ def apply_cluster_wide_options(
 
 def _connection_instructions(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the connection instructions that `up` prints at startup, because clients now need TLS."""
-    from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
+    from pycluster.supervisor.report.connection_help import connection_instructions
 
     report = control.request_report(directory.control_socket)
-    needed = Credentials(
-        needs_password=bool(config.settings.get("requirepass")),
-        tls_files=client_files(config.settings),
-        metrics_port=config.metrics_port,
-    )
-    return connection_instructions(report, needed, format_command("cli", directory.path)).splitlines()
+    return connection_instructions(
+        report, client_credentials(config), format_command("cli", directory.path)
+    ).splitlines()
 
 
 def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -> None:

@@ -4,12 +4,10 @@ from collections.abc import Iterator
 
 import attrs
 
-from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.join import NodeSlots
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import load
 from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
@@ -51,9 +49,8 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
     )
     if joiner.cluster.cluster_map.cluster_id == config.cluster_id:
         return None
-    _state_file, state = load(directory.path / STATE_FILE_NAME)
-    assert isinstance(state, PersistentState), "a running bus has written the state in the current format"
-    if len(state.committed_map.hosts) > 1:
+    own_map = load_cluster_map(directory)
+    if len(own_map.hosts) > 1:
         raise InputError(
             "this cluster already has other hosts; run CLUSTER MEET from the other cluster instead"
         )
@@ -65,7 +62,7 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
                 "other cluster instead"
             )
     with_secret = attrs.evolve(config, secret=joiner.cluster.secret or config.secret)
-    cluster_map, joined = joiner.join(with_secret, _owned_slots(state.committed_map))
+    cluster_map, joined = joiner.join(with_secret, _owned_slots(own_map))
     return JoinResult(cluster_map, joiner.identity.host_id, joined)
 
 

@@ -9,13 +9,14 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+import attrs
+
 from pycluster.runtime import clock
 from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.report.report import SERVING, ClusterReport
 from pycluster.supervisor.report.table import COLUMNS, INITIAL_WIDTHS, fit_columns, format_row
-from pycluster.supervisor.supervision.display_options import DisplayOptions
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -23,6 +24,34 @@ if TYPE_CHECKING:
     from pycluster.supervisor.supervision.children import Child, ChildEvent
 
 STATE_STYLES = {SERVING: "green", "starting": "yellow", "loading": "yellow", "restarting": "yellow"}
+
+
+@attrs.frozen(kw_only=True)
+class DisplayOptions:
+    """The details that `up` displays to the user.
+
+    Attributes:
+        started_ms: When the command started (monotonic clock), for reporting the startup time.
+        status_command: The command that shows the cluster's status.
+        stop_command: The command that stops the cluster.
+        cli_command: The command that opens a prompt for Redis commands.
+        console: The URL of the web console; empty if it is disabled.
+        credentials: What clients need in order to connect.
+        maxclients: The number of clients that each node should accept; 0 skips the check.
+        origin: Whether the cluster was created or loaded, and where; empty to omit the line.
+        is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is
+            dropped, because it would go to the log, which already contains the same information.
+    """
+
+    started_ms: int
+    status_command: str
+    stop_command: str
+    cli_command: str = "pycluster cli"
+    console: str = ""
+    credentials: Credentials = attrs.field(factory=Credentials)
+    maxclients: int = 0
+    origin: str = ""
+    is_foreground: bool
 
 
 class Display(ABC):
@@ -62,12 +91,7 @@ class Display(ABC):
         if report.nodes:
             serving = sum(node.state == SERVING for node in report.nodes) if problem else len(report.nodes)
             count = "1 node is serving" if serving == 1 else f"{serving} nodes are serving"
-            needed = Credentials(
-                needs_password=self._options.needs_password,
-                tls_files=self._options.tls_files,
-                metrics_port=self._options.metrics_port,
-            )
-            connect = connection_instructions(report, needed, self._options.cli_command)
+            connect = connection_instructions(report, self._options.credentials, self._options.cli_command)
             degraded_note = (
                 f", and all data is available without the remaining nodes\n{problem}" if problem else ""
             )

@@ -27,7 +27,6 @@ from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map, to_planned_nodes
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import StartError, SupervisorError
@@ -56,18 +55,14 @@ class Membership:
     """Adds and removes nodes. The caller must serialize the changes.
 
     Args:
-        directory: The cluster directory.
         tree: The cluster's processes.
         rebalance_memory: Redistributes the memory budget after a change. It receives the previous config.
     """
 
     def __init__(
-        self,
-        directory: ClusterDirectory,
-        tree: ProcessTree,
-        rebalance_memory: Callable[[ClusterConfig], Awaitable[None]],
+        self, tree: ProcessTree, rebalance_memory: Callable[[ClusterConfig], Awaitable[None]]
     ) -> None:
-        self._directory = directory
+        self._directory = tree.directory
         self._tree = tree
         self._rebalance_memory = rebalance_memory
 

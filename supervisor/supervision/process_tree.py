@@ -36,6 +36,7 @@ from pycluster.supervisor.supervision.starter import ChildLauncher
 log = logging.getLogger(__name__)
 
 BUS_NAME = "bus"
+BUS_RESTART_TIMEOUT_S = 30
 # The longest wait for the supervising tasks to notice processes that are known to have exited.
 EXIT_NOTICE_TIMEOUT_S = 1.0
 
@@ -187,6 +188,16 @@ class ProcessTree:
             self.bus.restart_requested = True
             await trio.to_thread.run_sync(stop_all, [before])
         await self._wait_replaced(self.bus, before)
+
+    async def restart_bus_with_timeout(self, prepare: Callable[[], None] | None = None) -> list[str]:
+        """Restart the bus to apply settings that it only reads at startup. Return the errors."""
+        # Wait for the fork server first: in a multi-host cluster, nodes cannot do without a bus for long.
+        await self.wait_fork_server_ready()
+        log.info("restarting the bus")
+        with trio.move_on_after(BUS_RESTART_TIMEOUT_S):
+            await self.restart_bus(prepare)
+            return []
+        return [f"the bus is still not serving {BUS_RESTART_TIMEOUT_S} s after its restart"]
 
     async def _wait_replaced(self, each: Child, before: ProcessIdentity | None) -> None:
         while not each.serving.is_set() or each.identity in (None, before):

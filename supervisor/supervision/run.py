@@ -5,7 +5,7 @@ import json
 import logging
 import os
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -17,16 +17,20 @@ from pycluster.supervisor.backups.options import BackupOptions
 from pycluster.supervisor.backups.scheduler import BackupScheduler
 from pycluster.supervisor.connections.control import ControlServer
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
-from pycluster.supervisor.directory.adoption import bus_startup_settings
+from pycluster.supervisor.directory.adoption import bus_startup_settings, running_nodes
 from pycluster.supervisor.directory.bus_state import load_cluster_map, recover_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
-from pycluster.supervisor.provisioning.initial_persistence import InitialFile
+from pycluster.supervisor.provisioning.initial_persistence import (
+    POLL_INTERVAL_S,
+    describe_write_failures,
+    pending_files,
+    poll_all,
+)
 from pycluster.supervisor.provisioning.joining import write_joined_state
 from pycluster.supervisor.provisioning.live_settings import (
     ApplyResult,
@@ -41,10 +45,10 @@ from pycluster.supervisor.report.report import (
 )
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.startup.claim import DirectoryClaim
 from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.cluster_meet import meet
 from pycluster.supervisor.supervision.display import Display
-from pycluster.supervisor.supervision.initial_persistence import wait_for_initial_files
 from pycluster.supervisor.supervision.join_password import current_join_password
 from pycluster.supervisor.supervision.membership import Membership
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -57,64 +61,47 @@ from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, sta
 
 log = logging.getLogger(__name__)
 
-RESTART_TIMEOUT_S = 30
 
+class SupervisorRun:
+    """Runs the supervisor until a signal, a request or the closing of the lifeline stops it.
 
-@attrs.frozen(kw_only=True)
-class RunOptions:
-    """The options for one supervisor run.
-
-    Attributes:
+    Args:
         lifeline: A socket descriptor, or None. One JSON line is written to it when the cluster serves, and
             everything is stopped when its other end closes.
         on_serving: Called when the cluster serves, with a flag for whether the nodes have applied the new
             settings. A daemon uses it to detach from its terminal.
-        keep_on_failure: Processes were already running, so a failed start must not stop them.
-        to_restart: Adopted nodes that need a restart to apply changed settings.
-        unapplied_settings: By node id, the names of settings that adopted nodes have not applied.
-        initial_files: Persistence files that adopted nodes are writing for new settings. The cluster is
-            announced only once these files are done.
-        settings_rejected: Whether adopted nodes rejected their new settings.
     """
-
-    lifeline: int | None = None
-    on_serving: Callable[[bool], None] | None = None
-    keep_on_failure: bool = False
-    to_restart: tuple[NodePlan, ...] = ()
-    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
-    initial_files: Mapping[NodePlan, InitialFile] = attrs.field(factory=dict)
-    settings_rejected: bool = False
-
-
-class SupervisorRun:
-    """Runs the supervisor until a signal, a request or the closing of the lifeline stops it."""
 
     def __init__(
         self,
-        directory: ClusterDirectory,
-        config: ClusterConfig,
+        claimed: DirectoryClaim,
         fork_server: ForkServerProcess,
         display: Display,
-        options: RunOptions,
         sockets: PlainSockets,
+        *,
+        lifeline: int | None,
+        on_serving: Callable[[bool], None],
     ) -> None:
+        directory, config = claimed.directory, claimed.config
+        self._claimed = claimed
         self._directory = directory
         self._display = display
-        self._options = options
+        self._lifeline = lifeline
+        self._on_serving = on_serving
+        # A failed start must not stop nodes that were already running.
+        self._keep_on_failure = bool(running_nodes(directory, config))
         forker = Forker(directory.supervisor_log, fork_server)
         self._tree = ProcessTree(directory, config, forker, self._on_child_event, sockets)
         self._restarter = NodeRestarter(directory, self._tree)
-        self._membership = Membership(directory, self._tree, self._rebalance_memory)
-        self._startup = StartupMonitor(directory, self._tree, self.report)
+        self._membership = Membership(self._tree, self._rebalance_memory)
+        self._startup = StartupMonitor(self._tree, self.report)
         self._reporter = ClusterReporter(directory, self._tree)
         self._stop_requested = trio.Event()
         self._serving = False
         self._change_lock = trio.Lock()
-        self._secrets = SecretRotation(directory, self._tree, self._restart_bus, self._change_lock)
-        self._settings_retrier = SettingsRetrier(
-            directory, self._tree, self._restarter.restart_each, self._change_lock
-        )
-        self._settings_sync = SettingsSync(directory, self._tree, self._settings_retrier, self._change_lock)
+        self._secrets = SecretRotation(self._tree, self._change_lock)
+        self._settings_retrier = SettingsRetrier(self._tree, self._restarter.restart_each, self._change_lock)
+        self._settings_sync = SettingsSync(self._tree, self._settings_retrier, self._change_lock)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
         self._stopped = trio.Event()
         self._problems: list[str] = []
@@ -152,17 +139,17 @@ class SupervisorRun:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(control.serve, listener)
             tasks.start_soon(self._watch_signals, signals)
-            if self._options.lifeline is not None:
-                tasks.start_soon(self._watch_lifeline, self._options.lifeline)
+            if self._lifeline is not None:
+                tasks.start_soon(self._watch_lifeline, self._lifeline)
             tasks.start_soon(self._tree.run)
-            if self._options.keep_on_failure:
+            if self._keep_on_failure:
                 tasks.start_soon(self._resume_change, self._membership.complete_joins)
             failure = await self._wait_for_startup()
             if failure is None:
                 tasks.start_soon(self._resume_change, self._membership.complete_removals)
-                tasks.start_soon(self._restarter.restart_each, self._options.to_restart)
+                tasks.start_soon(self._restarter.restart_each, self._claimed.applied.to_restart)
                 tasks.start_soon(self._secrets.rotate_weak_secrets)
-                self._settings_retrier.record_pending(self._options.unapplied_settings)
+                self._settings_retrier.record_pending(self._claimed.applied.unapplied_settings)
                 tasks.start_soon(self._settings_retrier.run)
                 tasks.start_soon(self._settings_sync.run)
                 tasks.start_soon(self._backups.run)
@@ -170,7 +157,7 @@ class SupervisorRun:
             if self.replacement is not None:
                 # Until this returns, a `Down` request or a signal can still cancel the replacement.
                 await control.drain()
-            if self.replacement is None and (failure is None or not self._options.keep_on_failure):
+            if self.replacement is None and (failure is None or not self._keep_on_failure):
                 if failure is None:
                     notes = shutdown_warnings(self._directory, self._config)
                     self._display.show_stopping(saves=self._config.saves_on_shutdown, notes=notes)
@@ -212,21 +199,22 @@ class SupervisorRun:
     async def _announce_startup(self, problem: str) -> None:
         for note in await trio.to_thread.run_sync(exposure_warnings, self._directory, self._config):
             log.warning("%s", note)
-        unwritten = await wait_for_initial_files(
-            self._directory, self._options.initial_files, self._stop_requested
-        )
+        files = self._claimed.initial_files
+        while (pending := pending_files(files.values())) and not self._stop_requested.is_set():
+            await trio.to_thread.run_sync(poll_all, pending)
+            await trio.sleep(POLL_INTERVAL_S)
+        unwritten = describe_write_failures(self._directory, files)
         for line in unwritten:
             log.error("%s", line)
         report = await self.report()
         self._display.show_ready(
             report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
         )
-        if self._options.lifeline is not None:
+        if self._lifeline is not None:
             line = json.dumps({"report": report.to_plain()}) + "\n"
             with contextlib.suppress(OSError):
-                os.write(self._options.lifeline, line.encode())
-        if self._options.on_serving is not None:
-            self._options.on_serving(not (unwritten or self._options.settings_rejected))
+                os.write(self._lifeline, line.encode())
+        self._on_serving(not (unwritten or self._claimed.applied.settings_rejected))
 
     def _on_child_event(self, each: Child, event: ChildEvent) -> None:
         if not self._serving:
@@ -272,7 +260,7 @@ class SupervisorRun:
                 return {"t": "Done", "problem": problem}
             case "RestartBus":
                 async with self._change_lock:
-                    if problems := await self._restart_bus():
+                    if problems := await self._tree.restart_bus_with_timeout():
                         raise StartError(problems[0])
                 return {"t": "Done"}
             case "GiveWay":
@@ -342,22 +330,11 @@ class SupervisorRun:
         """Drop the `lost` hosts, so that this host has a quorum by itself."""
         async with self._change_lock:
             log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
-            if problems := await self._restart_bus(partial(recover_state, self._directory, lost)):
+            if problems := await self._tree.restart_bus_with_timeout(
+                partial(recover_state, self._directory, lost)
+            ):
                 raise StartError(problems[0])
         return {"t": "Done"}
-
-    async def _restart_bus(self, prepare: Callable[[], None] | None = None) -> list[str]:
-        """Restart the bus to apply settings that it only reads at startup. Return the errors."""
-        # Wait for the fork server first: in a multi-host cluster, nodes cannot do without a bus for long.
-        await self._tree.wait_fork_server_ready()
-        log.info("restarting the bus")
-        with trio.move_on_after(RESTART_TIMEOUT_S) as scope:
-            await self._tree.restart_bus(prepare)
-        return (
-            [f"the bus is still not serving {RESTART_TIMEOUT_S} s after its restart"]
-            if scope.cancelled_caught
-            else []
-        )
 
     async def _configure(self, request: dict[str, Any]) -> dict[str, Any]:
         """Apply new settings, and reply once all nodes have applied them."""
@@ -401,7 +378,7 @@ class SupervisorRun:
             if ack_replicas_delta(before, after) > 0:
                 outcome = await trio.to_thread.run_sync(change, before, after)
             failures = (
-                await self._restart_bus()
+                await self._tree.restart_bus_with_timeout()
                 if bus_startup_settings(before) != bus_startup_settings(after)
                 else []
             )

@@ -6,7 +6,7 @@ soon as all its nodes run a version that supports rotation.
 """
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 
 import trio
@@ -14,7 +14,6 @@ import trio
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.member_login import secrets_of
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.provisioning.secrets import next_rotation_step, set_node_secret
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -33,22 +32,13 @@ class SecretRotation:
     """Switches this host's bus and nodes to new secrets.
 
     Args:
-        directory: The cluster directory.
         tree: The cluster's processes.
-        restart_bus: Restarts the bus and returns the errors.
         change_lock: The lock that is held while the configuration changes.
     """
 
-    def __init__(
-        self,
-        directory: ClusterDirectory,
-        tree: ProcessTree,
-        restart_bus: Callable[[Callable[[], None]], Awaitable[list[str]]],
-        change_lock: trio.Lock,
-    ) -> None:
-        self._directory = directory
+    def __init__(self, tree: ProcessTree, change_lock: trio.Lock) -> None:
+        self._directory = tree.directory
         self._tree = tree
-        self._restart_bus = restart_bus
         self._change_lock = change_lock
 
     async def switch_to(self, after: ClusterConfig, prepare: Callable[[], None]) -> None:
@@ -63,7 +53,7 @@ class SecretRotation:
         both = "\n".join(dict.fromkeys((*secrets_of(after.secret), *secrets_of(before.secret))))
         await trio.to_thread.run_sync(set_node_secret, self._directory, before, both)
         self._tree.apply_config(after)
-        if problems := await self._restart_bus(prepare):
+        if problems := await self._tree.restart_bus_with_timeout(prepare):
             raise StartError(problems[0])
         for attempts_left in reversed(range(ATTEMPTS_MAX)):
             try:

@@ -8,7 +8,6 @@ import trio
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import NodePlan
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.live_settings import ApplyResult, apply_to_running_nodes
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 
@@ -23,7 +22,6 @@ class SettingsRetrier:
     startup.
 
     Args:
-        directory: The cluster directory.
         tree: The cluster's processes.
         restart_each: Restarts nodes, for settings that are only read at startup.
         change_lock: The lock that is held while settings change.
@@ -31,12 +29,11 @@ class SettingsRetrier:
 
     def __init__(
         self,
-        directory: ClusterDirectory,
         tree: ProcessTree,
         restart_each: Callable[[Sequence[NodePlan]], Awaitable[list[str]]],
         change_lock: trio.Lock,
     ) -> None:
-        self._directory = directory
+        self._directory = tree.directory
         self._tree = tree
         self._restart_each = restart_each
         self._change_lock = change_lock

@@ -19,7 +19,6 @@ from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, users_in_setting_names
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.provisioning.initial_persistence import start_initial_files
 from pycluster.supervisor.provisioning.live_settings import apply_to_running_nodes, drop_node_overrides
@@ -40,16 +39,13 @@ class SettingsSync:
     """Applies the cluster map's settings while `run` is active.
 
     Args:
-        directory: The cluster directory.
         tree: The cluster's processes.
         retrier: Retries the nodes that do not respond.
         change_lock: The lock that is held while settings change.
     """
 
-    def __init__(
-        self, directory: ClusterDirectory, tree: ProcessTree, retrier: SettingsRetrier, change_lock: trio.Lock
-    ) -> None:
-        self._directory = directory
+    def __init__(self, tree: ProcessTree, retrier: SettingsRetrier, change_lock: trio.Lock) -> None:
+        self._directory = tree.directory
         self._tree = tree
         self._retrier = retrier
         self._change_lock = change_lock

@@ -8,7 +8,6 @@ import trio
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.hosts import lease_problem
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
 from pycluster.supervisor.report.report import ClusterReport
@@ -39,21 +38,15 @@ class StartupMonitor:
     """Monitors the nodes until the cluster serves.
 
     Args:
-        directory: The cluster directory.
         tree: The cluster's processes.
         get_report: Returns a current cluster report.
     """
 
-    def __init__(
-        self,
-        directory: ClusterDirectory,
-        tree: ProcessTree,
-        get_report: Callable[[], Awaitable[ClusterReport]],
-    ) -> None:
-        self._directory = directory
+    def __init__(self, tree: ProcessTree, get_report: Callable[[], Awaitable[ClusterReport]]) -> None:
+        self._directory = tree.directory
         self._tree = tree
         self._get_report = get_report
-        self._was_up_before = directory.bus_log.exists()
+        self._was_up_before = tree.directory.bus_log.exists()
         logs = map(self._log_path, (tree.bus, *tree.nodes))
         self._logged_bytes = {path: log_size(path) for path in logs}
         """The initial size of each log. Content before that offset comes from earlier processes."""

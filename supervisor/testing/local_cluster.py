@@ -1,5 +1,6 @@
 """A temporary cluster for test suites, managed by a `with` block."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -10,11 +11,10 @@ import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 from types import TracebackType
-from typing import NoReturn, Self
+from typing import Self
 
 import anyio.to_thread
 
-from pycluster.runtime import clock
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
@@ -28,7 +28,6 @@ from pycluster.supervisor.testing.port_retries import PortRetries
 # reported.
 START_TIMEOUT_S = 150
 STOP_TIMEOUT_S = 35
-# How many port ranges are tried, as another process may take a free port before the cluster binds it.
 
 
 class LocalCluster:
@@ -241,20 +240,12 @@ class LocalCluster:
                 return
 
     def _launch(self, port: int) -> ClusterReport:
-        settings = {
-            **({"save": ""} if self._require_directory().load_config() is None else {}),
-            **self._settings,
-        }
+        """Start the supervisor and return its readiness report."""
+        directory = self._require_directory()
+        settings = {**({"save": ""} if directory.load_config() is None else {}), **self._settings}
         self._supervisor, self._lifeline = start_with_lifeline(
             lambda lifeline: [
-                *(
-                    "pycluster.supervisor",
-                    "up",
-                    "--dir",
-                    str(self._require_directory().path),
-                    "--lifeline",
-                    lifeline,
-                ),
+                *("pycluster.supervisor", "up", "--dir", str(directory.path), "--lifeline", lifeline),
                 *("--nodes", str(self._nodes), "--replicas", str(self._replicas), "--port", str(port)),
                 *_port_args("--plain-port", self._plain_port),
                 *_port_args("--memcached-port", self._memcached_port),
@@ -263,36 +254,16 @@ class LocalCluster:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
         )
-        line = self._read_ready_message()
-        if line:
-            return ClusterReport.from_plain(json.loads(line)["report"])
-        self._raise_failure()
-
-    def _read_ready_message(self) -> bytes:
-        """Read the supervisor's readiness message. Return empty bytes if it exits first."""
-        assert self._lifeline is not None
-        received = b""
-        deadline_ms = clock.monotonic_ms() + 1000 * START_TIMEOUT_S
-        while not received.endswith(b"\n"):
-            self._lifeline.settimeout(max(deadline_ms - clock.monotonic_ms(), 1) / 1000)
-            try:
-                data = self._lifeline.recv(64 * 1024)
-            except TimeoutError as exc:
-                raise StartError(f"the cluster did not start within {START_TIMEOUT_S} s") from exc
-            except ConnectionResetError:
-                return b""
-            if not data:
-                return b""
-            received += data
-        return received
-
-    def _raise_failure(self) -> NoReturn:
-        assert self._supervisor is not None
-        message = last_error_line(self._supervisor)
-        status = self._supervisor.returncode
-        self._supervisor = None
-        message = message or f"the supervisor exited with status {status}"
-        raise (InputError if status == 2 else StartError)(message)
+        self._lifeline.settimeout(START_TIMEOUT_S)
+        try:
+            with contextlib.suppress(ConnectionResetError), self._lifeline.makefile("rb") as lines:
+                if (line := lines.readline()).endswith(b"\n"):
+                    return ClusterReport.from_plain(json.loads(line)["report"])
+        except TimeoutError as exc:
+            raise StartError(f"the cluster did not start within {START_TIMEOUT_S} s") from exc
+        exited, self._supervisor = self._supervisor, None
+        message = last_error_line(exited) or f"the supervisor exited with status {exited.returncode}"
+        raise (InputError if exited.returncode == 2 else StartError)(message)
 
     def _find(self, node: int | str) -> NodeReport:
         nodes = self.status().nodes

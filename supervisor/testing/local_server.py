@@ -11,6 +11,8 @@ from types import TracebackType
 from typing import Self
 from urllib.parse import quote
 
+import hiredis
+
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.processes.lifeline import start_with_lifeline
 from pycluster.supervisor.testing.port_retries import PortRetries
@@ -19,7 +21,6 @@ HOST = "127.0.0.1"
 READY_LOG_MESSAGE = "Ready to accept connections"
 STOP_TIMEOUT_S = 10
 TIMEOUT_S = 30
-# How many ports are tried, as another process may take a free port before the server binds it.
 
 
 class LocalServer:
@@ -100,8 +101,9 @@ class LocalServer:
             connection.settimeout(TIMEOUT_S)
             connection.connect(str(self.unix_socket))
             password = self._settings.get("requirepass")
-            for command in [*([["AUTH", password]] if password else []), ["FLUSHALL"]]:
-                if not _execute_expecting_ok(connection, command):
+            for command in [*([("AUTH", password)] if password else []), ("FLUSHALL",)]:
+                connection.sendall(hiredis.pack_command(command))
+                if connection.recv(5, socket.MSG_WAITALL) != b"+OK\r\n":
                     raise SupervisorError(f"the server on port {self._port} rejected {command[0]}")
 
     def __enter__(self) -> Self:
@@ -151,10 +153,3 @@ def _free_port() -> int:
         probe.bind((HOST, 0))
         port: int = probe.getsockname()[1]
         return port
-
-
-def _execute_expecting_ok(connection: socket.socket, args: list[str]) -> bool:
-    encoded = [arg.encode() for arg in args]
-    parts = [b"*%d\r\n" % len(encoded), *(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in encoded)]
-    connection.sendall(b"".join(parts))
-    return connection.recv(5, socket.MSG_WAITALL) == b"+OK\r\n"

@@ -13,8 +13,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.report import ClusterReport, ProcessReport
 from pycluster.supervisor.supervision.children import Child, ChildEvent
-from pycluster.supervisor.supervision.display import PlainDisplay
-from pycluster.supervisor.supervision.display_options import DisplayOptions
+from pycluster.supervisor.supervision.display import DisplayOptions, PlainDisplay
 
 DISPLAY_OPTIONS = DisplayOptions(started_ms=0, status_command="look", stop_command="stop", is_foreground=True)
 REPORT = ClusterReport(

@@ -81,7 +81,7 @@ class Host:
             with trio.fail_after(WAIT_TIMEOUT_S):
                 tasks.start_soon(processes.run)
                 await processes.wait_serving()
-                yield Membership(self.directory, processes, self.redistribute_cache), processes
+                yield Membership(processes, self.redistribute_cache), processes
             tasks.cancel_scope.cancel()
 
     async def redistribute_cache(self, _before: ClusterConfig) -> None:
