@@ -2,9 +2,8 @@
 
 import logging
 from pathlib import Path
-from typing import Protocol
 
-from pycluster.node._engine import EngineError
+from pycluster.node._engine import Engine, EngineError
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
 
@@ -14,24 +13,7 @@ FILE_BYTES_MAX = 16 * 1024 * 1024
 """Size limit for the ACL file, enough for a hundred thousand users."""
 
 
-class AclEngine(Protocol):
-    """The subset of the engine API that manages users."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """See ``Engine.config_get``."""
-
-    def load_users(self, text: bytes, path: str) -> None:
-        """See ``Engine.load_users``."""
-
-    @property
-    def passed_over_rules(self) -> list[str]:
-        """See ``Engine.passed_over_rules``."""
-
-    def users_text(self) -> bytes:
-        """See ``Engine.users_text``."""
-
-
-def load_acl_file(engine: AclEngine) -> None:
+def load_acl_file(engine: Engine) -> None:
     """Load the users from ``aclfile``, if it is configured.
 
     Raises `EngineError` listing every error in the file.
@@ -40,18 +22,18 @@ def load_acl_file(engine: AclEngine) -> None:
         load(engine, path, read(path))
 
 
-def log_ignored_rules(engine: AclEngine) -> None:
+def log_ignored_rules(engine: Engine) -> None:
     """Log a warning if the last loaded users had rules that were ignored."""
     if rules := engine.passed_over_rules:
         log.warning("ignoring ACL rules for commands that only other servers implement: %s", ", ".join(rules))
 
 
-def acl_file_path(engine: AclEngine) -> str:
+def acl_file_path(engine: Engine) -> str:
     """Return the ACL file's path, or an empty string if none is configured."""
     return engine.config_get("aclfile")["aclfile"]
 
 
-def load(engine: AclEngine, path: str, text: bytes) -> None:
+def load(engine: Engine, path: str, text: bytes) -> None:
     """Load the users from a file's contents. Raises `EngineError` listing every error."""
     if len(text) > FILE_BYTES_MAX:
         raise EngineError(f"Error loading ACLs, file '{path}' is larger than {FILE_BYTES_MAX} bytes")

@@ -9,12 +9,7 @@ from functools import partial
 
 import trio
 
-from pycluster.node._engine import (
-    ControlRequest,
-    Engine,
-    EngineError,
-    request_short_time_slices,
-)
+from pycluster.node._engine import ControlRequest, Engine, EngineError, request_short_time_slices
 from pycluster.node.commands.admin import AdminCommands
 from pycluster.node.commands.control import CommandDispatcher
 from pycluster.node.commands.handling import HandlerTable

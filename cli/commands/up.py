@@ -7,12 +7,7 @@ from pathlib import Path
 
 import click
 
-from pycluster.cli.options.common import (
-    YES_NO,
-    host_options,
-    settings_from_options,
-    tls_options,
-)
+from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
 from pycluster.cli.options.parser import parse_options
 from pycluster.cli.options.process import ProcessOptions
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand

@@ -6,12 +6,7 @@ from pathlib import Path
 import attrs
 import click
 
-from pycluster.cli.options.common import (
-    YES_NO,
-    host_options,
-    settings_from_options,
-    tls_options,
-)
+from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
 from pycluster.runtime.bind import PORT_MAX, main_host
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs

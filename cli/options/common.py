@@ -70,8 +70,12 @@ def directory_option(command: F) -> F:
 
 
 def settings_from_options(named: Mapping[str, object]) -> dict[str, str]:
-    """Convert the click parameters that stand for Redis settings to settings, without the omitted ones."""
-    return {name.replace("_", "-"): str(value) for name, value in named.items() if value is not None}
+    """Convert the click parameters that stand for Redis settings to settings, without the omitted ones.
+
+    Running nodes apply settings one at a time, so the result keeps the order of the declarations.
+    """
+    names = (each.name or "" for each in click.get_current_context().command.params)
+    return {name.replace("_", "-"): str(named[name]) for name in names if named.get(name) is not None}
 
 
 def tls_options(command: F) -> F:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import trio
 
-from pycluster.node._engine import EngineError
-from pycluster.node.acl_file import AclEngine, acl_file_path, load, log_ignored_rules, read, write
+from pycluster.node._engine import Engine, EngineError
+from pycluster.node.acl_file import acl_file_path, load, log_ignored_rules, read, write
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
 
@@ -17,7 +17,7 @@ log = logging.getLogger(__name__)
 class AclFileCommands:
     """Handlers for ``ACL LOAD`` and ``ACL SAVE``. If there is no ACL file, the engine replies itself."""
 
-    def __init__(self, engine: AclEngine) -> None:
+    def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._lock = trio.Lock()
 

@@ -3,29 +3,17 @@
 import logging
 from collections.abc import Collection, Mapping
 from functools import partial
-from typing import Any, Protocol
+from typing import Protocol
 
 import trio
 
+from pycluster.node._engine import Engine
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
 from pycluster.node.settings.baseline import current_settings
 from pycluster.runtime.redis_conf import ConfigFileError
 
 log = logging.getLogger(__name__)
-
-
-class ConfigEngine(Protocol):
-    """The subset of the engine API that exposes settings."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """See ``Engine.config_get``."""
-
-    def users_text(self) -> bytes:
-        """See ``Engine.users_text``."""
-
-    def replication(self) -> dict[str, Any]:
-        """See ``Engine.replication``."""
 
 
 class SettingsFile(Protocol):
@@ -48,7 +36,7 @@ class ConfigCommands:
         file: Persists the settings. None if the node was started without a configuration file.
     """
 
-    def __init__(self, engine: ConfigEngine, file: SettingsFile | None) -> None:
+    def __init__(self, engine: Engine, file: SettingsFile | None) -> None:
         self._engine = engine
         self._file = file
         self._write_lock = trio.Lock()

@@ -9,8 +9,7 @@ import trio
 
 from pycluster.cluster.view import NodeId, Role, ShardId
 from pycluster.node.commands.cluster import ClusterState, node_from_argument
-from pycluster.node.commands.handling import CommandCall, HandlerTable
-from pycluster.node.commands.slot_arguments import parse_integer
+from pycluster.node.commands.handling import CommandCall, HandlerTable, require_integer
 from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString, ok_or_raise
 from pycluster.runtime import clock
 
@@ -126,9 +125,7 @@ class MemberCommands:
 
     def set_config_epoch(self, call: CommandCall) -> CommandReply:
         """``CLUSTER SET-CONFIG-EPOCH``: always rejected, because epochs come from the cluster map."""
-        epoch = parse_integer(call.arguments[0])
-        if epoch is None:
-            raise CommandError("ERR value is not an integer or out of range")
+        epoch = require_integer(call.arguments[0])
         if epoch < 0:
             raise CommandError(f"ERR Invalid config epoch specified: {epoch}")
         if len(self._cluster_state().replies.view.nodes) > 1:

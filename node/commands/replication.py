@@ -1,16 +1,12 @@
 """``REPLICAOF``, its legacy alias ``SLAVEOF``, and ``FAILOVER``."""
 
-import re
-
 import attrs
 
-from pycluster.node.commands.handling import CommandCall, HandlerTable
+from pycluster.node.commands.handling import CommandCall, HandlerTable, parse_integer, require_integer
 from pycluster.node.replication.failover import Failover, FailoverRequest
 from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
 from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString
 from pycluster.runtime.bind import PORT_MAX
-
-_INTEGER_PATTERN = re.compile(rb"-?(0|[1-9][0-9]{0,18})")
 
 
 class ReplicationCommands:
@@ -57,7 +53,7 @@ def parse_address(call: CommandCall) -> PrimaryAddress | None:
     host, port = call.arguments
     if (host.lower(), port.lower()) == (b"no", b"one"):
         return None
-    if not _INTEGER_PATTERN.fullmatch(port) or not 0 <= int(port) <= PORT_MAX:
+    if parse_integer(port) is None or not 0 <= int(port) <= PORT_MAX:
         raise CommandError("ERR Invalid master port")
     return PrimaryAddress(host.decode("utf-8", "surrogateescape"), int(port))
 
@@ -67,21 +63,15 @@ def _parse_failover_request(args: list[bytes]) -> FailoverRequest:
     while args:
         match args.pop(0).lower():
             case b"timeout" if args and request.timeout_ms is None:
-                timeout_ms = _parse_integer(args.pop(0))
+                timeout_ms = require_integer(args.pop(0))
                 if timeout_ms <= 0:
                     raise CommandError("ERR FAILOVER timeout must be greater than 0")
                 request = attrs.evolve(request, timeout_ms=timeout_ms)
             case b"to" if len(args) > 1 and request.target is None:
-                host, port = args.pop(0).decode("utf-8", "surrogateescape"), _parse_integer(args.pop(0))
+                host, port = args.pop(0).decode("utf-8", "surrogateescape"), require_integer(args.pop(0))
                 request = attrs.evolve(request, target=PrimaryAddress(host, port))
             case b"force" if not request.force:
                 request = attrs.evolve(request, force=True)
             case _:
                 raise CommandError("ERR syntax error")
     return request
-
-
-def _parse_integer(arg: bytes) -> int:
-    if not _INTEGER_PATTERN.fullmatch(arg) or not -(2**63) <= int(arg) < 2**63:
-        raise CommandError("ERR value is not an integer or out of range")
-    return int(arg)

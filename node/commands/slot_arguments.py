@@ -1,22 +1,13 @@
 """Parses slots and nodes from ``CLUSTER`` command arguments. Error messages match Valkey's."""
 
-import re
 from collections.abc import Iterable, Sequence
 
 import attrs
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
 from pycluster.cluster.view import ClusterView, NodeRecord, Role
+from pycluster.node.commands.handling import parse_integer
 from pycluster.node.replies import CommandError
-
-# Redis is stricter than `int`: it rejects "+1", "01" and "1 ".
-_INTEGER_PATTERN = re.compile(rb"-?[1-9][0-9]{0,18}|0")
-
-
-def parse_integer(argument: bytes) -> int | None:
-    """Parse a signed 64-bit integer, or return None if the argument is not such an integer."""
-    number = int(argument) if _INTEGER_PATTERN.fullmatch(argument) else None
-    return number if number is not None and -(2**63) <= number < 2**63 else None
 
 
 def parse_slot(argument: bytes) -> int:

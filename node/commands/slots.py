@@ -18,14 +18,8 @@ from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, NodeRecord, OpenSlot, Role
 from pycluster.node.commands.cluster import ClusterState
-from pycluster.node.commands.handling import CommandCall, HandlerTable
-from pycluster.node.commands.slot_arguments import (
-    parse_integer,
-    parse_range,
-    parse_slot,
-    primary_by_id,
-    validate_slots,
-)
+from pycluster.node.commands.handling import CommandCall, HandlerTable, parse_integer
+from pycluster.node.commands.slot_arguments import parse_range, parse_slot, primary_by_id, validate_slots
 from pycluster.node.replies import OK, CommandError, CommandReply, ok_or_raise
 
 SETSLOT_TIMEOUT_MS = 2_000

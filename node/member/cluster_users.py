@@ -9,11 +9,10 @@ view.
 
 import logging
 from collections.abc import Mapping
-from typing import Protocol
 
 from pycluster.cluster.messages.settings import UsersUpdate
-from pycluster.node._engine import EngineError
-from pycluster.node.acl_file import AclEngine, acl_file_path
+from pycluster.node._engine import Engine, EngineError
+from pycluster.node.acl_file import acl_file_path
 from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX
 
@@ -21,16 +20,6 @@ log = logging.getLogger(__name__)
 
 NO_PERMISSIONS_RULES = "reset"
 """The rules for a user that cannot log in and has no permissions."""
-
-
-class UserConnectionsEngine(AclEngine, Protocol):
-    """The subset of the engine API that manages users and their connections. See ``Engine``."""
-
-    def close_clients_of(self, user: bytes) -> None:
-        """Close a user's connections."""
-
-    def close_replica_links(self) -> None:
-        """Disconnect all replicas."""
 
 
 class ClusterUsers:
@@ -41,7 +30,7 @@ class ClusterUsers:
         versions: The version of each cluster-wide user at node startup, by its name in the cluster map.
     """
 
-    def __init__(self, engine: UserConnectionsEngine, versions: Mapping[str, int]) -> None:
+    def __init__(self, engine: Engine, versions: Mapping[str, int]) -> None:
         self._engine = engine
         self._versions = dict(versions)
 

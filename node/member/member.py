@@ -2,7 +2,7 @@
 
 import logging
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 import attrs
@@ -23,9 +23,12 @@ from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRe
 from pycluster.files.lease_page import PAGE_FILE_NAME
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
+from pycluster.node.commands.server_import import Link
 from pycluster.node.file_names import NODE_RECORD_FILE_NAME
+from pycluster.node.member.plain_port import PlainPort
 from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.primary_link import PrimaryAddress
+from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.sockets.client_sockets import socket_path
@@ -70,19 +73,6 @@ class MemberEngine(Protocol):
         """See ``Engine.replication``."""
 
 
-class Replication(Protocol):
-    """The node's replication link to its primary."""
-
-    def replicate_from(self, primary: PrimaryAddress) -> None:
-        """Replicate from `primary`. If it is unchanged, the existing link is kept."""
-
-    def become_primary(self) -> None:
-        """Stop replicating and act as a primary."""
-
-    def stand_by(self) -> None:
-        """Stop replicating and reject replicas until a primary is known."""
-
-
 class ShardState(Protocol):
     """The node's local copy of its shard's data."""
 
@@ -100,23 +90,6 @@ class ShardState(Protocol):
 
     def end_pause(self, entry_version: int) -> None:
         """Resume paused writes, now that the cluster map has determined the primary."""
-
-
-class SlotExporter(Protocol):
-    """Exports slots to another shard."""
-
-    def handle_imports(self, destinations: Mapping[int, MigrationTarget]) -> None:
-        """Apply the pending imports of slots that this incarnation owns."""
-
-
-class PrimaryOnlyPort(Protocol):
-    """A port on which only the shard's primary serves clients."""
-
-    def open(self) -> None:
-        """Start serving clients."""
-
-    def close(self) -> None:
-        """Stop serving clients."""
 
 
 class Member:
@@ -140,11 +113,11 @@ class Member:
         spec: NodeSpec,
         pid: int,
         engine: MemberEngine,
-        replication: Replication,
+        replication: Link,
         shard_state: ShardState,
         on_new_version: Callable[[CachedView], None] = lambda _view: None,
-        plain_port: PrimaryOnlyPort | None = None,
-        export: SlotExporter | None = None,
+        plain_port: PlainPort | None = None,
+        export: SlotExport | None = None,
     ) -> None:
         self._export = export
         self._plain_port = plain_port

@@ -6,10 +6,10 @@ import os
 import socket
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
-from typing import Protocol
 
 import trio
 
+from pycluster.node._engine import Engine
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.runtime.sockets.client_sockets import port_of
 
@@ -18,32 +18,6 @@ ACTIVE_CLIENT_GRACE_S = 0.02
 DRAIN_TIMEOUT_S = 0.25
 """How long clients get to read their last replies before a switchover."""
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
-
-
-class PlainPortEngine(Protocol):
-    """The subset of the engine API used here. See ``Engine``."""
-
-    def hold_plain_port(self, fd: int) -> None:
-        """Hold a listening socket without accepting clients."""
-
-    def hold_memcached_port(self, fd: int, database: int = 0) -> None:
-        """Hold a listening socket that serves this database over the memcached protocol."""
-
-    def open_plain_port(self) -> None:
-        """Start accepting clients."""
-
-    def drain_plain_port(self) -> None:
-        """Stop accepting clients, and close each connection after its next reply."""
-
-    def close_idle_plain_clients(self) -> None:
-        """Close the remaining connections, which are idle."""
-
-    def close_plain_port(self) -> None:
-        """Stop accepting clients, and close all connections."""
-
-    @property
-    def plain_clients_count(self) -> int:
-        """The number of clients that are still connected."""
 
 
 class PlainPort:
@@ -58,7 +32,7 @@ class PlainPort:
 
     def __init__(
         self,
-        engine: PlainPortEngine,
+        engine: Engine,
         turns: TurnNotifier,
         descriptors: Sequence[int] = (),
         memcached: Mapping[int, int] = NO_PORTS,

@@ -5,35 +5,15 @@ import select
 import threading
 from collections.abc import Callable
 from types import TracebackType
-from typing import Protocol, Self
+from typing import Self
 
-from pycluster.node._engine import ControlRequest
+from pycluster.node._engine import ControlRequest, Engine
 from pycluster.node.process.engine_log import flush_engine_log
 
 TURN_BUDGET_US = 1_000_000
 """A long budget, because the thread must reacquire the GIL after each iteration. An iteration also ends on an
 idle tick or when the ``with`` block exits.
 """
-
-
-class EventLoopEngine(Protocol):
-    """The subset of the engine API used here. See ``Engine``."""
-
-    @property
-    def is_loading(self) -> bool:
-        """Whether data is being loaded."""
-
-    def fileno(self) -> int:
-        """Return the descriptor of the engine's epoll instance."""
-
-    def turn(self, *, budget_us: int) -> list[ControlRequest]:
-        """Run one event-loop iteration."""
-
-    def watch(self, fd: int) -> None:
-        """Make `turn` return early when this descriptor is readable."""
-
-    def unwatch(self, fd: int) -> None:
-        """Stop watching this descriptor."""
 
 
 class StartupLoop:
@@ -51,7 +31,7 @@ class StartupLoop:
         is_loaded: Whether ``on_loaded`` has been called.
     """
 
-    def __init__(self, engine: EventLoopEngine, on_loaded: Callable[[], None]) -> None:
+    def __init__(self, engine: Engine, on_loaded: Callable[[], None]) -> None:
         self.pending_requests: list[ControlRequest] = []
         self.is_loaded = False
         self._engine = engine

@@ -8,41 +8,16 @@ that has moved records the shards that it has left.
 import json
 import logging
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from pycluster.cluster.view import ShardId
+from pycluster.node.process.loading import StoredData
 from pycluster.runtime import clock
 from pycluster.runtime.files import replace_file
 
 log = logging.getLogger(__name__)
 
 MOVE_RECORD_FILE_NAME = "moved.json"
-
-
-class Origin(Protocol):
-    """Tracks which shard the node's data came from."""
-
-    @property
-    def is_foreign(self) -> bool:
-        """Whether the data belongs to another shard."""
-
-    def record_shard(self, shard_id: ShardId) -> None:
-        """Record that the node belongs to this shard."""
-
-    def record_complete_copy(self) -> None:
-        """Record that the node has a complete copy of its shard's data."""
-
-
-class StoredData(Protocol):
-    """The data that a node loads at startup."""
-
-    @property
-    def shard_id(self) -> str:
-        """The shard that the data belongs to, if the files record it."""
-
-    @property
-    def written_ms(self) -> int:
-        """The time of the last modification, in Unix milliseconds."""
 
 
 class DataOrigin:

@@ -6,36 +6,20 @@ other replicas only need a partial resync.
 """
 
 import logging
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING
 
 import attrs
 import trio
 
+from pycluster.node._engine import Engine
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
 from pycluster.node.replies import CommandError
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import PauseReason
+    pass
 
 log = logging.getLogger(__name__)
-
-
-class FailoverEngine(Protocol):
-    """The subset of the engine API that a failover uses. See ``Engine``."""
-
-    def replication(self) -> Mapping[str, Any]:
-        """Return the replication state."""
-
-    def pause_writes(self, reason: "PauseReason") -> int:
-        """Pause writes and return the replication offset."""
-
-    def resume_writes(self, reason: "PauseReason") -> None:
-        """End the pause for `reason`."""
-
-    def set_failover_state(self, state: str) -> None:
-        """Set the failover state that INFO reports."""
 
 
 @attrs.frozen(kw_only=True)
@@ -56,7 +40,7 @@ class FailoverRequest:
 class Failover:
     """Executes a node's ``FAILOVER`` commands, one at a time, while :meth:`run` is running."""
 
-    def __init__(self, engine: FailoverEngine, link: PrimaryLink, turns: TurnNotifier) -> None:
+    def __init__(self, engine: Engine, link: PrimaryLink, turns: TurnNotifier) -> None:
         self._engine = engine
         self._link = link
         self._turns = turns

@@ -112,9 +112,6 @@ class ReplicaEngine(TlsEngine, Protocol):
     def set_link_error(self, problem: str) -> None:
         """Set the link error that INFO reports."""
 
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """Return the settings that match a glob pattern."""
-
 
 class PendingPromotion:
     """A pending ``PSYNC ... FAILOVER`` request to a replica, and its result."""

@@ -15,15 +15,15 @@ import trio
 from pycluster.cluster.map.cluster_map import RunId
 from pycluster.cluster.messages.incarnations import (
     ExportDirective,
-    ExportReport,
     NodeDirective,
     ReplicationState,
 )
 from pycluster.cluster.view import ShardId
 from pycluster.node.process.turns import TurnNotifier
-from pycluster.node.replication.data_origin import Origin
+from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
+from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -74,16 +74,6 @@ class ShardEngine(Protocol):
         """End the pause for `reason`."""
 
 
-class SlotExporter(Protocol):
-    """Exports slots to another shard. See ``SlotExport``."""
-
-    def handle_directive(self, directive: ExportDirective) -> None:
-        """Handle a directive from the coordinator."""
-
-    def report(self) -> ExportReport | None:
-        """Return the export's progress."""
-
-
 class ReplicationLink(Protocol):
     """The node's replication link to its primary."""
 
@@ -115,10 +105,10 @@ class ShardState:
         engine: ShardEngine,
         link: ReplicationLink,
         turns: TurnNotifier,
-        origin: Origin,
+        origin: DataOrigin,
         written_ms: int | None = None,
         drain_clients: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
-        export: SlotExporter | None = None,
+        export: SlotExport | None = None,
     ) -> None:
         self._export = export
         self._drain_clients = drain_clients

@@ -1,23 +1,13 @@
 """Finds the settings of a node that differ from the values assigned by the cluster."""
 
 from collections.abc import Mapping
-from typing import Protocol
 
+from pycluster.node._engine import Engine
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.runtime.user_lines import USERS, lines_of_file
 
 
-class SettingsEngine(Protocol):
-    """The subset of the engine API that exposes settings and users."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """See ``Engine.config_get``."""
-
-    def users_text(self) -> bytes:
-        """See ``Engine.users_text``."""
-
-
-def current_settings(engine: SettingsEngine) -> dict[str, str]:
+def current_settings(engine: Engine) -> dict[str, str]:
     """Return a node's current settings, including its users unless they are in an ACL file."""
     settings = engine.config_get("*")
     users = "" if settings["aclfile"] else lines_of_file(engine.users_text())

@@ -14,11 +14,7 @@ from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import (
-    eviction_policy,
-    maxmemory_bytes,
-    port_overrides,
-)
+from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, port_overrides
 from pycluster.supervisor.report.limits import describe_limit, describe_ports
 from pycluster.supervisor.settings.memory import NOEVICTION
 from pycluster.supervisor.wording import join_truncated, pluralize

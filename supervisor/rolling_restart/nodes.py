@@ -1,7 +1,7 @@
 """Restarts a host's nodes one at a time while clients stay served."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.redundancy import ClusterState, unready_components
@@ -34,15 +34,21 @@ def restart_one_by_one(
         SupervisorError: the cluster does not become healthy in time.
     """
     report = wait_until_healthy(get_state, notify).report
-    remaining = [node.node_id for node in report.nodes]
+    remaining = {node.node_id: node for node in report.nodes}
     while remaining:
-        # A switchover may have changed the roles since the last check.
-        nodes = [node for node in report.nodes if node.node_id in remaining]
-        node = min(nodes, key=lambda each: each.role != "replica")
+        node = remaining.pop(next_to_restart(remaining, report.nodes))
         restart(node)
-        remaining.remove(node.node_id)
         report = wait_until_healthy(get_state, notify).report
         yield node
+
+
+def next_to_restart(remaining: Collection[str], nodes: Iterable[NodeReport]) -> str:
+    """Choose one of the `remaining` node ids, preferably a replica's.
+
+    `nodes` must be a current report, because each switchover changes the roles.
+    """
+    replicas = (node.node_id for node in nodes if node.role == "replica" and node.node_id in remaining)
+    return next(replicas, next(iter(remaining)))
 
 
 def wait_until_healthy(get_state: Callable[[], ClusterState], notify: Callable[[str], None]) -> ClusterState:

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, join_args, lines_of_file, user_name
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.settings import hash_passwords
+from pycluster.supervisor.settings.settings import hash_passwords, trial_engine
 from pycluster.supervisor.settings.users import default_user_rules
 
 RULE_SYNTAX_HINT = (
@@ -49,15 +49,11 @@ def apply_user_rules(settings: Mapping[str, str], name: str, rules: Sequence[str
 
 def _try_rules(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
     """Apply the rules in a temporary engine. Return the resulting ACL lines and the error, if any."""
-    from pycluster.node._engine import Engine, EngineError
-
     try:
-        engine = Engine(config=hash_passwords({USERS: f"{before} {join_args(rules)}".strip()}))
-    except EngineError as exc:
+        with trial_engine(hash_passwords({USERS: f"{before} {join_args(rules)}".strip()})) as engine:
+            return lines_of_file(engine.users_text()), ""
+    except InputError as exc:
         return "", str(exc).rpartition(" - ")[2].removeprefix(f"Error in user declaration '{name}': ")
-    users = lines_of_file(engine.users_text())
-    engine.close()
-    return users, ""
 
 
 def _explain_error(name: str, before: str, rules: Sequence[str], problem: str) -> str:

@@ -2,14 +2,7 @@
 
 from collections.abc import Mapping
 
-from pycluster.runtime.user_lines import (
-    DEFAULT_USER,
-    USERS,
-    add_user,
-    each_line,
-    user_name,
-    with_password,
-)
+from pycluster.runtime.user_lines import DEFAULT_USER, USERS, add_user, each_line, user_name, with_password
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.open_users import acl_lines
 

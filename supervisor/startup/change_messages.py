@@ -5,16 +5,9 @@ from collections.abc import Mapping, Sequence
 import click
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.runtime.user_lines import (
-    USERS,
-    each_line,
-    user_name,
-    users_in_setting_names,
-)
+from pycluster.runtime.user_lines import USERS, each_line, user_name, users_in_setting_names
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import (
-    has_other_hosts,
-)
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings

@@ -2,10 +2,7 @@
 
 from pycluster.supervisor.confirmation import confirm_impact
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import (
-    has_other_hosts,
-    load_cluster_map,
-)
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError

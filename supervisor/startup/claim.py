@@ -8,11 +8,7 @@ from typing import TYPE_CHECKING, Literal
 
 import attrs
 
-from pycluster.runtime.user_lines import (
-    DEFAULT_USER,
-    USER_SETTING_PREFIX,
-    USERS,
-)
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor
 from pycluster.supervisor.diagnostics.versions import check_running_processes
@@ -40,9 +36,7 @@ from pycluster.supervisor.provisioning.live_settings import (
     apply_to_running_nodes,
     drop_node_overrides,
 )
-from pycluster.supervisor.provisioning.noeviction_overrides import (
-    preserve_noeviction_on_join,
-)
+from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction_on_join
 from pycluster.supervisor.provisioning.ports import check_ports
 from pycluster.supervisor.provisioning.secrets import without_weak_secrets
 from pycluster.supervisor.provisioning.start_users import without_user_changes

@@ -3,16 +3,12 @@
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor, wait_until_up
 from pycluster.supervisor.diagnostics.versions import check_running_processes
-from pycluster.supervisor.directory.bus_state import (
-    has_other_hosts,
-)
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.provisioning.live_settings import (
-    drop_node_overrides,
-)
+from pycluster.supervisor.provisioning.live_settings import drop_node_overrides
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS

@@ -17,6 +17,7 @@ from pycluster.supervisor.report.redundancy import (
     unsynced_peers,
     unsynced_self,
 )
+from pycluster.supervisor.rolling_restart.nodes import next_to_restart
 from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
 from pycluster.supervisor.supervision.children import Child
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -79,13 +80,8 @@ class NodeRestarter:
         remaining = {plan.node_id: plan for plan in plans}
         while remaining:
             try:
-                # Each switchover changes the roles.
                 state = await self._cluster_state()
-                nodes = () if state is None else state.report.nodes
-                replicas = [
-                    node.node_id for node in nodes if node.role == "replica" and node.node_id in remaining
-                ]
-                plan = remaining.pop((replicas or list(remaining))[0])
+                plan = remaining.pop(next_to_restart(remaining, state.report.nodes if state else ()))
                 log.info("restarting %s to apply its new settings", plan.name)
                 await self.restart(plan.name)
             except SupervisorError as exc:

@@ -40,9 +40,7 @@ from pycluster.supervisor.provisioning.live_settings import (
 from pycluster.supervisor.provisioning.settings_validation import check_change
 from pycluster.supervisor.provisioning.shared_ports import ports_with_existing_shards
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.report.report import (
-    ClusterReport,
-)
+from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.startup.claim import DirectoryClaim

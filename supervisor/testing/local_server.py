@@ -11,10 +11,9 @@ from types import TracebackType
 from typing import Self
 from urllib.parse import quote
 
-import hiredis
-
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.processes.lifeline import start_with_lifeline
+from pycluster.supervisor.report.node_replies import pack_command
 from pycluster.supervisor.testing.port_retries import PortRetries
 
 HOST = "127.0.0.1"
@@ -102,7 +101,7 @@ class LocalServer:
             connection.connect(str(self.unix_socket))
             password = self._settings.get("requirepass")
             for command in [*([("AUTH", password)] if password else []), ("FLUSHALL",)]:
-                connection.sendall(hiredis.pack_command(command))
+                connection.sendall(pack_command(command))
                 if connection.recv(5, socket.MSG_WAITALL) != b"+OK\r\n":
                     raise SupervisorError(f"the server on port {self._port} rejected {command[0]}")
 
