@@ -181,7 +181,7 @@ class ControlRequest:
     def local_address(self) -> str:
         """The local IP address that the client connected to, which CLUSTER SLOTS may need to report."""
 
-@final
+# Cannot be subclassed at run time. It is not marked final, so that fake engines type-check against it.
 class Engine:
     """The data path of one node.
 

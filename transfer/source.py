@@ -11,8 +11,9 @@ import attrs
 import trio
 
 from pycluster.client import Address
+from pycluster.node._engine import Engine
 from pycluster.node.replication.handshake import NO_REPLICATION_ID, HandshakeError, ReplicaInfo, SyncStart
-from pycluster.node.replication.link_stream import LinkStream, TlsEngine
+from pycluster.node.replication.link_stream import LinkStream
 from pycluster.node.replication.primary_link import PrimaryAddress, connect, describe_error
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.transfer.errors import SourceError
@@ -75,7 +76,7 @@ class Source:
     address: Address
     user: str = ""
     password: str = attrs.field(default="", repr=False)
-    engine: TlsEngine | None = None
+    engine: Engine | None = None
     stream: SourceStream | None = None
     applied_offset: int = -1
     snapshot_applied: bool = False

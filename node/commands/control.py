@@ -3,11 +3,11 @@
 import logging
 from collections.abc import Awaitable
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, cast
 
 import trio
 
-from pycluster.node._engine import ControlRequest, EngineError, Reply
+from pycluster.node._engine import ControlRequest, Engine, EngineError, Reply
 from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
 from pycluster.node.replies import CommandError, CommandReply, NoReply, SimpleString, VerbatimString
 
@@ -22,13 +22,6 @@ immediately.
 """
 
 
-class Replier(Protocol):
-    """The subset of the engine API that accepts replies."""
-
-    def reply(self, request_id: int, value: "ReplyValue") -> None:
-        """See ``Engine.reply``."""
-
-
 class CommandDispatcher:
     """Dispatches control requests. Async handlers run as tasks in ``tasks``.
 
@@ -38,7 +31,7 @@ class CommandDispatcher:
         tasks: A nursery that is cancelled, along with pending handlers, when the node shuts down.
     """
 
-    def __init__(self, engine: Replier, table: HandlerTable, tasks: trio.Nursery) -> None:
+    def __init__(self, engine: Engine, table: HandlerTable, tasks: trio.Nursery) -> None:
         self._engine = engine
         self._table = table
         self._tasks = tasks

@@ -6,11 +6,11 @@ connected to, on the primary's host.
 """
 
 from collections.abc import Callable
-from typing import Protocol
 
 from pycluster.cluster.map.voters import desired_voter_count
 from pycluster.cluster.topology import NO_VIEW_YET_ERROR, advertised_ip, advertised_port
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeRecord, Role
+from pycluster.node._engine import Engine
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import CommandError, CommandReply, PlainValue, SimpleString
@@ -29,17 +29,10 @@ nodes.
 """
 
 
-class Settings(Protocol):
-    """The subset of the engine API that exposes settings."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """See ``Engine.config_get``."""
-
-
 class SentinelCommands:
     """Handlers that reply from the node's current view of the cluster."""
 
-    def __init__(self, cluster_state: Callable[[], ClusterState], settings: Settings) -> None:
+    def __init__(self, cluster_state: Callable[[], ClusterState], settings: Engine) -> None:
         self._cluster_state = cluster_state
         self._settings = settings
 
@@ -177,7 +170,7 @@ class SentinelCommands:
         return self._settings.config_get(name)[name]
 
 
-def master_names(settings: Settings) -> list[str]:
+def master_names(settings: Engine) -> list[str]:
     """Return the master names under which applications look up the primary."""
     return split_on_spaces(settings.config_get(MASTER_NAMES_SETTING)[MASTER_NAMES_SETTING])
 

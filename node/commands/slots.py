@@ -8,7 +8,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import Protocol, TypeAlias
+from typing import TypeAlias
 
 import attrs
 import trio
@@ -17,6 +17,7 @@ from pycluster.cluster.map.slot_changes import AssignSlots, CloseSlots, OpenSlot
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, NodeRecord, OpenSlot, Role
+from pycluster.node._engine import Engine
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable, parse_integer
 from pycluster.node.commands.slot_arguments import parse_range, parse_slot, primary_by_id, validate_slots
@@ -24,16 +25,6 @@ from pycluster.node.replies import OK, CommandError, CommandReply, ok_or_raise
 
 SETSLOT_TIMEOUT_MS = 2_000
 """The default timeout of SETSLOT, as in Valkey."""
-
-
-class KeyCounter(Protocol):
-    """The subset of the engine API that counts keys."""
-
-    def count_keys_in_slot(self, slot: int) -> int:
-        """See ``Engine.count_keys_in_slot``."""
-
-    def dbsize(self) -> int:
-        """See ``Engine.dbsize``."""
 
 
 RequestSlotChange: TypeAlias = Callable[[Callable[[int], ChangeSlots]], Awaitable[str]]
@@ -44,7 +35,7 @@ class SlotCommands:
     """Handlers that change slot assignments, based on the node's current view."""
 
     def __init__(
-        self, cluster_state: Callable[[], ClusterState], keys: KeyCounter, request_change: RequestSlotChange
+        self, cluster_state: Callable[[], ClusterState], keys: Engine, request_change: RequestSlotChange
     ) -> None:
         self._cluster_state = cluster_state
         self._keys = keys

@@ -3,7 +3,7 @@
 import logging
 import os
 from collections.abc import Callable, Sequence
-from typing import Any, Protocol
+from typing import Protocol
 
 import attrs
 
@@ -21,6 +21,7 @@ from pycluster.cluster.topology import (
 )
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRecord, Role, ShardId
 from pycluster.files.lease_page import PAGE_FILE_NAME
+from pycluster.node._engine import Engine
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.server_import import Link
@@ -36,41 +37,6 @@ from pycluster.runtime.sockets.client_sockets import socket_path
 log = logging.getLogger(__name__)
 
 FULL_COVERAGE_SETTING = "cluster-require-full-coverage"
-
-
-class MemberEngine(Protocol):
-    """The subset of the engine API that `Member` uses."""
-
-    def set_topology(
-        self,
-        *,
-        slot_owners: bytes,
-        endpoints: Sequence[tuple[str | None, int]],
-        mine: int | None,
-        replica: bool,
-        down_reason: str | None,
-        importing: bytes | None = None,
-        open_slots: Sequence[tuple[int, int, bool]] = (),
-    ) -> None:
-        """See ``Engine.set_topology``."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """See ``Engine.config_get``."""
-
-    def info(self, *sections: str) -> dict[str, str]:
-        """See ``Engine.info``."""
-
-    def dbsize(self) -> int:
-        """See ``Engine.dbsize``."""
-
-    def heartbeat_page(self) -> int:
-        """See ``Engine.heartbeat_page``."""
-
-    def set_lease_file(self, fd: int | None) -> None:
-        """See ``Engine.set_lease_file``."""
-
-    def replication(self) -> dict[str, Any]:
-        """See ``Engine.replication``."""
 
 
 class ShardState(Protocol):
@@ -112,7 +78,7 @@ class Member:
         self,
         spec: NodeSpec,
         pid: int,
-        engine: MemberEngine,
+        engine: Engine,
         replication: Link,
         shard_state: ShardState,
         on_new_version: Callable[[CachedView], None] = lambda _view: None,

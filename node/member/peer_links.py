@@ -9,15 +9,13 @@ import logging
 import os
 import random
 import socket
-from collections.abc import Sequence
 from pathlib import Path
-from typing import Protocol
 
 import attrs
 import trio
 
 from pycluster.cluster.view import NodeId
-from pycluster.node._engine import EngineError
+from pycluster.node._engine import Engine, EngineError
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.sockets.private_socket import listen_privately
 
@@ -27,22 +25,6 @@ RECONNECT_INITIAL_MS = 10
 RECONNECT_MAX_MS = 1_000
 STABLE_LINK_MS = 5_000
 """If a link stayed up for this long, the reconnect backoff is reset when it closes."""
-
-
-class LinkEngine(Protocol):
-    """The subset of the engine API that manages pub/sub links."""
-
-    def take_closed_links(self) -> Sequence[tuple[str, bool, str]]:
-        """See ``Engine.take_closed_links``."""
-
-    def attach_outgoing_link(self, fd: int, link: str) -> None:
-        """See ``Engine.attach_outgoing_link``."""
-
-    def attach_incoming_link(self, fd: int) -> None:
-        """See ``Engine.attach_incoming_link``."""
-
-    def forget_peer(self, node_id: str) -> bool:
-        """See ``Engine.forget_peer``."""
 
 
 @attrs.define
@@ -79,7 +61,7 @@ class PeerLinks:
         rng: Source of jitter for the reconnect backoff.
     """
 
-    def __init__(self, engine: LinkEngine, path: Path, rng: random.Random) -> None:
+    def __init__(self, engine: Engine, path: Path, rng: random.Random) -> None:
         self._engine = engine
         self._path = path
         self._rng = rng

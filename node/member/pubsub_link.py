@@ -4,7 +4,7 @@ Published messages go directly from engine to engine, over the links in
 :mod:`pycluster.node.member.peer_links`.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeAlias
 
 import trio
@@ -25,38 +25,12 @@ from pycluster.cluster.messages.pubsub import (
 )
 from pycluster.cluster.pubsub.subscription_table import chunk_names
 from pycluster.cluster.view import NodeId
+from pycluster.node._engine import Engine
 
 BATCHES_PER_ACK_REQUEST = 16
 """Request an acknowledgement from the bus after this many batches, even if more follow."""
 
 SubscriptionBatch: TypeAlias = tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int]
-
-
-class PubSubEngine(Protocol):
-    """The subset of the engine API that manages subscriptions."""
-
-    def announce_subscriptions(self) -> None:
-        """See ``Engine.announce_subscriptions``."""
-
-    def bus_lost(self) -> None:
-        """See ``Engine.bus_lost``."""
-
-    def take_subscriptions(self) -> SubscriptionBatch | None:
-        """See ``Engine.take_subscriptions``."""
-
-    def confirm_subscriptions(self, number: int) -> None:
-        """See ``Engine.confirm_subscriptions``."""
-
-    def update_peer_subscriptions(
-        self, node_id: str, link: str, topic: str, added: Sequence[bytes], removed: Sequence[bytes]
-    ) -> None:
-        """See ``Engine.update_peer_subscriptions``."""
-
-    def begin_peer_resync(self, node_id: str) -> None:
-        """See ``Engine.begin_peer_resync``."""
-
-    def finish_peer_resync(self, node_id: str) -> None:
-        """See ``Engine.finish_peer_resync``."""
 
 
 class Links(Protocol):
@@ -100,7 +74,7 @@ class NoPubSubLink:
 class PubSubLink:
     """Sends this node's subscriptions to the bus, and passes other nodes' subscriptions to the engine."""
 
-    def __init__(self, engine: PubSubEngine, links: Links) -> None:
+    def __init__(self, engine: Engine, links: Links) -> None:
         self._engine = engine
         self._links = links
         self._pending_check: int | None = None

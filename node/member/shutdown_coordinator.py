@@ -6,12 +6,13 @@ import json
 import logging
 from math import inf
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 import trio
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.messages.incarnations import CleanShutdown
+from pycluster.node._engine import Engine
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.runtime.lifecycle.shutdown_marker import is_cluster_shutdown
@@ -54,16 +55,6 @@ class ShardState(Protocol):
     @property
     def is_settled(self) -> bool:
         """Whether the shard's primary is determined."""
-
-
-class Engine(Protocol):
-    """The subset of the engine API used here. See ``Engine``."""
-
-    def replication(self) -> dict[str, Any]:
-        """Return the replication state."""
-
-    def set_failover_state(self, state: str) -> None:
-        """Set the failover state that INFO reports."""
 
 
 class ShutdownCoordinator:

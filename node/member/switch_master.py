@@ -1,23 +1,16 @@
 """Publishes Sentinel's ``+switch-master`` event from the newly promoted primary."""
 
 from collections.abc import Callable
-from typing import Protocol
 
 import trio
 
 from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.view import NodeId, NodeRecord, Role
+from pycluster.node._engine import Engine
 
 CHANNEL = b"+switch-master"
 PUBLISH_DELAY_S = 1.0
 """Gives subscribers time to reconnect first, because they lost their connections to the old primary."""
-
-
-class Publisher(Protocol):
-    """The subset of the engine API that publishes messages."""
-
-    def publish(self, channel: bytes, message: bytes) -> None:
-        """See ``Engine.publish``."""
 
 
 class SwitchMasterNotifier:
@@ -34,7 +27,7 @@ class SwitchMasterNotifier:
     def __init__(
         self,
         node_id: NodeId,
-        engine: Publisher,
+        engine: Engine,
         names: Callable[[], list[str]],
         address: Callable[[NodeRecord], str],
     ) -> None:

@@ -9,24 +9,13 @@ import os
 import select
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 import trio
 
+from pycluster.node._engine import Engine
+
 T = TypeVar("T")
-
-
-class ServedEngine(Protocol):
-    """The subset of the engine API that the loop uses."""
-
-    def fileno(self) -> int:
-        """See ``Engine.fileno``."""
-
-    def watch(self, fd: int) -> None:
-        """See ``Engine.watch``."""
-
-    def unwatch(self, fd: int) -> None:
-        """See ``Engine.unwatch``."""
 
 
 class HostLoop:
@@ -64,7 +53,7 @@ class HostLoop:
 
     async def serve(
         self,
-        engine: ServedEngine,
+        engine: Engine,
         turn: Callable[[], None],
         *,
         should_continue: Callable[[], bool] = lambda: True,

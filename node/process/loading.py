@@ -3,14 +3,14 @@
 import logging
 from collections.abc import Container, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 
 from pycluster.node._engine import Engine, rdb_position
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import ReplicationPosition, StoredAof
+    from pycluster.node._engine import ReplicationPosition
 
 log = logging.getLogger(__name__)
 
@@ -21,16 +21,6 @@ DUMP_IGNORED_WARNING = (
     "To load the dump, copy it elsewhere, stop the node with SHUTDOWN NOSAVE, remove %s, put the "
     "dump back and start the node"
 )
-
-
-class PersistenceEngine(Protocol):
-    """The subset of the engine API that inspects data files. See ``Engine``."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """Return the settings that match a glob pattern."""
-
-    def stored_aof(self) -> "StoredAof | None":
-        """Inspect the append-only file, if there is one."""
 
 
 class StoredData(NamedTuple):
@@ -71,7 +61,7 @@ class StoredData(NamedTuple):
 
 
 def find_stored_data(
-    engine: PersistenceEngine, directory: Path, *, is_member: bool = False, former_shards: Container[str] = ()
+    engine: Engine, directory: Path, *, is_member: bool = False, former_shards: Container[str] = ()
 ) -> StoredData | None:
     """Return the data that a node must load from `directory` at startup, or None if there is none.
 
@@ -137,7 +127,7 @@ def _inspect_rdb(path: Path) -> StoredData | None:
     )
 
 
-def _inspect_aof(engine: PersistenceEngine) -> StoredData | None:
+def _inspect_aof(engine: Engine) -> StoredData | None:
     stored = engine.stored_aof()
     if stored is None:
         return None

@@ -4,28 +4,15 @@ data.
 
 import logging
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 import trio
 
+from pycluster.node._engine import Engine
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.process.turns import TurnNotifier
 
 log = logging.getLogger(__name__)
-
-
-class Engine(Protocol):
-    """The subset of the engine API used here. See ``Engine``."""
-
-    @property
-    def is_aof_base_missing(self) -> bool:
-        """Whether the AOF still lacks its first base file."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """Return the settings that match a glob pattern."""
-
-    def replication(self) -> dict[str, Any]:
-        """Return the replication state."""
 
 
 class ShardState(Protocol):

@@ -4,16 +4,16 @@ import enum
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import attrs
 import trio
 
-from pycluster.node._engine import EngineError
+from pycluster.node._engine import Engine, EngineError
 from pycluster.node.process.turns import TurnNotifier
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import PauseReason
+    pass
 
 log = logging.getLogger(__name__)
 
@@ -55,53 +55,6 @@ class Cluster(Protocol):
         """
 
 
-class ShutdownEngine(Protocol):
-    """The subset of the engine API used here. See ``Engine``."""
-
-    @property
-    def is_loading(self) -> bool:
-        """Whether data is being loaded."""
-
-    @property
-    def is_saving(self) -> bool:
-        """Whether a save is in progress."""
-
-    @property
-    def is_aof_base_missing(self) -> bool:
-        """Whether the AOF still lacks its first base file."""
-
-    @property
-    def is_rewriting(self) -> bool:
-        """Whether an AOF rewrite is in progress."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """Return the settings that match a glob pattern."""
-
-    def info(self, *sections: str) -> dict[str, str]:
-        """Return the fields of INFO."""
-
-    def replication(self) -> dict[str, Any]:
-        """Return the replication state."""
-
-    def pause_writes(self, reason: "PauseReason", *, ends_in_ms: int | None = None) -> int:
-        """Pause writes and return the replication offset."""
-
-    def resume_writes(self, reason: "PauseReason") -> None:
-        """End the pause for `reason`."""
-
-    def is_replicated(self, offset: int) -> bool:
-        """Return whether all replicas have acknowledged the stream up to `offset`."""
-
-    def begin_final_rewrite(self) -> None:
-        """Start writing the AOF's missing base file."""
-
-    def begin_final_save(self, *, name: str | None = None) -> None:
-        """Start saving all keys to the file `name`, or to the regular RDB file."""
-
-    def end_final_save(self) -> bool:
-        """Finish the save and return whether it succeeded."""
-
-
 @attrs.frozen(kw_only=True)
 class ShutdownRequest:
     """Shutdown options.
@@ -136,7 +89,7 @@ class Shutdown:
     file.
     """
 
-    def __init__(self, engine: ShutdownEngine, turns: TurnNotifier, cluster: Cluster | None = None) -> None:
+    def __init__(self, engine: Engine, turns: TurnNotifier, cluster: Cluster | None = None) -> None:
         self._cluster = cluster
         self._engine = engine
         self._turns = turns

@@ -5,8 +5,9 @@ from contextlib import suppress
 import attrs
 import trio
 
+from pycluster.node._engine import Engine
 from pycluster.node.replication.handshake import RETRYABLE_ERRORS, HandshakeError, NotReadyError
-from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
+from pycluster.node.replication.link_stream import LinkStream, open_link
 from pycluster.node.replication.member_link import send_as_member
 from pycluster.node.replication.primary_link import PrimaryAddress
 
@@ -20,7 +21,7 @@ class MigrationTarget:
 
 
 async def open_import_link(
-    engine: TlsEngine, node: PrimaryAddress, secret: str, number: int, *, timeout_s: float
+    engine: Engine, node: PrimaryAddress, secret: str, number: int, *, timeout_s: float
 ) -> tuple[LinkStream, bytes]:
     """Connect to the target node, authenticate as a cluster member and identify the import.
 

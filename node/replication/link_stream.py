@@ -4,29 +4,17 @@ The engine's TLS implementation is used, because the engine takes over the conne
 """
 
 from socket import AF_UNIX
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import trio
 
+from pycluster.node._engine import Engine
 from pycluster.node.replication.unix_link import LocalPeer
 
 if TYPE_CHECKING:
     from pycluster.node._engine import TlsLink
 
 TLS_RECEIVE_BYTES = 64 * 1024
-
-
-class TlsEngine(Protocol):
-    """The subset of the engine API that provides TLS. See ``Engine``."""
-
-    def connect_tls(self, host: str) -> "TlsLink":
-        """Start a client TLS session."""
-
-    def attach_tls(self, fd: int, tls: "TlsLink") -> None:
-        """Attach a TLS session to a connection."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """Return the settings that match a glob pattern."""
 
 
 class LinkStream(trio.abc.AsyncResource):
@@ -51,7 +39,7 @@ class LinkStream(trio.abc.AsyncResource):
         """Whether this is a Unix socket connection, on which the peer sees no IP address."""
         return self.socket.family == AF_UNIX
 
-    def transfer_tls(self, engine: TlsEngine) -> None:
+    def transfer_tls(self, engine: Engine) -> None:
         """Pass the TLS session to the engine. Call this just before the engine takes over the socket."""
         if self._tls is not None:
             engine.attach_tls(self.socket.fileno(), self._tls)
@@ -83,7 +71,7 @@ class LinkStream(trio.abc.AsyncResource):
 
 
 async def open_link(
-    engine: TlsEngine, host: str, port: int, *, is_member: bool, local_peer: LocalPeer | None = None
+    engine: Engine, host: str, port: int, *, is_member: bool, local_peer: LocalPeer | None = None
 ) -> LinkStream:
     """Connect to another server over TCP, or to a node on the same host over its Unix socket.
 

@@ -2,19 +2,9 @@
 promotion.
 """
 
-from typing import Protocol
+from pycluster.node._engine import Engine
 
 STOP_WRITES_SETTING = "stop-writes-on-bgsave-error"
-
-
-class Engine(Protocol):
-    """The subset of the engine API used here. See ``Engine``."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """Return the settings that match a glob pattern."""
-
-    def info(self, *sections: str) -> dict[str, str]:
-        """Return the fields of INFO."""
 
 
 def write_rejection_reason(engine: Engine) -> str:

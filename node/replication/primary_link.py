@@ -8,15 +8,14 @@ when the link is down. The primary is set by REPLICAOF, a setting or the cluster
 import logging
 import os
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
-from typing import Any, Protocol
 
 import attrs
 import trio
 
-from pycluster.node._engine import EngineError
+from pycluster.node._engine import Engine, EngineError
 from pycluster.node.replication.apply_failures import ApplyFailures
 from pycluster.node.replication.handshake import (
     NO_REPLICATION_ID,
@@ -28,7 +27,7 @@ from pycluster.node.replication.handshake import (
 )
 from pycluster.node.replication.lease_wait import NO_LEASE_MESSAGE, wait_for_lease
 from pycluster.node.replication.link_errors import LinkErrorTracker
-from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
+from pycluster.node.replication.link_stream import LinkStream, open_link
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
@@ -73,46 +72,6 @@ class PrimaryAddress:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-class ReplicaEngine(TlsEngine, Protocol):
-    """The subset of the engine API that replication uses. See ``Engine``."""
-
-    @property
-    def secret(self) -> str:
-        """The cluster secret, with which this node authenticates to primaries."""
-
-    @property
-    def has_events(self) -> bool:
-        """Whether there are pending replication events."""
-
-    def take_events(self) -> list[tuple[str, ...]]:
-        """Return and clear the pending replication events."""
-
-    def set_primary(self, host: str, port: int) -> None:
-        """Become a replica of this primary, with the link initially down."""
-
-    def become_primary(self) -> None:
-        """Stop replicating and become a primary."""
-
-    def attach_primary_link(
-        self,
-        fd: int,
-        *,
-        replication_id: str,
-        offset: int,
-        full: bool,
-        received: bytes,
-        data_version: int | None = None,
-        version_since: int = 0,
-    ) -> None:
-        """Take over a duplicate of the socket after the handshake."""
-
-    def replication(self) -> Mapping[str, Any]:
-        """Return the replication state."""
-
-    def set_link_error(self, problem: str) -> None:
-        """Set the link error that INFO reports."""
-
-
 class PendingPromotion:
     """A pending ``PSYNC ... FAILOVER`` request to a replica, and its result."""
 
@@ -141,7 +100,7 @@ class PrimaryLink:
 
     def __init__(
         self,
-        engine: ReplicaEngine,
+        engine: Engine,
         listening_port: int,
         rng: random.Random,
         on_change: Callable[[], None] = lambda: None,
@@ -378,7 +337,7 @@ async def connect(
     *,
     timeout_s: float,
     secret: str = "",
-    engine: TlsEngine | None = None,
+    engine: Engine | None = None,
 ) -> tuple[LinkStream, SyncStart]:
     """Connect to a primary and perform the replication handshake.
 

@@ -7,8 +7,8 @@ when the cluster map has a later version of the shard's entry, never by a timeou
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, Protocol
 
 import trio
 
@@ -19,6 +19,7 @@ from pycluster.cluster.messages.incarnations import (
     ReplicationState,
 )
 from pycluster.cluster.view import ShardId
+from pycluster.node._engine import Engine
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import write_rejection_reason
@@ -27,7 +28,7 @@ from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import PauseReason
+    pass
 
 log = logging.getLogger(__name__)
 
@@ -38,40 +39,6 @@ promoted.
 """
 STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
-
-
-class ShardEngine(Protocol):
-    """The subset of the engine API used here. See ``Engine``."""
-
-    def replication(self) -> Mapping[str, Any]:
-        """Return the replication state."""
-
-    def set_shard(self, shard_id: ShardId) -> None:
-        """Set the shard within which setting changes are replicated."""
-
-    def set_data_version(self, version: int, shard_id: ShardId) -> None:
-        """Record that this node's data is the primary's data as of this version of the shard's entry."""
-
-    def dbsize(self) -> int:
-        """Return the number of keys."""
-
-    def config_get(self, pattern: str) -> dict[str, str]:
-        """Return the settings that match a glob pattern."""
-
-    def info(self, *sections: str) -> dict[str, str]:
-        """Return the fields of INFO."""
-
-    def set_in_sync_replicas(self, in_sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
-        """Set the replicas whose acknowledgements confirm a write."""
-
-    def is_confirmed_by(self, run_ids: Sequence[str]) -> bool:
-        """Return whether enough of these incarnations have every confirmed write."""
-
-    def pause_writes(self, reason: "PauseReason") -> int:
-        """Pause writes and return the replication offset."""
-
-    def resume_writes(self, reason: "PauseReason") -> None:
-        """End the pause for `reason`."""
 
 
 class ReplicationLink(Protocol):
@@ -102,7 +69,7 @@ class ShardState:
 
     def __init__(
         self,
-        engine: ShardEngine,
+        engine: Engine,
         link: ReplicationLink,
         turns: TurnNotifier,
         origin: DataOrigin,

@@ -6,7 +6,7 @@ connection or the bus. Paused writes must not resume before then.
 
 import logging
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -14,15 +14,15 @@ from pycluster.cluster.messages.incarnations import ExportDirective, ExportRepor
 from pycluster.cluster.messages.local import TopologyUpdate
 from pycluster.cluster.slots import is_subset, to_bitmap
 from pycluster.cluster.view import NodeRecord
-from pycluster.node._engine import EngineError
+from pycluster.node._engine import Engine, EngineError
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.handshake import HandshakeError, NotReadyError
 from pycluster.node.replication.import_link import MigrationTarget, open_import_link
-from pycluster.node.replication.link_stream import LinkStream, TlsEngine
+from pycluster.node.replication.link_stream import LinkStream
 from pycluster.node.replication.primary_link import PrimaryAddress, describe_error
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import ExportState
+    pass
 
 log = logging.getLogger(__name__)
 
@@ -39,29 +39,6 @@ CONNECT_TIMEOUT_S = 10.0
 """How long to keep retrying while the target does not know about the import yet."""
 
 
-class ExportEngine(TlsEngine, Protocol):
-    """The subset of the engine API that exports slots. See ``Engine``."""
-
-    @property
-    def secret(self) -> str:
-        """The cluster secret, with which this node authenticates to the target."""
-
-    def export_slots(self, fd: int, *, slots: bytes, received: bytes) -> None:
-        """Send the keys of the given slots to another node, then stream every change to them."""
-
-    def export_state(self) -> "ExportState | None":
-        """Return the export's progress."""
-
-    def pause_slots(self) -> None:
-        """Pause writes to the exported slots."""
-
-    def resume_slots(self) -> None:
-        """Resume writes to the exported slots."""
-
-    def end_export(self) -> None:
-        """Close the connection and resume paused writes."""
-
-
 class SlotExport:
     """Exports slots, one migration at a time, while :meth:`run` is running.
 
@@ -70,7 +47,7 @@ class SlotExport:
         turns: Used to recheck the engine after each event-loop iteration.
     """
 
-    def __init__(self, engine: ExportEngine, turns: TurnNotifier) -> None:
+    def __init__(self, engine: Engine, turns: TurnNotifier) -> None:
         self._engine = engine
         self._turns = turns
         self.on_change: Callable[[], None] = lambda: None

@@ -2,15 +2,23 @@
 
 import os
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import attrs
 
 from pycluster.cluster.topology import Topology
 
+# The base class of fake engines, which makes mypy check their methods against the engine's.
+if TYPE_CHECKING:
+    from pycluster.node._engine import Engine
+
+    EngineStandIn = Engine
+else:
+    EngineStandIn = object
+
 
 @attrs.define
-class FakeEngine:
+class FakeEngine(EngineStandIn):
     """The subset of `Engine` that a `Member` uses."""
 
     topologies: list[Topology] = attrs.field(factory=list)

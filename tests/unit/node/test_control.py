@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node._engine import ControlRequest, EngineError
 from pycluster.node.commands import control
@@ -36,7 +37,7 @@ class VisibleReply:
         return cls("verbatim", text)
 
 
-class Replies:
+class Replies(EngineStandIn):
     """A fake engine that records replies."""
 
     def __init__(self) -> None:

@@ -5,11 +5,12 @@ import signal
 
 import pytest
 import trio
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.process.host_loop import HostLoop
 
 
-class PipeEngine:
+class PipeEngine(EngineStandIn):
     """A fake engine that has work while its pipe contains bytes."""
 
     def __init__(self) -> None:
@@ -26,7 +27,7 @@ class PipeEngine:
     def unwatch(self, fd: int) -> None:
         self.watched.remove(fd)
 
-    def turn(self) -> None:
+    def take(self) -> None:
         self.taken += os.read(self._reading, 1)
 
     def close(self) -> None:
@@ -44,7 +45,7 @@ def test_engine_loop_and_trio_tasks_run_concurrently(engine: PipeEngine) -> None
     turned = trio.Event()
 
     def turn() -> None:
-        engine.turn()
+        engine.take()
         if engine.taken == b"abc":
             turned.set()
 
@@ -71,7 +72,7 @@ def test_serving_stops_when_should_continue_returns_false(engine: PipeEngine) ->
 
     async def main() -> None:
         os.write(engine.writing, b"abc")
-        await loop.serve(engine, engine.turn, should_continue=lambda: len(engine.taken) < 2)
+        await loop.serve(engine, engine.take, should_continue=lambda: len(engine.taken) < 2)
 
     loop.run(main)
     assert (engine.taken, engine.watched) == (b"ab", [])

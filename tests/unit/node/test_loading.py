@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 import pytest
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.process import loading
@@ -18,7 +19,7 @@ DUMP = "dump.rdb"
 
 
 @attrs.define
-class FakeEngine:
+class FakeEngine(EngineStandIn):
     """A fake engine with settings and an optional AOF."""
 
     appendonly: str = "no"

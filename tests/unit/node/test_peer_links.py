@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.member import peer_links
 from pycluster.node.member.peer_links import PeerLinks, link_path
@@ -19,7 +20,7 @@ OTHER = "b" * 40
 NAME = "node-2.sock"
 
 
-class RecordingEngine:
+class RecordingEngine(EngineStandIn):
     """A fake engine that records attached links and forgotten peers."""
 
     def __init__(self) -> None:

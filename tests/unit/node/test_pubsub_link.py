@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import trio
 from support.waiting import WAIT_TIMEOUT_S
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.messages.pubsub import (
     NodeSubscriptions,
@@ -24,7 +25,7 @@ from pycluster.node.member.pubsub_link import PubSubLink, SubscriptionBatch
 OTHER = "b" * 40
 
 
-class RecordingEngine:
+class RecordingEngine(EngineStandIn):
     """A fake engine that returns the batches queued by the test and records its calls."""
 
     def __init__(self) -> None:

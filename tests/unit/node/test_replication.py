@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.replication import primary_link
 from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
@@ -31,7 +32,7 @@ PrimaryScript = Callable[[trio.SocketStream], Awaitable[None]]
 
 
 @attrs.define
-class FakeReplicaEngine:
+class FakeReplicaEngine(EngineStandIn):
     """A fake engine that records its calls and returns the events queued by the test."""
 
     calls: list[tuple[object, ...]] = attrs.field(factory=list)

@@ -7,13 +7,14 @@ import attrs
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.process.restart_file import RestartFile
 from pycluster.node.process.turns import TurnNotifier
 
 
 @attrs.define
-class FakeEngine:
+class FakeEngine(EngineStandIn):
     """A fake engine that has just loaded its files."""
 
     settings: dict[str, str] = attrs.field(factory=dict)

@@ -7,6 +7,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 from unit.cluster.plans import CLUSTER_ID, node_id, run_id
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, NodeRecord, Role
@@ -20,7 +21,7 @@ from pycluster.node.replies import CommandError, CommandReply, SimpleString
 PORT = 6379
 
 
-class FakeSettings:
+class FakeSettings(EngineStandIn):
     def config_get(self, pattern: str) -> dict[str, str]:
         return {pattern: {"sentinel-master-names": "mymaster  jobs", "cluster-node-timeout": "2000"}[pattern]}
 
@@ -141,7 +142,7 @@ def test_node_without_a_view_returns_clusterdown() -> None:
 
 
 @attrs.define
-class RecordingPublisher:
+class RecordingPublisher(EngineStandIn):
     messages: list[bytes] = attrs.field(factory=list)
 
     def publish(self, channel: bytes, message: bytes) -> None:

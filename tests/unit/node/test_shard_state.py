@@ -1,12 +1,13 @@
 """The replication state that a node reports, especially after it has moved from another shard."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationState
@@ -22,7 +23,7 @@ SHARD, OTHER_SHARD = "5" * 40, "6" * 40
 PRIMARY_RUN_ID, REPLICA_RUN_ID = "f" * 40, "a" * 40
 
 
-class FakeEngine:
+class FakeEngine(EngineStandIn):
     """A fake replica engine whose link state the test controls."""
 
     def __init__(self) -> None:
@@ -39,7 +40,7 @@ class FakeEngine:
     def info(self, *sections: str) -> dict[str, str]:
         return self.persistence_info
 
-    def replication(self) -> Mapping[str, Any]:
+    def replication(self) -> dict[str, Any]:
         position = (self.data_version, "history", self.offset, self.shard_id)
         return {
             "role": self.role,
@@ -63,7 +64,7 @@ class FakeEngine:
     def is_confirmed_by(self, run_ids: Sequence[str]) -> bool:
         return not run_ids
 
-    def pause_writes(self, reason: str) -> int:
+    def pause_writes(self, reason: str, *, ends_in_ms: int | None = None) -> int:
         return len(reason)
 
     def resume_writes(self, reason: str) -> None: ...

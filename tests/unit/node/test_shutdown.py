@@ -7,13 +7,14 @@ import attrs
 import pytest
 import trio
 from trio.testing import MockClock
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.process.shutdown import Shutdown, ShutdownRequest
 from pycluster.node.process.turns import TurnNotifier
 
 
 @attrs.define
-class FakeEngine:
+class FakeEngine(EngineStandIn):
     """A fake engine whose saves complete immediately. With `is_full`, they fail as on a full disk."""
 
     role: str = "primary"

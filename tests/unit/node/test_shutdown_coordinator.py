@@ -6,6 +6,7 @@ from typing import Any
 import attrs
 import pytest
 import trio
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.messages.incarnations import CleanShutdown
@@ -21,7 +22,7 @@ LOADING, NO_REPLICA = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPL
 
 
 @attrs.define
-class FakeShard:
+class FakeShard(EngineStandIn):
     """A fake engine, bus link and shard state, in which a replica loads its files, syncs, and then is in
     sync.
     """

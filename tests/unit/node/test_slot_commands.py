@@ -8,6 +8,7 @@ from typing import cast
 import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.map.changes import AtomicChanges, apply_changes
@@ -21,7 +22,7 @@ from pycluster.node.replies import OK, CommandError, CommandReply
 
 
 @attrs.define
-class FakeNode:
+class FakeNode(EngineStandIn):
     """A fake node in a cluster of three shards with one replica each, whose bus commits changes
     immediately.
     """

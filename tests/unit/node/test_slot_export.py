@@ -13,6 +13,7 @@ import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import incarnation_of, node_id, planned_view
+from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.messages.local import TopologyUpdate
@@ -32,7 +33,7 @@ STATE: dict[str, Any] = {
 }
 
 
-class FakeEngine:
+class FakeEngine(EngineStandIn):
     """A fake engine that records its calls."""
 
     secret = "the secret"
