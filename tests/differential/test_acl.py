@@ -8,11 +8,12 @@ import pytest
 import redis
 from differential.commands_acl import selector_rules, user_rules
 from differential.conversations import check_conversation
+from differential.examples import example_settings
 from differential.pair import Pair, format_command
 from differential.sequences import GROUPS
 from differential.server import Server
 from differential.wire import Argv, Frame
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 COMMANDS_PER_USER = 150
@@ -26,14 +27,7 @@ every_command = st.one_of(
 def test_generated_user_permissions_match_valkey(pair: Pair) -> None:
     """Run ACL DRYRUN for random users, each with many random commands."""
 
-    @settings(
-        max_examples=60,
-        derandomize=True,
-        database=None,
-        deadline=None,
-        phases=[Phase.generate],
-        suppress_health_check=list(HealthCheck),
-    )
+    @settings(example_settings(60), phases=[Phase.generate])
     @given(
         rules=st.lists(st.one_of(user_rules, selector_rules), min_size=1, max_size=8),
         commands=st.lists(every_command, min_size=COMMANDS_PER_USER, max_size=COMMANDS_PER_USER),

@@ -6,6 +6,7 @@ from statistics import mean
 import pytest
 import redis
 from differential.server import Server
+from support.tiers import RUN_ALL
 
 from pycluster.bench.hitrate.replay import connect, measure_capacity, replay, reset_server, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, fixed_traces
@@ -31,7 +32,8 @@ CAFFEINE = {"zipf-0.7": 42_293, "scans": 36_959, "bursts": 46_436}
 
 @pytest.fixture(scope="module")
 def traces() -> list[Trace]:
-    return list(fixed_traces(SCALE))
+    """All traces in the longer tier of tests. By default, those that both simulators have results for."""
+    return [trace for trace in fixed_traces(SCALE) if RUN_ALL or trace.name in CAFFEINE]
 
 
 @pytest.fixture(scope="module")

@@ -8,9 +8,17 @@ from differential.conversations import check_conversation
 from differential.pair import Pair
 from differential.wire import Argv
 
+SLOW_GROWTH = pytest.mark.extended("test_sparse_to_dense_growth_matches_valkey[100-16000] and [2000-3000]")
 
-@pytest.mark.parametrize("limit", [0, 17, 18, 19, 21, 100, 3000, 16000])
-@pytest.mark.parametrize("size", [1, 7, 100, 2000])
+
+@pytest.mark.parametrize(
+    ("size", "limit"),
+    [
+        pytest.param(size, limit, marks=[SLOW_GROWTH] if (size, limit) == (2000, 16000) else [])
+        for size in (1, 7, 100, 2000)
+        for limit in (0, 17, 18, 19, 21, 100, 3000, 16000)
+    ],
+)
 def test_sparse_to_dense_growth_matches_valkey(pair: Pair, limit: int, size: int) -> None:
     commands: list[Argv] = [(b"CONFIG", b"SET", b"hll-sparse-max-bytes", b"%d" % limit)]
     numbers = iter(range(100_000))

@@ -7,11 +7,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
+from differential.examples import scaled
 from differential.memcached_pair import MemcachedWire, engine_ports, memcached_port
 
 KEYS = ("a", "b", "c", "key:1")
 COUNTERS = ("n", "m")
-SEQUENCES = 20
+SEQUENCES = scaled(20)
 REQUESTS = 150
 
 

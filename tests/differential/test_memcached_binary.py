@@ -14,6 +14,7 @@ import attrs
 import pylibmc
 import pytest
 import redis
+from differential.examples import scaled
 from differential.memcached_pair import HOST, engine_ports, memcached_port
 from support.waiting import wait_until
 
@@ -162,7 +163,7 @@ def generated_request(rng: random.Random) -> Request:
     )
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(scaled(10)))
 def test_generated_requests_get_identical_responses(wires: Wires, seed: int) -> None:
     rng = random.Random(seed)
     requests = [generated_request(rng) for _ in range(500)]

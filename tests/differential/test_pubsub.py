@@ -2,10 +2,11 @@
 
 import pytest
 from differential.conversations import check_conversation
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.server import Server
 from differential.wire import CLOSED, Argv, Frame, Wire
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 CONVERSATIONS = {
@@ -156,9 +157,7 @@ actions: st.SearchStrategy[Argv] = st.one_of(
 )
 
 
-@settings(
-    max_examples=100, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
-)
+@example_settings(100)
 @given(
     steps=st.lists(st.tuples(st.sampled_from(CLIENTS), actions), max_size=40),
     protocols=st.tuples(*[st.sampled_from([2, 3])] * len(CLIENTS)),

@@ -4,11 +4,11 @@ import os
 
 import pytest
 from differential import script_cases as cases
-from differential.examples import EXAMPLES_VARIABLE
+from differential.examples import EXAMPLES_VARIABLE, scaled
 from differential.generated_scripts import scripts
 from differential.pair import MismatchError, Pair
 
-SEEDS = int(os.environ.get(EXAMPLES_VARIABLE) or 40)
+SEEDS = int(os.environ.get(EXAMPLES_VARIABLE) or scaled(40))
 
 
 @pytest.mark.parametrize("resp", [2, 3])

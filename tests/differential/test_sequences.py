@@ -2,30 +2,20 @@
 RESP3.
 """
 
-import os
-
 import pytest
-from differential.examples import EXAMPLES_VARIABLE
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.sequences import GROUPS, sequences
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from support.shrinking import ShrinkingLimit
-
-examples = os.environ.get(EXAMPLES_VARIABLE)
 
 
 @pytest.mark.parametrize("group", GROUPS)
 def test_generated_sequences_match_valkey(pair: Pair, supported: frozenset[str], group: str) -> None:
     shrinking = ShrinkingLimit()
 
-    @settings(
-        max_examples=int(examples or 60),
-        derandomize=examples is None,
-        database=None,
-        deadline=None,
-        suppress_health_check=list(HealthCheck),
-    )
+    @example_settings(60)
     @given(commands=sequences(group, supported), resp=st.sampled_from([2, 3]))
     def check(commands: list[tuple[bytes, ...]], resp: int) -> None:
         shrinking.run((tuple(commands), resp), lambda: pair.check(commands, resp=resp))

@@ -5,14 +5,13 @@ counters.
 import itertools
 
 import pytest
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.wire import Argv
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
-deterministic = settings(
-    max_examples=40, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
-)
+deterministic = example_settings(40)
 
 # Values at the listpack encoding boundaries. Their encoded size determines where a stream node ends.
 EDGES = [b"%d" % (sign * edge + step) for edge in (0, 128, 4096, 1 << 15, 1 << 23, 1 << 31, 1 << 63)

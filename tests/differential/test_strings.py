@@ -4,15 +4,14 @@ import itertools
 import random
 
 import pytest
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.values import FLOATS, GLOBS, INTEGERS, KEYS, NOT_FLOATS, NOT_INTEGERS, globs
 from differential.wire import Argv
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
-deterministic = settings(
-    max_examples=25, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
-)
+deterministic = example_settings(25)
 
 LENGTHS = [*range(70), 127, 128, 129, 255, 256, 4095, 4096, 4097, 65535, 65536]
 

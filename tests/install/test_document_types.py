@@ -28,7 +28,13 @@ def _examples(document: Path) -> list[str]:
     return [example if "import Cluster\n" in example else prelude + example for example in found]
 
 
-@pytest.mark.parametrize("checker", CHECKERS)
+# Unlike mypy, pyright has no cache and analyses the client again in every run.
+SLOW_CHECKER = pytest.mark.extended("test_examples_pass_type_checking[mypy]")
+
+
+@pytest.mark.parametrize(
+    "checker", [name if name == "mypy" else pytest.param(name, marks=SLOW_CHECKER) for name in CHECKERS]
+)
 def test_examples_pass_type_checking(tmp_path: Path, checker: str) -> None:
     examples = [example for document in DOCUMENTS for example in _examples(document)]
     assert len(examples) > 20

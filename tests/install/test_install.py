@@ -150,9 +150,13 @@ def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Pa
         "--no-compile",
     )
     _run(sys.executable, "-m", "pip", "install", *options, wheel, cwd=tmp_path)
-    _smoke_test_cluster(python, "-m", "pycluster", cwd=tmp_path, PYTHONPATH=str(tmp_path / "lib"))
+    installed = tmp_path / "lib"
+    _smoke_test_cluster(python, "-m", "pycluster", cwd=tmp_path, PYTHONPATH=str(installed))
+    for script in ("pycluster", "pycluster-server"):
+        _run(python, installed / "bin" / script, "--version", cwd=tmp_path, PYTHONPATH=str(installed))
 
 
+@pytest.mark.extended("test_a_wheel_runs_a_cluster_with_the_latest_python")
 def test_install_from_a_git_url_provides_the_cli(repository: str, tmp_path: Path) -> None:
     hooks = tmp_path / "template" / "hooks"
     hooks.mkdir(parents=True)

@@ -4,33 +4,49 @@ Set `PYCLUSTER_DIFFERENTIAL_SUBJECT` (see `differential/server.py`) to use anoth
 against Valkey shows whether a test itself is correct.
 """
 
+import itertools
 import os
 
 import pytest
 import redis
 from differential.server import SUBJECT_VARIABLE, start_subject
 from packages.plain_port import PlainPort
+from support.tiers import RUN_ALL
 
 SERVERS = ["alone"] if SUBJECT_VARIABLE in os.environ else ["alone", "plain port"]
 
 
-@pytest.fixture(scope="session", params=SERVERS)
-def server(request, tmp_path_factory):
-    if request.param == "alone":
-        server = start_subject(tmp_path_factory.mktemp("packages"))
-        yield server
-        server.stop()
-        return
+@pytest.fixture(scope="session")
+def standalone_node(tmp_path_factory):
+    node = start_subject(tmp_path_factory.mktemp("packages"))
+    yield node
+    node.stop()
+
+
+@pytest.fixture(scope="session")
+def plain_port():
     with PlainPort() as plain_port:
         yield plain_port
 
 
+@pytest.fixture(scope="module", params=SERVERS)
+def server(request):
+    """Each server in turn. A parametrized session fixture would restart its server for every file."""
+    return request.getfixturevalue("standalone_node" if request.param == "alone" else "plain_port")
+
+
+@pytest.fixture(scope="module")
+def failovers():
+    """Whether each test starts during a failover. In the default tier, only the first of a file does."""
+    return itertools.chain([True], itertools.repeat(RUN_ALL))
+
+
 @pytest.fixture
-def url(server):
-    """The URL of a flushed server. For a plain port, the primary has just been killed and is failing over."""
+def url(server, failovers):
+    """The URL of a flushed server. For a plain port, the primary may just have been killed."""
     with redis.Redis(port=server.port) as client:
         client.flushall()
-    if isinstance(server, PlainPort):
+    if isinstance(server, PlainPort) and next(failovers):
         server.kill_primary()
     return f"redis://127.0.0.1:{server.port}/0"
 

@@ -13,7 +13,7 @@ REPLICAS = 2
 
 
 class PlainPort:
-    """Six nodes with slots, plus three that serve a plain port and acknowledge a write once two have it.
+    """Three nodes with slots, plus three that serve a plain port and acknowledge a write once two have it.
 
     Attributes:
         port: the plain port.
@@ -22,7 +22,7 @@ class PlainPort:
 
     def __init__(self):
         self._cluster = LocalCluster(
-            nodes=6, replicas=REPLICAS, plain_port=0, settings={"consistency": "acknowledged"}
+            nodes=3, replicas=REPLICAS, plain_port=0, settings={"consistency": "acknowledged"}
         )
         self._last_killed_port = 0
         self.port = 0

@@ -12,11 +12,12 @@ from celery.contrib.testing.worker import start_worker
 from packages import jobs
 from support.command_line import CommandLine
 from support.ports import free_port
+from support.tiers import RUN_ALL
 from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_server import LocalServer
 
-JOBS = 300
+JOBS = 300 if RUN_ALL else 100
 VALUE = b"v" * 10_000
 
 
@@ -49,7 +50,8 @@ class EvictionPressure:
 
     def _write(self):
         pages = itertools.count()
-        while not self._stop.is_set():
+        # Without a pause, this thread would hold the GIL that the job queue needs.
+        while not self._stop.wait(0.02):
             with self._client.pipeline(transaction=False) as pipeline:
                 for number in itertools.islice(pages, 100):
                     pipeline.set(f"page:{number}", VALUE)

@@ -5,6 +5,7 @@ import random
 import attrs
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.tiers import RUN_ALL
 from unit.cluster.cluster_strategies import instances
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
@@ -25,7 +26,7 @@ KINDS = [
 ]
 
 
-@settings(max_examples=100)
+@settings(max_examples=100 if RUN_ALL else 40)
 @given(
     messages=st.lists(
         st.tuples(

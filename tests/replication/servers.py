@@ -120,7 +120,10 @@ def contents(peer: Peer) -> dict[int, str]:
         with redis.Redis(port=peer.port, db=db, decode_responses=False, socket_timeout=30) as client:
             keys = sorted(client.scan_iter(count=1_000))
             digests = run(client, "DEBUG", "DIGEST-VALUE", *keys) if keys else []
-            expiry_times = [client.pexpiretime(key) for key in keys if counts["expires"]]
+            with client.pipeline(transaction=False) as pipe:
+                for key in keys if counts["expires"] else ():
+                    pipe.pexpiretime(key)
+                expiry_times = pipe.execute()
         found[db] = repr((list(zip(keys, digests, strict=True)), expiry_times))
     return found
 

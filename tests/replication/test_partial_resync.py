@@ -150,7 +150,8 @@ def test_replica_that_crashes_during_full_sync_is_dropped(start: StartPeer) -> N
     replica.kill()
     wait_until(lambda: primary.info["connected_slaves"] == 0, "the replica to be dropped")
     other.replicate_from(primary.port)
-    wait_in_sync(primary, other)
+    # `wait_in_sync` would take seconds to compare this many keys one by one.
+    assert other.command("DEBUG", "DIGEST") == primary.command("DEBUG", "DIGEST")
 
 
 def test_paused_replica_is_disconnected_at_its_buffer_limit_and_resyncs(start: StartPeer) -> None:

@@ -19,6 +19,7 @@ from simulation.scenario_helpers import (
     wait,
 )
 from simulation.world import World
+from support.tiers import RUN_ALL
 
 from pycluster.cluster.controller import partition_failover
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
@@ -275,7 +276,7 @@ def test_invariants_detect_a_promotion_without_fencing():
         run()
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", (1, 2, 3, 4) if RUN_ALL else (1, 4))
 def test_invariants_hold_when_blocked_replication_meets_other_faults(seed):
     only = ("block_replication", "block_replication", "kill_node", "kill_bus", "switch_over", "move_slots")
     run_plan(Plan(seed=seed, nodes=9, ack_replicas=1, steps=12, pause_ms=4_000, only=only))

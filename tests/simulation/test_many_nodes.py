@@ -2,14 +2,16 @@
 
 from simulation.runs import Plan, run_plan
 from simulation.traffic import MeteredWorld, measure
+from support.tiers import RUN_ALL
 
 from pycluster.cluster.messages.peers import HeartbeatReply, VoterReport
 
 
 def test_hundred_node_cluster_survives_faults_with_low_bus_traffic():
-    run = run_plan(Plan(seed=1, hosts=5, nodes=100, steps=20, pause_ms=6_000, pace=40.0))
+    steps = 20 if RUN_ALL else 6
+    run = run_plan(Plan(seed=1, hosts=5, nodes=100, steps=steps, pause_ms=6_000, pace=40.0))
     world = run.world
-    assert world.timeline.now > 100_000
+    assert world.timeline.now > steps * 5_000
     assert world.network.messages / len(world.hosts) / world.timeline.now * 1_000 < 100
 
 

@@ -12,8 +12,11 @@ from pathlib import Path
 import attrs
 import pytest
 from simulation.runs import PAUSE_MS, Plan, run_plan, shrink
+from support.tiers import RUN_ALL
 
 TESTS = Path(__file__).resolve().parents[1]
+SEEDS = (1, 2, 3, 4, 5) if RUN_ALL else (1, 4)
+"""Seed 4 runs a mixed-version cluster."""
 PLANS = [
     Plan(seed=0, hosts=1),
     Plan(seed=0, hosts=1, ack_replicas=1),
@@ -31,8 +34,9 @@ def plan_id(plan: Plan) -> str:
 
 @pytest.mark.parametrize("plan", PLANS, ids=plan_id)
 def test_invariants_hold_under_random_faults(plan):
-    # With the short pause, faults arrive before the cluster has recovered from the previous one.
-    for seed, pause_ms in ((1, PAUSE_MS), (2, PAUSE_MS), (3, 400), (4, 400), (5, 400)):
+    for seed in SEEDS:
+        # With the short pause, faults arrive before the cluster has recovered from the previous one.
+        pause_ms = PAUSE_MS if seed <= 2 else 400
         run = run_plan(attrs.evolve(plan, seed=seed, pause_ms=pause_ms))
         assert run.world.invariants.committed
 

@@ -7,6 +7,7 @@ import cbor2
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.tiers import RUN_ALL
 from unit.cluster.cluster_strategies import MESSAGE_CLASSES, any_message, instances
 from unit.cluster.plans import planned_view
 
@@ -18,7 +19,7 @@ HELLO = encode(NodeHello(node_id=ID, run_id="b" * 40, pid=7, host="127.0.0.1", p
 
 
 @pytest.mark.parametrize("kind", MESSAGE_CLASSES, ids=lambda kind: kind.__name__)
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=20 if RUN_ALL else 6, deadline=None)
 @given(data=st.data())
 def test_every_message_round_trips(kind: type[Any], data: st.DataObject) -> None:
     message = data.draw(instances(kind))

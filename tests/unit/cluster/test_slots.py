@@ -3,8 +3,9 @@
 from itertools import pairwise
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.tiers import RUN_ALL
 
 from pycluster.cluster.slots import (
     SLOT_COUNT,
@@ -77,6 +78,7 @@ def test_even_split_matches_redis_cli() -> None:
     ]
 
 
+@settings(max_examples=100 if RUN_ALL else 20)
 @given(st.integers(1, SLOT_COUNT))
 def test_a_split_covers_every_slot_once_and_evenly(primary_count: int) -> None:
     ranges = split_evenly(primary_count)

@@ -7,8 +7,9 @@ import cbor2
 import pytest
 import trio
 import trio.testing
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.tiers import RUN_ALL
 
 from pycluster.runtime.frames import FRAME_BYTES_MAX, FrameDecoder, FrameError, FrameStream, encode_frame
 
@@ -32,6 +33,7 @@ def _framed(body: bytes) -> bytes:
     return len(body).to_bytes(4, "big") + body
 
 
+@settings(max_examples=100 if RUN_ALL else 30)
 @given(messages=st.lists(_messages, max_size=4), piece=st.integers(min_value=1, max_value=50))
 def test_decoding_is_independent_of_chunk_boundaries(messages: list[dict[str, Any]], piece: int) -> None:
     data = b"".join(encode_frame(message) for message in messages)

@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from support.tiers import RUN_ALL
 from unit.client.patterns.simulated_cluster import KEYS, SERVERS, Event, Simulation
 
 from pycluster.client import Address, ConnectionFailedError
@@ -14,8 +15,9 @@ from pycluster.client.patterns.steps.steps import CallLoader, Sleep, Steps, Wait
 
 def seeds(count: int) -> pytest.MarkDecorator:
     """Parametrize with `count` seeds for the server without grants, and a quarter as many for each other
-    server.
+    server. The default tier of tests runs a quarter of these.
     """
+    count = count if RUN_ALL else count // 4
     runs = [
         (seed, server) for server in SERVERS for seed in range(count if server == "valkey" else count // 4)
     ]
