@@ -80,7 +80,12 @@ SETS: dict[bytes, list[bytes]] = {
 FILL: list[Argv] = [(b"SADD", name, *members) for name, members in SETS.items()]
 
 
-@pytest.mark.parametrize("resp", [2, 3])
+SECOND_PROTOCOL = pytest.mark.extended(
+    "the RESP2 case of this test, and test_generated_sequences_match_valkey[set] for RESP3"
+)
+
+
+@pytest.mark.parametrize("resp", [2, pytest.param(3, marks=SECOND_PROTOCOL)])
 def test_set_operations_match_valkey_for_all_encodings(pair: Pair, resp: int) -> None:
     commands = list(FILL)
     names = [*SETS, b"none"]
