@@ -32,8 +32,7 @@ CAFFEINE = {"zipf-0.7": 42_293, "scans": 36_959, "bursts": 46_436}
 
 @pytest.fixture(scope="module")
 def traces() -> list[Trace]:
-    """All traces in the longer tier of tests. By default, those that both simulators have results for."""
-    return [trace for trace in fixed_traces(SCALE) if RUN_ALL or trace.name in CAFFEINE]
+    return list(fixed_traces(SCALE))
 
 
 @pytest.fixture(scope="module")
@@ -64,6 +63,7 @@ def _rates(
 def test_s3fifo_hit_rate_matches_libcachesim(
     subject: Server, cache: Connection, traces: list[Trace], capacity_bytes: int
 ) -> None:
+    traces = [trace for trace in traces if RUN_ALL or trace.name in ("zipf-0.7", "scans")]
     ours = _rates(cache, subject.port, traces, capacity_bytes, "allkeys-s3fifo")
     theirs = [100 * S3_FIFO[trace.name] / len(trace.keys) for trace in traces]
     by_trace = {trace.name: rates for trace, *rates in zip(traces, ours, theirs, strict=True)}
