@@ -39,6 +39,8 @@ log = logging.getLogger(__name__)
 FIRST_WRITE_TIMEOUT_MS = 1_000
 FIRST_WRITE_POLL_S = 0.002
 """The timeout and the polling interval for detecting a new primary's first write."""
+COLD_START_POLL_S = 0.05
+"""The polling interval after a shard starts, when there is no outage to measure and usually no write."""
 
 BROADCAST_DELAY_MAX_S = 0.01
 """After a slot migration or switchover, the maximum delay before uninvolved nodes get the new view."""
@@ -273,7 +275,7 @@ class HostRunner:
             heartbeat = watched.read_heartbeat()
             if heartbeat is not None and heartbeat.replication_offset > initial.replication_offset:
                 return clock.boottime_ms() - change.began_ms
-            await trio.sleep(FIRST_WRITE_POLL_S)
+            await trio.sleep(COLD_START_POLL_S if change.is_cold_start else FIRST_WRITE_POLL_S)
         return None
 
     def _execute_steps(self) -> None:
