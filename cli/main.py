@@ -1,7 +1,9 @@
 """The `pycluster COMMAND` entry point. Each command has its own module, which is imported on first use."""
 
 import ast
+import atexit
 import contextlib
+import gc
 import importlib
 import importlib.util
 import os
@@ -193,6 +195,8 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     Exit status: 0 on success, 1 on failure, 2 for invalid input, 130 if interrupted.
     """
     redact_command_line()
+    # Otherwise the interpreter spends up to 200 ms at exit collecting the imported modules.
+    atexit.register(gc.freeze)
     if signal.getsignal(signal.SIGINT) is signal.SIG_DFL:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     _open_missing_streams()
