@@ -7,9 +7,21 @@ from typing import Any
 import pytest
 import redis
 from support.command_line import CommandLine
+from support.forked_clusters import fork_with_lifeline
+from support.tiers import RUN_ALL
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.testing import local_cluster
 from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+
+@pytest.fixture(scope="module", autouse=True)
+def forked_supervisors() -> Iterator[None]:
+    """Make `LocalCluster` fork its supervisor. test_local_cluster.py and `--all` use a new interpreter."""
+    with pytest.MonkeyPatch.context() as patch:
+        if not RUN_ALL:
+            patch.setattr(local_cluster, "start_with_lifeline", fork_with_lifeline)
+        yield
 
 
 @pytest.fixture

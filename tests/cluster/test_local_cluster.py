@@ -22,6 +22,11 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 pytest_plugins = ["pytester"]
 
 
+@pytest.fixture(scope="module")
+def forked_supervisors() -> None:
+    """Override the fixture of conftest.py, because these tests cover how the supervisor is started."""
+
+
 def test_context_manager_starts_a_cluster_and_cleans_up() -> None:
     with LocalCluster(nodes=2, replicas=1, maxmemory="20mb", settings={"hz": "20"}) as cluster:
         directory = cluster.directory

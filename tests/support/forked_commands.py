@@ -1,25 +1,45 @@
 """Runs CLI commands from a fork server to avoid the import time, which dominates short commands."""
 
+import gc
 import multiprocessing
 import os
 import resource
 import signal
+import socket
 import subprocess
+import sys
 import tempfile
 import threading
 from collections.abc import Mapping, Sequence
 from multiprocessing.connection import wait
 from pathlib import Path
 
+from support.preloaded_fork_server import use_preloaded_fork_server
+from support.tiers import RUN_ALL
+
 from pycluster.chaos.namespaces import enter_network
 from pycluster.cli.main import COMMANDS, main
+from pycluster.supervisor.nursery import PRELOADED_MODULES
 
-# The fork server preloads all command modules, and these modules that `up` and `node` import lazily.
+# The fork server preloads all command modules, and these modules that commands import lazily or that
+# a cluster's own fork server preloads.
 LAZY_IMPORTS = (
     "pycluster.supervisor.supervision.run",
     "pycluster.supervisor.supervision.display",
     "pycluster.node.standalone.main",
+    "pycluster.node.member.preparation",
+    "pycluster.cli.shell.session",
+    "pycluster.supervisor.provisioning.cluster_wide_change",
+    "pycluster.transfer.backup.restore_run",
+    "pycluster.transfer.backup.writer",
+    "pycluster.transfer.run",
+    "opentelemetry.metrics",
+    "opentelemetry.trace",
+    "pycluster.supervisor.nursery",
+    *PRELOADED_MODULES,
 )
+LIFELINE = "<lifeline>"
+"""The argument that stands for the descriptor number of a command's `lifeline`."""
 _fork_server = multiprocessing.get_context("forkserver")
 _fork_server.set_forkserver_preload([*(module for module, _ in COMMANDS.values()), *LAZY_IMPORTS])
 # A process's exit status can be read only once, and starting another process also polls for it.
@@ -34,22 +54,35 @@ class ForkedCommand:
         outputs: The files for standard output and standard error, which may be the same.
         cwd: The working directory.
         network: The network namespace file. Defaults to the namespace of the calling thread.
+        stdin: The file or terminal for standard input.
+        environment: The environment variables. Defaults to those of this process.
+        lifeline: A socket that the command inherits. The command then runs in its own session.
     """
 
     def __init__(
-        self, args: Sequence[str], outputs: tuple[Path, Path], *, cwd: Path, network: Path | None = None
+        self,
+        args: Sequence[str],
+        outputs: tuple[Path, Path],
+        *,
+        cwd: Path,
+        network: Path | None = None,
+        stdin: Path = Path(os.devnull),
+        environment: Mapping[str, str] = os.environ,
+        lifeline: socket.socket | None = None,
     ) -> None:
         self.args = ["pycluster", *args]
         for output in outputs:
-            output.touch()
+            if not output.exists():
+                output.touch()
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         network = network or Path(f"/proc/{os.getpid()}/task/{threading.get_native_id()}/ns/net")
         context = (
-            dict(os.environ),
+            dict(environment),
             limits,
             cwd.absolute(),
-            [output.absolute() for output in outputs],
+            [path.absolute() for path in (stdin, *outputs)],
             network,
+            lifeline,
         )
         # Without `daemon=True`, the test run would wait at exit for commands that a test left running.
         self._process = _fork_server.Process(target=_run, args=(list(args), *context), daemon=True)
@@ -108,10 +141,13 @@ def _run(
     environment: Mapping[str, str],
     descriptor_limits: tuple[int, int],
     cwd: Path,
-    outputs: Sequence[Path],
+    streams: Sequence[Path],
     network: Path,
+    lifeline: socket.socket | None,
 ) -> None:
     """Run the command in the forked child."""
+    # A GC pass over the preloaded modules would copy most of their pages.
+    gc.freeze()
     # Even entering the current namespace would require privileges.
     if not network.samefile("/proc/self/ns/net"):
         with network.open() as namespace:
@@ -120,8 +156,18 @@ def _run(
     os.environ.update(environment)
     resource.setrlimit(resource.RLIMIT_NOFILE, descriptor_limits)
     os.chdir(cwd)
-    for descriptor, output in enumerate(outputs, 1):
-        opened = os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    for descriptor, path in enumerate(streams):
+        opened = os.open(
+            path, os.O_NOCTTY | (os.O_WRONLY | os.O_CREAT | os.O_APPEND if descriptor else os.O_RDONLY)
+        )
         os.dup2(opened, descriptor)
         os.close(opened)
+    # `multiprocessing` has replaced this stream with /dev/null.
+    sys.stdin = os.fdopen(0, closefd=False)
+    if lifeline is not None:
+        os.setsid()
+        number = str(lifeline.detach())
+        args = [number if arg == LIFELINE else arg for arg in args]
+    if not RUN_ALL:
+        use_preloaded_fork_server()
     main(args)
