@@ -15,11 +15,12 @@ import pytest
 import redis
 from replication.proxy import Proxy
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
-from support.every_type import assert_equal, fill, value_of
+from support.every_type import assert_equal, fill, values_of
 from support.forked_commands import ForkedCommand, run_command
 from support.ports import free_port
 from support.programs import require_program
 from support.real_server import server
+from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
 from pycluster.node._engine import check_rdb
@@ -70,7 +71,7 @@ class BackgroundWriter:
         self.write_count = 0
 
     def _write(self) -> None:
-        while not self._done.is_set():
+        while not self._done.wait(LOAD_PAUSE_S):
             self.write_count += 1
             self._client.set(f"{self._prefix}:{self.write_count % COUNTERS}", self.write_count)
 
@@ -99,7 +100,9 @@ def succeed(*args: str) -> str:
     return str(done.stdout)
 
 
-@pytest.mark.parametrize("nodes", [3, 10])
+@pytest.mark.parametrize(
+    "nodes", [3, pytest.param(10, marks=pytest.mark.extended("the same test with 3 nodes"))]
+)
 def test_backup_restores_into_a_different_node_count_under_write_load(
     source: LocalCluster, backup: Path, nodes: int
 ) -> None:
@@ -121,8 +124,7 @@ def test_backup_restores_into_a_different_node_count_under_write_load(
             keys = {key for key in old.scan_iter(count=1_000) if not key.startswith(b"counter:")}
             found = set(new.scan_iter(count=1_000))
             assert {key for key in found if not key.startswith((b"counter:", b"new:"))} == keys
-            for key in keys:
-                assert value_of(new, key) == value_of(old, key), key
+            assert values_of(new, keys) == values_of(old, keys)
             before, after = json.loads((backup.parent / "counters.json").read_text())
             for number in range(COUNTERS):
                 # The backup contains every write from before it started, and none from after it finished.
@@ -307,9 +309,9 @@ def test_restore_to_older_server_skips_only_unsupported_keys(tmp_path: Path) -> 
         done = run("restore", str(tmp_path / "backup"), "--to", address(new))
         assert done.returncode == 1
         assert "were not restored: b'young' (ERR " in done.stderr
-        assert set(new.keys()) == set(old.keys()) - {b"young"}
-        for key in new.scan_iter():
-            assert value_of(new, key) == value_of(old, key), key
+        keys = set(new.keys())
+        assert keys == set(old.keys()) - {b"young"}
+        assert values_of(new, keys) == values_of(old, keys)
 
 
 def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:

@@ -3,11 +3,14 @@
 import os
 import pty
 import subprocess
+import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from redis import Redis, RedisCluster, ResponseError
 from support.command_line import CommandLine, pycluster
+from support.forked_commands import ForkedCommand
 from support.waiting import wait_until
 
 from pycluster.cli.shell.command import cli as cli_command
@@ -28,8 +31,16 @@ class Shell:
         self.command = [*pycluster(), "cli", "--dir", str(cli.path)]
 
     def run(self, *args: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-        command = [*pycluster(), "cli"] if "--url" in args else self.command
-        return subprocess.run([*command, *args], input=stdin, capture_output=True, timeout=60, check=False)
+        target = () if "--url" in args else ("--dir", str(self.cli.path))
+        with tempfile.TemporaryDirectory() as folder:
+            script, output, errors = (Path(folder, name) for name in ("stdin", "stdout", "stderr"))
+            script.write_bytes(stdin)
+            command = ForkedCommand(["cli", *target, *args], (output, errors), cwd=Path.cwd(), stdin=script)
+            try:
+                status = command.wait(60)
+            finally:
+                command.kill()
+            return subprocess.CompletedProcess(command.args, status, output.read_bytes(), errors.read_bytes())
 
     def output(self, *args: str, stdin: bytes = b"") -> bytes:
         done = self.run(*args, stdin=stdin)
@@ -165,6 +176,11 @@ def test_implicitly_chosen_node_is_named_once(shell):
     done = shell.run(stdin=b"CONFIG GET port\n" * 10)
     (port,) = set(done.stdout.split()[1::2])
     assert_fails(done, 0, b"CONFIG GET ran only on node 127.0.0.1:" + port)
+
+
+def test_script_is_read_from_a_pipe(shell):
+    done = subprocess.run(shell.command, input=b"ECHO a\nPING", capture_output=True, timeout=60, check=True)
+    assert (done.stdout, done.stderr) == (b"a\nPONG\n", b"")
 
 
 def test_wait_follows_the_last_key(shell):

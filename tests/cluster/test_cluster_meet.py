@@ -9,6 +9,8 @@ from typing import Any
 import psutil
 import pytest
 import redis
+from support.command_line import pycluster
+from support.retries import NO_RETRY
 from support.single_node import accepts_secret, legacy_secret, single_node_cluster
 from support.waiting import wait_until
 
@@ -63,7 +65,10 @@ def test_internal_secret_cannot_be_derived_from_the_password(tmp_path: Path) -> 
             node.config_set("requirepass", password)
             for known in ("", PASSWORD):
                 assert not accepts_secret(port, legacy_secret("node", known))
-                with redis.Redis(port=port) as unauthenticated, pytest.raises(redis.AuthenticationError):
+                with (
+                    redis.Redis(port=port, retry=NO_RETRY) as unauthenticated,
+                    pytest.raises(redis.AuthenticationError),
+                ):
                     unauthenticated.execute_command("AUTH", INTERNAL_USER, legacy_secret("node", known))
         assert accepts_secret(port, secrets_in(tmp_path, port)["secret"])
 
@@ -71,9 +76,12 @@ def test_internal_secret_cannot_be_derived_from_the_password(tmp_path: Path) -> 
 def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
     port = find_free_port_range(6)
     with ExitStack() as stack:
+        # Only a new interpreter has the node's arguments in its command line.
         first, second, other = (
             stack.enter_context(
-                single_node_cluster(tmp_path, port + at, bus_port=port + 3 + at, password=password)
+                single_node_cluster(
+                    tmp_path, port + at, bus_port=port + 3 + at, password=password, program=pycluster()
+                )
             )
             for at, password in enumerate((PASSWORD, PASSWORD, "another"))
         )

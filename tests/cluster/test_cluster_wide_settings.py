@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import redis
 from support.command_line import CommandLine
+from support.retries import NO_RETRY
 from support.waiting import wait_until
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -227,7 +228,7 @@ def test_default_user_password_applies_to_all_nodes(up: Up, command_line: Comman
     command_line.succeed("acl", "set", "default", ">secret")
     for each in (port, port + 1):
         with pytest.raises(redis.exceptions.AuthenticationError):
-            _node(each).ping()
+            _node(each, retry=NO_RETRY).ping()
         assert _node(each, password="secret").ping()
     assert {node["state"] for node in command_line.status()["nodes"]} == {"serving"}
     # `up` changes the cluster-wide password of a running cluster, but only warns when it starts one.

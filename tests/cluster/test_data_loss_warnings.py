@@ -2,10 +2,11 @@
 
 import os
 import re
-import subprocess
+from pathlib import Path
 
 import redis
-from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
+from support.command_line import COMMAND_TIMEOUT_S, CommandLine
+from support.forked_commands import ForkedCommand
 from support.ports import free_port
 from support.waiting import wait_until
 
@@ -21,15 +22,19 @@ def on_terminal(cli: CommandLine, answer: str, *args: str) -> tuple[int, str]:
     controller, terminal = os.openpty()
     try:
         os.write(controller, f"{answer}\n".encode())
-        command = [*pycluster(), args[0], "--dir", str(cli.path), *args[1:]]
-        done = subprocess.run(
-            command, stdin=terminal, stdout=terminal, stderr=terminal, timeout=COMMAND_TIMEOUT_S, check=False
+        device = Path(os.ttyname(terminal))
+        command = ForkedCommand(
+            [args[0], "--dir", str(cli.path), *args[1:]], (device, device), cwd=Path.cwd(), stdin=device
         )
+        try:
+            status = command.wait(COMMAND_TIMEOUT_S)
+        finally:
+            command.kill()
         os.write(terminal, b"\0")
         output = b""
         while not output.endswith(b"\0"):
             output += os.read(controller, 65_536)
-        return done.returncode, output.decode()
+        return status, output.decode()
     finally:
         os.close(controller)
         os.close(terminal)

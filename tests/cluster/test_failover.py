@@ -11,6 +11,7 @@ import pytest
 import redis
 import trio
 from support.command_line import CommandLine
+from support.tiers import RUN_ALL
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, key_slot
@@ -232,7 +233,7 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     options = ("--consistency", "acknowledged", "--cluster-node-timeout", "1000", "--save", "")
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "1", "--port", str(port), *options)
     page = command_line.directory.path / "run.html"
-    output = command_line.succeed("chaos", "--seconds", "15", "--html", str(page))
+    output = command_line.succeed("chaos", "--seconds", "15" if RUN_ALL else "5", "--html", str(page))
     assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in output
     assert "<svg" in page.read_text()
     history = command_line.directory.path / "run.jsonl"

@@ -4,6 +4,7 @@ import signal
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +16,12 @@ from replication.proxy import Proxy
 from support.certificates import Authority
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.every_type import assert_equal, fill
-from support.forked_commands import run_command
+from support.forked_commands import ForkedCommand, run_command
 from support.ports import free_port
 from support.processes import running
 from support.programs import require_program
 from support.real_server import server
+from support.tiers import LOAD_PAUSE_S
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.client import AsyncCluster
@@ -44,7 +46,7 @@ def write_until_done(port: int, done: threading.Event) -> None:
     """Write to a source until `done` is set. Writes block while the source is paused."""
     with redis.Redis(port=port) as client:
         for iteration in range(1_000_000):
-            if done.is_set():
+            if done.wait(LOAD_PAUSE_S):
                 return
             client.incr("counter")
             client.lpush("list:3", iteration)
@@ -65,6 +67,21 @@ def write_until_done(port: int, done: threading.Event) -> None:
 def run_import(source: str, cluster: LocalCluster, *args: str) -> subprocess.CompletedProcess[str]:
     host, port = cluster.address
     return run_command(["import", source, "--to", f"{host}:{port}", *args], timeout_s=COMMAND_TIMEOUT_S)
+
+
+@contextmanager
+def following_import(source: str, cluster: LocalCluster, output: Path) -> Iterator[None]:
+    """Run `import --follow` during the block. Then cut over with SIGINT, and assert that it succeeds."""
+    host, port = cluster.address
+    args = ["import", source, "--to", f"{host}:{port}", "--follow"]
+    command = ForkedCommand(args, (output, output), cwd=output.parent)
+    try:
+        wait_until(lambda: "replicating from the source" in output.read_text(), "the initial copy")
+        yield
+        command.send_signal(signal.SIGINT)
+        assert command.wait(COMMAND_TIMEOUT_S) == 0, output.read_text()
+    finally:
+        command.kill()
 
 
 async def import_in_process(
@@ -221,13 +238,9 @@ def test_import_follow_cuts_over_on_sigint(tmp_path: Path, cluster: LocalCluster
 
 
 def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
-    host, port = cluster.address
     with server(str(oracle_binary()), tmp_path) as source:
         url = f"redis://127.0.0.1:{source.connection_pool.connection_kwargs['port']}"
-        args = [url, "--to", f"{host}:{port}", "--follow"]
-        with running([*pycluster(), "import", *args], stdout=subprocess.PIPE) as process:
-            assert process.stdout is not None
-            assert any("replicating from the source" in line for line in process.stdout)
+        with following_import(url, cluster, tmp_path / "output"):
             for number in range(300):
                 with source.pipeline(transaction=True) as pipe:
                     for name in range(5):
@@ -235,9 +248,6 @@ def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster,
                     pipe.execute()
                 seen = target.mget(*(f"{{tag}}{name}" for name in range(5)))
                 assert len(set(seen)) == 1
-            process.send_signal(signal.SIGINT)
-            output, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
-        assert process.returncode == 0, output
         assert_equal(source, target)
 
 
@@ -249,11 +259,7 @@ def test_import_resumes_after_a_disconnect(
     with server(str(oracle_binary()), tmp_path, "--repl-backlog-size", backlog) as source, Proxy() as proxy:
         fill(source)
         proxy.target = source.connection_pool.connection_kwargs["port"]
-        host, port = cluster.address
-        args = [f"redis://127.0.0.1:{proxy.port}", "--to", f"{host}:{port}", "--follow"]
-        with running([*pycluster(), "import", *args], stdout=subprocess.PIPE) as process:
-            assert process.stdout is not None
-            assert any("replicating from the source" in line for line in process.stdout)
+        with following_import(f"redis://127.0.0.1:{proxy.port}", cluster, tmp_path / "output"):
             proxy.target = 0
             proxy.cut()
             source.delete("large", *(f"string:{number}" for number in range(100)))
@@ -261,9 +267,6 @@ def test_import_resumes_after_a_disconnect(
                 source.set(f"new:{number}", "x" * 1_000)
             proxy.target = source.connection_pool.connection_kwargs["port"]
             wait_until(lambda: target.get("new:99") is not None, "the import's resync")
-            process.send_signal(signal.SIGINT)
-            output, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
-        assert process.returncode == 0, output
         assert source.info("stats")["sync_full"] == 1 + resyncs
         assert_equal(source, target)
 

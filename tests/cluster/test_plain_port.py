@@ -18,6 +18,7 @@ from redis.retry import Retry
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
+from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -135,7 +136,7 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
         f"warning: closing port {plain_port} deletes 1 key",
         f"closed port {plain_port} and deleted its data",
     ]
-    with pytest.raises(redis.ConnectionError), redis.Redis(port=plain_port) as client:
+    with pytest.raises(redis.ConnectionError), redis.Redis(port=plain_port, retry=NO_RETRY) as client:
         client.ping()
     assert len(command_line.status()["nodes"]) == 2
 

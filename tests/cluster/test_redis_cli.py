@@ -15,6 +15,7 @@ from differential.server import start_redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from support.programs import require_program
 from support.single_node import single_node_cluster
+from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
@@ -66,7 +67,7 @@ def load(port: int) -> Iterator[dict[str, int]]:
 
     def count(name: str, increment: Callable[[str], object]) -> None:
         try:
-            while not stop.is_set():
+            while not stop.wait(LOAD_PAUSE_S):
                 increment(f"{name}:{counts[name] % KEYS}")
                 counts[name] += 1
         except BaseException as exc:
@@ -80,6 +81,7 @@ def load(port: int) -> Iterator[dict[str, int]]:
         for client in clients:
             client.start()
         try:
+            wait_until(lambda: bool(errors) or all(counts.values()), "the first write of every client")
             yield counts
         finally:
             stop.set()
@@ -87,8 +89,8 @@ def load(port: int) -> Iterator[dict[str, int]]:
                 client.join()
         assert not errors, errors
         for name, total in counts.items():
-            stored = [int(ours.get(f"{name}:{number}") or 0) for number in range(KEYS)]
-            assert sum(stored) == total > 0
+            stored = ours.mget([f"{name}:{number}" for number in range(KEYS)])
+            assert sum(int(value or 0) for value in stored) == total > 0
 
 
 @pytest.fixture

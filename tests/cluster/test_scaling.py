@@ -15,6 +15,7 @@ from typing import Any, Self
 import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
+from support.tiers import LOAD_PAUSE_S
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
@@ -84,12 +85,15 @@ class Load:
     def __init__(self, port: int, *factories: Callable[[str, int], Any]) -> None:
         self._stop = threading.Event()
         self._port = port
+        self._written: list[dict[str, int]] = [{} for _ in factories]
         self._factories = factories
         self._pool = ThreadPoolExecutor(len(factories))
 
     def __enter__(self) -> Self:
         self._workers = [
-            self._pool.submit(self._work, f"worker-{number}", factory("127.0.0.1", self._port))
+            self._pool.submit(
+                self._work, f"worker-{number}", factory("127.0.0.1", self._port), self._written[number]
+            )
             for number, factory in enumerate(self._factories)
         ]
         return self
@@ -98,10 +102,9 @@ class Load:
         self._stop.set()
         self._pool.shutdown()
 
-    def _work(self, name: str, client: Any) -> tuple[Any, dict[str, int]]:
-        written: dict[str, int] = {}
+    def _work(self, name: str, client: Any, written: dict[str, int]) -> tuple[Any, dict[str, int]]:
         number = 0
-        while not self._stop.is_set():
+        while not self._stop.wait(LOAD_PAUSE_S):
             number += 1
             key = f"{name}-{number % 5_000}"
             assert int(client.incr(key)) == written.get(key, 0) + 1
@@ -110,6 +113,10 @@ class Load:
 
     def check(self) -> int:
         """Stop the clients, check that no write was lost, and return the number of calls."""
+        wait_until(
+            lambda: sum(map(len, self._written)) > 1_000 or any(worker.done() for worker in self._workers),
+            "writes to 1,000 keys",
+        )
         self._stop.set()
         calls = 0
         for worker in self._workers:

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import redis
 from support.command_line import CommandLine
+from support.retries import NO_RETRY
 from support.waiting import wait_until
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -32,7 +33,7 @@ def test_cluster_works_with_the_default_user_disabled(command_line: CommandLine,
     command_line.succeed("up", "--detach", *options)
     for node_port in (port, port + 1):
         with pytest.raises(redis.exceptions.AuthenticationError):
-            _node(node_port).ping()
+            _node(node_port, retry=NO_RETRY).ping()
         assert _ada(node_port).acl_whoami() == "ada"
         assert _ada(node_port).config_get("aclfile") == {"aclfile": str(users)}
     _ada(port).set("key", "value")
@@ -105,7 +106,7 @@ def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_li
     command_line.succeed("up", "--requirepass", "new")
     command_line.succeed("restart", str(port))
     with pytest.raises(redis.exceptions.AuthenticationError):
-        _node(port).ping()
+        _node(port, retry=NO_RETRY).ping()
     node = _node(port, password="new")
     assert node.acl_users() == ["ada", "default"]
     command_line.succeed("up", "--user", "eve on nopass +@all")

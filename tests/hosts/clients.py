@@ -10,6 +10,7 @@ from typing import Any, Self
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Machine
@@ -64,6 +65,7 @@ class Counter(BackgroundClient):
                     self.count += 1
                 except Exception as exc:
                     self.errors.append(exc)
+                time.sleep(LOAD_PAUSE_S)
 
 
 class Writer(BackgroundClient):
@@ -99,6 +101,7 @@ class Writer(BackgroundClient):
             for key in self._address_by_key:
                 if self._set(key, number):
                     self.acknowledged[key], self._acknowledged_s[key] = number, time.monotonic()
+            time.sleep(LOAD_PAUSE_S)
 
     def _set(self, key: str, number: int) -> bool:
         address = self._address_by_key[key]

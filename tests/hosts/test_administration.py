@@ -12,7 +12,13 @@ from pycluster.client import Cluster
 VALUES = {f"key:{number}": str(number).encode() for number in range(20)}
 
 
-@pytest.mark.parametrize("consistency", ["acknowledged", "eventual"])
+@pytest.mark.parametrize(
+    "consistency",
+    [
+        "acknowledged",
+        pytest.param("eventual", marks=pytest.mark.extended("the same test in acknowledged mode")),
+    ],
+)
 def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ...], consistency: str) -> None:
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--consistency", consistency)

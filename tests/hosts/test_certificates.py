@@ -10,6 +10,7 @@ import redis
 from hosts.clients import Writer
 from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
 from support.certificates import Authority
+from support.retries import NO_RETRY
 from support.waiting import wait_until
 
 from pycluster.chaos import namespaces
@@ -66,7 +67,7 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
     client = lan.machines[3]
     options = client_options(authority.issue("client"))
     with pytest.raises(redis.RedisError):
-        client.run(lambda: connect(first.machine.address, PORT))
+        client.run(lambda: connect(first.machine.address, PORT, retry=NO_RETRY))
     with captured_traffic(lan, second.machine, monkeypatch) as wire:
         subscriber = second.machine.run(lambda: second.node().pubsub())
         second.machine.run(lambda: subscriber.subscribe("news"))

@@ -44,6 +44,7 @@ def _has_leftovers(temp_dir: Path) -> bool:
     return any(temp_dir.iterdir()) or any(str(temp_dir) in word for line in lines for word in line)
 
 
+@pytest.mark.extended("test_writes_resume_on_other_hosts_when_a_host_is_lost[_cut_off] in test_lost_hosts.py")
 def test_partition_with_clients_on_both_sides_loses_no_acknowledged_write(lan: Lan, temp_dir: Path) -> None:
     output, errors = _start(temp_dir, "--scenario", "clients_on_both_sides").communicate()
     assert errors == ""

@@ -53,7 +53,14 @@ def _killed(_lan: Lan, host: Host) -> Iterator[None]:
     host.cli.succeed("up", "--detach")
 
 
-@pytest.mark.parametrize("fault", [_cut_off, _outbound_dropped, _killed])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        _cut_off,
+        pytest.param(_outbound_dropped, marks=pytest.mark.extended("the same test with _cut_off")),
+        _killed,
+    ],
+)
 def test_writes_resume_on_other_hosts_when_a_host_is_lost(
     lan: Lan, cluster_hosts: tuple[Host, ...], fault: Callable[[Lan, Host], AbstractContextManager[None]]
 ) -> None:

@@ -1,6 +1,6 @@
 """Fills a server with keys of every type, and compares the data of two servers."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 
@@ -25,21 +25,33 @@ def fill(client: Any) -> None:
     client.xreadgroup("group", "reader", {"stream:600": ">"}, count=10)
 
 
-def value_of(client: Any, key: bytes) -> Any:
-    kind = client.type(key)
-    read: dict[bytes, Callable[[], Any]] = {
-        b"string": lambda: client.get(key),
-        b"list": lambda: client.lrange(key, 0, -1),
-        b"set": lambda: client.smembers(key),
-        b"hash": lambda: client.hgetall(key),
-        b"zset": lambda: client.zrange(key, 0, -1, withscores=True),
-        b"stream": lambda: (client.xrange(key), client.xinfo_groups(key)),
+def values_of(client: Any, keys: Collection[bytes]) -> dict[bytes, Any]:
+    """Return the type and the value of each key, whether it has a TTL, and a stream's consumer groups."""
+    pipeline = client.pipeline(transaction=False)
+    read: dict[bytes, Callable[[bytes], Any]] = {
+        b"string": pipeline.get,
+        b"list": lambda key: pipeline.lrange(key, 0, -1),
+        b"set": pipeline.smembers,
+        b"hash": pipeline.hgetall,
+        b"zset": lambda key: pipeline.zrange(key, 0, -1, withscores=True),
+        b"stream": pipeline.xrange,
     }
-    return kind, read[kind](), client.pttl(key) > 0
+    for key in keys:
+        pipeline.type(key)
+    kinds = dict(zip(keys, pipeline.execute(), strict=True))
+    for key, kind in kinds.items():
+        read[kind](key)
+        pipeline.pttl(key)
+    replies = pipeline.execute()
+    return {
+        key: (kind, value, ttl_ms > 0, client.xinfo_groups(key) if kind == b"stream" else None)
+        for (key, kind), value, ttl_ms in zip(kinds.items(), replies[::2], replies[1::2], strict=True)
+    }
 
 
 def assert_equal(source: Any, target: Any) -> None:
     keys = list(source.scan_iter(count=1_000))
     assert sorted(keys) == sorted(target.scan_iter(count=1_000))
-    for key in keys:
-        assert value_of(target, key) == value_of(source, key), key
+    actual = values_of(target, keys)
+    for key, expected in values_of(source, keys).items():
+        assert actual[key] == expected, key

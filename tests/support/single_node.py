@@ -1,6 +1,6 @@
 """Individually started nodes, each of which forms a single-node cluster until `CLUSTER MEET`."""
 
-import signal
+import os
 import socket
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import redis
-from support.command_line import pycluster
+from support.command_line import COMMAND_TIMEOUT_S
+from support.forked_commands import ForkedCommand
 from support.waiting import wait_until
 
 from pycluster.supervisor.connections.node_login import log_in_blocking
@@ -26,17 +27,22 @@ def single_node_cluster(
     options: Sequence[str] = (),
     program: Sequence[str] = (),
 ) -> Iterator[Any]:
-    """Start a single-node cluster and yield a client. `program` selects another pycluster version."""
+    """Start a single-node cluster and yield a client. `program` runs instead of a forked command."""
     location_args = ("--dir", str(directory), "--port", str(port), "--cluster-port", str(bus_port))
-    args = [*(program or pycluster()), "node", "--cluster-enabled", "yes", *location_args, *options]
+    args = ["node", "--cluster-enabled", "yes", *location_args, *options]
     args += ["--requirepass", password] if password else []
-    with subprocess.Popen(args, stdout=subprocess.DEVNULL) as process:
+    process = (
+        subprocess.Popen([*program, *args], stdout=subprocess.DEVNULL)
+        if program
+        else ForkedCommand(args, (Path(os.devnull), directory / f"errors-{port}.log"), cwd=Path.cwd())
+    )
+    try:
         client = redis.Redis(port=port, password=password or None, decode_responses=True)
-        try:
-            wait_until(lambda: _responds_to_ping(client), "the node's startup")
-            yield client
-        finally:
-            process.send_signal(signal.SIGTERM)
+        wait_until(lambda: _responds_to_ping(client), "the node's startup")
+        yield client
+    finally:
+        process.terminate()
+        process.wait(COMMAND_TIMEOUT_S)
 
 
 def _responds_to_ping(client: Any) -> bool:
