@@ -80,6 +80,8 @@ class PubSubLink:
         self._pending_check: int | None = None
         """The number of the bus's latest `SubscriptionBarrier`, if it is still unacknowledged."""
         self._wakeup = trio.Event()
+        # Until its first acknowledgement, the engine would confirm subscriptions without waiting for peers.
+        engine.confirm_subscriptions(0)
 
     def handle_engine_changes(self) -> None:
         """Handle new subscriptions or closed links in the engine, and wake the sender."""

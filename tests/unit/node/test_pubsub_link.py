@@ -124,12 +124,18 @@ async def test_barrier_received_before_the_listing_is_acknowledged(nursery: trio
     nursery.cancel_scope.cancel()
 
 
+def test_subscriptions_wait_for_peers_before_the_first_acknowledgement() -> None:
+    engine = RecordingEngine()
+    PubSubLink(engine, RecordingLinks())
+    assert engine.calls == [0]
+
+
 async def test_lost_bus_is_reported_to_the_engine_and_the_links() -> None:
     engine, links = RecordingEngine(), RecordingLinks()
     outgoing, _sent = trio.open_memory_channel[object](100)
     with trio.move_on_after(0):
         await PubSubLink(engine, links).send(outgoing.send)
-    assert (engine.calls, links.calls) == (["bus lost"], [("bus lost",)])
+    assert (engine.calls, links.calls) == ([0, "bus lost"], [("bus lost",)])
 
 
 def test_peer_subscriptions_update_the_engine_and_open_links() -> None:
@@ -146,6 +152,7 @@ def test_peer_subscriptions_update_the_engine_and_open_links() -> None:
     link.handle(SubscriptionBarrierAck(number=3))
     link.handle(PeerDisconnected(node_id=OTHER))
     assert engine.calls == [
+        0,
         ("resync", OTHER),
         (OTHER, f"to-{OTHER}", "pattern", (b"p*",), (b"q",)),
         (OTHER, f"to-{OTHER}", "channel", (), (b"x",)),
