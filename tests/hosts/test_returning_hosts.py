@@ -67,7 +67,8 @@ def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
 
 def test_recover_command_promotes_the_most_up_to_date_surviving_replica(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
-    first.up("--nodes", "1", "--replicas", "0")
+    # With the default timeout, a busy machine would replace the paused replica as hung, and it would resync.
+    first.up("--nodes", "1", "--replicas", "0", "--cluster-node-timeout", "6000")
     second.join(first, "--nodes", "2")
     wait_for_replicas(first, 2)
     # Make the first node in the configuration lag.
