@@ -261,6 +261,7 @@ EXTRA_COMMANDS = {
     b"client|unixsocket",
     b"cluster|importlink",
     b"getorlock",
+    b"once",
     *(b"hotkeys", b"hotkeys|get", b"hotkeys|help", b"hotkeys|reset", b"hotkeys|start"),
     *(b"hotkeys|stop", b"hotkeys|top"),
     *(b"delex", b"digest", b"increx", b"xackdel", b"xcfgset", b"xdelex", b"xidmprecord", b"xnack"),

@@ -64,6 +64,7 @@ NOT_GENERATED = {
     **dict.fromkeys(["XIDMPRECORD", "XNACK"], "test_redis_88_streams.py"),
     "CLUSTERSCAN": "test_standalone_cluster.py",
     "GETORLOCK": "tests/replication/test_getorlock.py",
+    "ONCE": "tests/once",
     "HOTKEYS": "test_hotkeys.py",
     "LATENCY": "its subcommands have generators; the reports are machine-dependent text",
     "MEMORY": "MEMORY USAGE has a generator; the reports are machine-dependent text",

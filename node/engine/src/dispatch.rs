@@ -5,6 +5,7 @@ mod held_keys;
 mod memcached;
 mod memcached_binary;
 mod memcached_login;
+mod once;
 mod prepared;
 mod queued;
 mod reject;
@@ -34,6 +35,7 @@ use crate::server::clients::{AclRequest, needs_replication_check};
 use crate::slot::SlotIndex;
 use eviction::evict_if_needed;
 use held_keys::writes_held_keys;
+use once::{resume_with_token, run_with_token};
 use queued::{is_never_queued, queue};
 use reject::{redirect, reject, reject_oversized, reject_unresolved};
 use resolve::{resolve, resolve_and_check_arity};
@@ -54,9 +56,10 @@ pub fn run(
         session.flags.insert(SessionFlags::REPLY_SKIP);
     }
     let outcome = match resolve(core, session, args, prepared.entry) {
-        Ok(entry) if prepared.is_truncated => {
-            reject_oversized(core, session, reply, args, entry, prepared.first_key)
-        }
+        Ok(entry) if prepared.is_truncated | prepared.has_token => match prepared.has_token {
+            true => run_with_token(core, session, reply, args, entry, prepared),
+            false => reject_oversized(core, session, reply, args, entry, prepared.first_key),
+        },
         Ok(entry) => {
             let invocation =
                 Invocation { args, entry, first_key: prepared.first_key, flags: entry.spec.flags };
@@ -87,8 +90,11 @@ pub fn resume(
 ) -> Outcome {
     let Ok(entry) = resolve_and_check_arity(prepared.entry, args) else { return Outcome::Done };
     let start = ReplyStart::of(reply);
-    let Core { keyspace, server, .. } = core;
-    let outcome = execute(keyspace, server, session, reply, args, entry, None, prepared.first_key);
+    let outcome = if prepared.has_token {
+        resume_with_token(core, session, reply, args, prepared)
+    } else {
+        execute(&mut core.keyspace, &mut core.server, session, reply, args, entry, None, prepared.first_key)
+    };
     finish(core, session, reply, start, outcome, prepared);
     outcome
 }
@@ -242,8 +248,6 @@ fn slot_of_exec(spec: &CommandSpec, session: &Session) -> Option<SlotIndex> {
 
 /// Checks that the command may run on this node now, and runs it. If `SLOW_PATH` is false, the client has
 /// none of the `SessionFlags::SLOW_PATH` flags and their checks are compiled out.
-///
-/// Any condition that rejects or postpones a write here must also prevent GETORLOCK from storing its lock.
 #[inline]
 fn check_and_run<const SLOW_PATH: bool>(
     core: &mut Core,
@@ -252,6 +256,30 @@ fn check_and_run<const SLOW_PATH: bool>(
     invocation: Invocation<'_>,
     run: impl FnOnce(&mut Call<'_>) -> CommandResult,
 ) -> Outcome {
+    let slot = match check::<SLOW_PATH>(core, session, reply, invocation) {
+        Ok(slot) => slot,
+        Err(outcome) => return outcome,
+    };
+    let Invocation { args, entry, first_key, .. } = invocation;
+    let Core { keyspace, server, .. } = core;
+    let outcome = execute_with(keyspace, server, session, reply, args, entry, slot, first_key, run);
+    if SLOW_PATH && session.flags.contains(SessionFlags::TRACKING) && outcome == Outcome::Done {
+        server.tracking.track_reads(session, keyspace, entry.spec, args, first_key);
+        server.limit_tracked_keys();
+    }
+    outcome
+}
+
+/// Returns the slot of a command that may run now. Otherwise the command is rejected, queued or postponed.
+///
+/// Any condition that rejects or postpones a write here must also prevent GETORLOCK from storing its lock.
+#[inline(always)]
+fn check<const SLOW_PATH: bool>(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    invocation: Invocation<'_>,
+) -> Result<Option<SlotIndex>, Outcome> {
     let Invocation { args, entry, first_key, mut flags } = invocation;
     let spec = entry.spec;
     let mut slot = None;
@@ -261,20 +289,20 @@ fn check_and_run<const SLOW_PATH: bool>(
             &core.server.scripting.functions,
             spec,
             args,
-        );
+        ) | (flags & Flags::WRITE);
     }
     if SLOW_PATH && session.flags.contains(SessionFlags::MULTI) && flags.contains(Flags::NO_MULTI) {
         let error =
             CommandError::new(format!("ERR Command '{}' not allowed inside a transaction", spec.name));
         reject(core, session, reply, spec.name, Some(entry.id), error);
-        return Outcome::Done;
+        return Err(Outcome::Done);
     }
     if SLOW_PATH
         && session.flags.contains(SessionFlags::ACL_RESTRICTED)
         && let Err(error) = core.server.authorize(AclRequest { session, reply, entry, args })
     {
         reject(core, session, reply, spec.name, Some(entry.id), error);
-        return Outcome::Done;
+        return Err(Outcome::Done);
     }
     if SLOW_PATH
         && session.flags.contains(SessionFlags::MULTI)
@@ -297,7 +325,7 @@ fn check_and_run<const SLOW_PATH: bool>(
                 transaction,
             )
         {
-            return redirect(core, session, reply, entry, error);
+            return Err(redirect(core, session, reply, entry, error));
         }
     }
     if core.server.identity.cluster && !spec.key_specs.is_empty() {
@@ -311,7 +339,7 @@ fn check_and_run<const SLOW_PATH: bool>(
             first_key,
         ) {
             Ok(found) => slot = found,
-            Err(error) => return redirect(core, session, reply, entry, error),
+            Err(error) => return Err(redirect(core, session, reply, entry, error)),
         }
     }
     let permitted = evict_if_needed(core, session, reply, args, flags)
@@ -319,40 +347,34 @@ fn check_and_run<const SLOW_PATH: bool>(
     if let Err(error) = permitted {
         if core.server.scripting.scripts.has_control_request() {
             session.waiting = WaitReason::Turn;
-            return Outcome::Postponed;
+            return Err(Outcome::Postponed);
         }
         reject(core, session, reply, spec.name, Some(entry.id), error);
-        return Outcome::Done;
+        return Err(Outcome::Done);
     }
     if core.server.waiting.pauses.is_active()
         && core.server.is_paused_for(flags, slot.or_else(|| slot_of_exec(spec, session)))
     {
         session.waiting = WaitReason::Pause;
-        return Outcome::Postponed;
+        return Err(Outcome::Postponed);
     }
     if SLOW_PATH && session.flags.contains(SessionFlags::MULTI) && !is_never_queued(spec) {
         let added_bytes: usize = args.iter_from(0).map(<[u8]>::len).sum();
         let queued_bytes = (session.state_bytes() + added_bytes) as u64;
         if !memory_limit::may_queue(&core.keyspace, &core.server, queued_bytes) {
             reject(core, session, reply, spec.name, Some(entry.id), CommandError::OUT_OF_MEMORY);
-            return Outcome::Done;
+            return Err(Outcome::Done);
         }
         queue(core, session, reply, args, entry, slot, first_key);
         core.server.transactions.get_or_create(session).add_flags(flags);
-        return Outcome::Done;
+        return Err(Outcome::Done);
     }
     if flags.contains(Flags::WRITE)
         && (core.keyspace.has_snapshot() || core.server.ownership.migrations.may_block_writes())
         && writes_held_keys(core, session, spec, args, first_key)
     {
         session.waiting = WaitReason::Snapshot;
-        return Outcome::Postponed;
+        return Err(Outcome::Postponed);
     }
-    let Core { keyspace, server, .. } = core;
-    let outcome = execute_with(keyspace, server, session, reply, args, entry, slot, first_key, run);
-    if SLOW_PATH && session.flags.contains(SessionFlags::TRACKING) && outcome == Outcome::Done {
-        server.tracking.track_reads(session, keyspace, spec, args, first_key);
-        server.limit_tracked_keys();
-    }
-    outcome
+    Ok(slot)
 }

@@ -34,6 +34,7 @@ pub mod memory;
 pub mod memory_limit;
 mod migration;
 pub mod observe;
+pub mod once;
 pub mod ownership;
 pub mod pubsub;
 #[cfg(feature = "python")]

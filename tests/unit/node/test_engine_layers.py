@@ -12,7 +12,7 @@ SOURCE = Path(__file__).parents[3] / "node" / "engine" / "src"
 LAYERS = (
     # Utilities that are independent of the Redis data model.
     "bits clock descriptors glob log_lines long_double memory scheduling slot text tls version",
-    "geo hyperloglog resp",
+    "geo hyperloglog once resp",
     "collections evict keyspace lua rdb",
     "segmented",
     # Command metadata, without the implementations.

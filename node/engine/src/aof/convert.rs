@@ -86,6 +86,10 @@ impl Converter {
             let record = [name.as_bytes(), text.as_bytes()].join(&b' ');
             write_command(&mut self.commands, [b"ECHO".as_slice(), &record].into_iter());
         }
+        let Self { keyspace, commands, .. } = self;
+        keyspace
+            .once
+            .encode(None, |message| write_command(commands, [b"ECHO".as_slice(), message].into_iter()));
         if let Some(position) = loaded_position(&loader) {
             self.commands.extend(PositionMarker { position, skipped_bytes: 0 }.encode());
         }

@@ -10,8 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::Changes;
-use crate::clients::{BlockedState, ClientKey, Session, SessionFlags, WaitReason, WakeCondition};
+use crate::clients::{
+    BlockedState, ClientKey, Session, SessionFlags, TokenRequest, WaitReason, WakeCondition,
+};
 use crate::keyspace::HashedKey;
+use crate::once::Token;
 use crate::segmented::{KeyName, KeyTable};
 
 /// The error sent to a client unblocked by `CLIENT UNBLOCK ... ERROR`.
@@ -61,6 +64,8 @@ pub struct BlockedClients {
     deadlines: BTreeSet<(u64, u64)>,
     /// Scheduled retries of commands that can be unblocked by elapsed time alone, as `(due_us, client id)`.
     retries: BTreeSet<(u64, u64)>,
+    /// The unanswered idempotency tokens of blocked commands, each with the id of its client.
+    tokens: BTreeSet<(Token, u64)>,
     /// Keys that have changed, in order of change.
     ready: Vec<KeyName>,
     /// Clients that the reactor has yet to unblock.
@@ -215,6 +220,7 @@ impl BlockedClients {
             memo,
             wake_condition: waited_for,
             released: false,
+            token: None,
         }));
     }
 
@@ -225,6 +231,30 @@ impl BlockedClients {
             self.retries.remove(&(previous_us, session.id));
         }
         self.retries.extend(due_us.map(|due_us| (due_us, session.id)));
+    }
+
+    /// Records the idempotency token of a command that has blocked.
+    pub fn set_token(&mut self, session: &mut Session, request: TokenRequest) {
+        if let Some(blocked) = &mut session.blocked {
+            blocked.token = Some(request);
+            self.tokens.insert((request.token, session.id));
+        }
+    }
+
+    /// Returns whether the client with this id is blocked with `token`, and no attempt has been answered.
+    pub fn is_waiting(&self, token: Token, id: u64) -> bool {
+        self.tokens.contains(&(token, id))
+    }
+
+    /// Retries the commands that other clients than `id` have blocked with a token that is now answered.
+    #[inline]
+    pub fn wake_other_attempts(&mut self, token: Token, id: u64) {
+        while !self.tokens.is_empty()
+            && let Some(&(_, other)) = self.tokens.range((token, 0)..=(token, u64::MAX)).next()
+        {
+            self.tokens.remove(&(token, other));
+            self.retries.extend((other != id).then_some((0, other)));
+        }
     }
 
     /// Unblocks a client.
@@ -250,6 +280,9 @@ impl BlockedClients {
             }
         }
         self.clients.remove(&id);
+        if let Some(request) = blocked.token {
+            self.tokens.remove(&(request.token, id));
+        }
         if let Some(deadline_us) = blocked.deadline_us {
             self.deadlines.remove(&(deadline_us, id));
         }

@@ -1,5 +1,6 @@
 //! The state of a client that is blocked on keys.
 
+use super::TokenRequest;
 use crate::keyspace::ValueType;
 use crate::segmented::KeyName;
 
@@ -28,4 +29,5 @@ pub struct BlockedState {
     pub wake_condition: WakeCondition,
     /// CLIENT UNBLOCK has unblocked the client, but the reply has not been written yet.
     pub released: bool,
+    pub token: Option<TokenRequest>,
 }

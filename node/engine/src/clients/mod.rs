@@ -21,6 +21,7 @@ mod session;
 mod sleepers;
 mod subscriptions;
 mod table;
+mod token_request;
 mod tracking;
 mod transaction;
 
@@ -40,5 +41,6 @@ pub use session::{ClientKind, KeyListingState, Session, SessionFlags, WaitReason
 pub use sleepers::SleepingClients;
 pub use subscriptions::{ChannelName, SubscriptionKind, Subscriptions};
 pub use table::Clients;
+pub use token_request::TokenRequest;
 pub use tracking::{ClientTracking, Redirection, TrackingId, TrackingMode};
 pub use transaction::{CachedTransaction, QueuedCommand, Transaction, Watch};

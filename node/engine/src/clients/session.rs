@@ -217,6 +217,8 @@ pub struct Session {
     pub commands_total: u64,
     /// Clock ticks that the current command used before it was suspended.
     pub ticks_before_suspend: u64,
+    /// The idempotency token of the suspended command, if it has one.
+    pub token_request: Option<Box<super::TokenRequest>>,
     pub bytes_in: u64,
     pub bytes_out: u64,
     /// The queued commands and watched keys.
@@ -277,6 +279,7 @@ impl Session {
             last_command: None,
             commands_total: 0,
             ticks_before_suspend: 0,
+            token_request: None,
             bytes_in: 0,
             bytes_out: 0,
             transaction: None,

@@ -1,6 +1,8 @@
 //! Looks up command specifications by name or id.
 
 use super::spec::CommandSpec;
+use crate::once::TOKEN_ARGS;
+use crate::resp::Args;
 
 /// Maximum length of a command name. Longer names are rejected without a lookup.
 const NAME_BYTES_MAX: usize = 32;
@@ -24,6 +26,12 @@ pub struct Registry {
 }
 
 impl Registry {
+    /// Returns the command that a request wraps in ONCE, or the request itself.
+    pub fn without_token<'a>(&self, args: Args<'a>) -> Args<'a> {
+        let has_token = self.find(args.get(0)).is_some_and(|entry| entry.spec.has_token(args));
+        if has_token { args.skip(TOKEN_ARGS) } else { args }
+    }
+
     /// Builds a registry from `commands`, in which each container must be followed by its subcommands.
     pub fn new(commands: impl Iterator<Item = &'static CommandSpec>) -> Self {
         let entries: Vec<Entry> = commands.enumerate().map(|(id, spec)| Entry { id, spec }).collect();

@@ -2,6 +2,8 @@
 
 use super::flags::{Category, Flags};
 use super::key_spec::{BeginSearch, FindKeys, KeyFinder, KeyFlags, KeySpec};
+use crate::once::TOKEN_ARGS;
+use crate::resp::Args;
 
 /// A command's group in COMMAND DOCS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +83,12 @@ pub struct CommandSpec {
 }
 
 impl CommandSpec {
+    /// Returns whether a request for this command is an ONCE that wraps another command.
+    #[inline]
+    pub fn has_token(&self, args: Args<'_>) -> bool {
+        self.name == "once" && args.len() > TOKEN_ARGS
+    }
+
     /// Creates a specification without keys, flags or subcommands.
     pub const fn new(name: &'static str, arity: i32, group: Group) -> Self {
         let extra_categories = match group {

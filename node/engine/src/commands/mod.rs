@@ -8,6 +8,7 @@ pub mod blocking;
 pub mod call;
 pub mod command;
 mod execute;
+pub mod once;
 pub mod string_value;
 pub mod timeout;
 
@@ -67,6 +68,7 @@ const TABLES: &[&[&[Command]]] = &[
     hash::TABLES,
     introspect::TABLES,
     list::TABLES,
+    &[once::TABLE],
     pubsub::TABLES,
     replication::TABLES,
     scripting::TABLES,

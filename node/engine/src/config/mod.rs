@@ -33,6 +33,7 @@ pub use defragmentation::DefragmentationSettings;
 
 use crate::evict::{AccessClock, Policy, ProtectedPatterns};
 use crate::glob;
+use crate::once::OnceLimits;
 use crate::tls::TlsSettings;
 use crate::version::{REDIS_VERSION, Version};
 
@@ -97,6 +98,10 @@ pub struct Config {
     pub client_output_pause_bytes: u64,
     /// A client that holds buffers counts as stalled after this many seconds without progress; 0 means never.
     pub client_stall_timeout: i64,
+    /// The lifetime in seconds of a session of idempotency tokens.
+    pub once_ttl: i64,
+    /// The memory limit for the records of idempotency tokens; see [`Config::once_limits`].
+    pub once_max_memory: u64,
     /// Maximum number of bytes queued for one peer node; 0 means [`crate::links::QUEUE_BYTES_MAX`].
     pub cluster_link_sendbuf_limit: u64,
     pub output_limits: OutputLimits,
@@ -236,6 +241,8 @@ impl Default for Config {
             client_query_buffer_limit: 1 << 30,
             client_output_pause_bytes: 1 << 20,
             client_stall_timeout: 30,
+            once_ttl: 300,
+            once_max_memory: 32 << 20,
             cluster_link_sendbuf_limit: 0,
             output_limits: OutputLimits::default(),
             replication: ReplicationSettings::default(),
@@ -283,6 +290,14 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Returns the limits for idempotency tokens. Their records never displace more than an eighth of the
+    /// data.
+    #[inline]
+    pub fn once_limits(&self) -> OnceLimits {
+        let share = if self.maxmemory == 0 { u64::MAX } else { self.maxmemory / 8 };
+        OnceLimits { ttl_ms: self.once_ttl * 1_000, bytes_max: self.once_max_memory.min(share) as usize }
+    }
+
     /// Returns the path of the data directory. If that is the working directory and it has been moved since
     /// startup, returns `.`.
     pub fn directory(&self) -> &Path {

@@ -31,7 +31,7 @@ pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prep
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index: 1, slot: key.slot, hash: key.hash }
     });
-    PreparedRequest { entry, first_key, is_truncated: false }
+    PreparedRequest { entry, first_key, is_truncated: false, has_token: false }
 }
 
 /// Returns whether a meta command's key is base64-encoded.

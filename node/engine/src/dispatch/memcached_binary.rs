@@ -23,7 +23,12 @@ pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) 
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index: 1, slot: key.slot, hash: key.hash }
     });
-    PreparedRequest { entry: verb.map(|verb| verb.equivalent_command(args)), first_key, is_truncated: false }
+    PreparedRequest {
+        entry: verb.map(|verb| verb.equivalent_command(args)),
+        first_key,
+        is_truncated: false,
+        has_token: false,
+    }
 }
 
 /// Returns whether the parser accepted the header and read the body.

@@ -3,6 +3,7 @@
 use crate::clients::Session;
 use crate::command_table::{Entry, FirstKey, Flags};
 use crate::keyspace::HashedKey;
+use crate::once::TOKEN_ARGS;
 use crate::resp::Args;
 use crate::server::Core;
 
@@ -13,6 +14,8 @@ pub struct PreparedRequest {
     pub(super) first_key: Option<FirstKey>,
     /// The request is larger than the memory limit, so the parser has discarded the excess.
     pub(super) is_truncated: bool,
+    /// The command is ONCE, and `first_key` is that of the command that it wraps.
+    pub(super) has_token: bool,
 }
 
 impl PreparedRequest {
@@ -20,6 +23,20 @@ impl PreparedRequest {
     #[inline]
     pub fn with_truncated(self, is_truncated: bool) -> Self {
         Self { is_truncated, ..self }
+    }
+
+    /// Returns the arguments and the prepared data of the command that ONCE wraps.
+    #[inline]
+    pub(super) fn unwrap_token<'a>(
+        &self,
+        core: &Core,
+        session: &Session,
+        args: Args<'a>,
+    ) -> (Args<'a>, Self) {
+        let args = args.skip(TOKEN_ARGS);
+        let entry = core.server.commands.find(session, args.get(0));
+        let first_key = self.first_key.map(|key| FirstKey { index: key.index - TOKEN_ARGS, ..key });
+        (args, Self { entry, first_key, has_token: false, ..*self })
     }
 }
 
@@ -29,13 +46,19 @@ impl PreparedRequest {
 #[inline(always)]
 pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
     let entry = core.server.commands.find(session, args.get(0));
-    let first_key = entry.and_then(|entry| entry.spec.first_key_index).filter(|index| *index < args.len());
+    let mut first_key = entry.and_then(|entry| entry.spec.first_key_index);
+    let has_token = first_key.is_none() && entry.is_some_and(|entry| entry.spec.has_token(args));
+    if has_token {
+        let wrapped = core.server.commands.find(session, args.get(TOKEN_ARGS));
+        first_key = wrapped.and_then(|entry| entry.spec.first_key_index).map(|index| index + TOKEN_ARGS);
+    }
+    let first_key = first_key.filter(|index| *index < args.len());
     let first_key = first_key.map(|index| {
         let key = core.keyspace.hash_key(args.get(index));
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index, slot: key.slot, hash: key.hash }
     });
-    PreparedRequest { entry, first_key, is_truncated: false }
+    PreparedRequest { entry, first_key, is_truncated: false, has_token }
 }
 
 /// Prefetches the key's hash table cells. This is the second stage, run once the prefetch of [`prepare`] has
@@ -53,7 +76,10 @@ pub fn prefetch_entry(core: &Core, session: &Session, args: Args<'_>, prepared: 
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
         let key = HashedKey { bytes: args.get(index), slot, hash };
         let database = core.keyspace.database(session.db);
-        let may_add = || prepared.entry.is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM));
+        let may_add = || {
+            prepared.has_token
+                || prepared.entry.is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM))
+        };
         if !database.prefetch_entry(&key) && may_add() {
             database.prefetch_insert(&key);
             core.keyspace.access_clock.prefetch(hash);

@@ -18,6 +18,7 @@ use super::store::Store;
 use super::value::{HashedKey, NewValue};
 use crate::collections::{Object, ObjectMut};
 use crate::evict::AccessClock;
+use crate::once::OnceTable;
 use crate::slot::SlotSet;
 
 /// Counters since startup or the last CONFIG RESETSTAT.
@@ -80,6 +81,8 @@ pub struct Keyspace {
     pub cas_generator: CasGenerator,
     /// Delayed flushes requested by memcached clients.
     pub scheduled_flushes: ScheduledFlushes,
+    /// The executed idempotency tokens. They describe these keys' history, so a full sync replaces both.
+    pub once: OnceTable,
     /// Lower bound on the next expiry time of any key or hash field.
     pub(super) earliest_expiry_ms: i64,
     /// The database and slot at which active expiry resumes.
@@ -110,6 +113,7 @@ impl Keyspace {
             access_clock: AccessClock::new(seeds[0]),
             cas_generator: CasGenerator::new(seeds[1]),
             scheduled_flushes: ScheduledFlushes::default(),
+            once: OnceTable::default(),
             earliest_expiry_ms: NEVER_MS,
             expiry_position: (0, 0),
             local_expiry_position: (0, None),

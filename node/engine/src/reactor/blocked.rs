@@ -6,6 +6,7 @@ use crate::clients::{Client, ClientKey, SessionFlags, WaitReason};
 use crate::commands::Outcome;
 use crate::dispatch;
 use crate::keyspace::{Keys, ValueType};
+use crate::once::StoredReply;
 use crate::segmented::KeyName;
 use crate::server::Core;
 
@@ -163,6 +164,13 @@ fn unblock(core: &mut Core, key: ClientKey, release: UnblockReason) {
     let Some(mut client) = core.server.clients.take(key) else {
         return;
     };
+    if let Some(request) = client.session.blocked.as_ref().and_then(|blocked| blocked.token)
+        && !core.server.waiting.blocking.is_waiting(request.token, client.session.id)
+    {
+        // Another attempt with this token has been answered, and this one must get the same reply.
+        core.server.clients.put(client);
+        return retry_command(core, key);
+    }
     // A client that is now waiting for something else detects the timeout from its deadline.
     if client.session.waiting == WaitReason::Keys {
         client.session.waiting = WaitReason::No;
@@ -175,7 +183,8 @@ fn unblock(core: &mut Core, key: ClientKey, release: UnblockReason) {
 
 fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockReason) {
     let entry = client.pending_request_len.and_then(|length| {
-        core.server.commands.find(&client.session, client.parser.args(&client.input[..length]).get(0))
+        let args = core.server.commands.registry.without_token(client.parser.args(&client.input[..length]));
+        core.server.commands.find(&client.session, args.get(0))
     });
     let (mark, start) = (client.reply.mark(), client.reply.queue.len());
     let failed = release != UnblockReason::TimedOut;
@@ -189,6 +198,17 @@ fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockRea
         core.server.monitoring.stats.count_error(b"UNBLOCKED");
     } else {
         client.reply.null_array();
+        if let Some(request) = client.session.blocked.as_ref().and_then(|blocked| blocked.token) {
+            // The record is not replicated: it has no effect to accompany, and writes may be paused.
+            let record = request.record(StoredReply::new(&client.reply.queue.bytes_since(mark)));
+            core.keyspace.once.update(
+                request.token.session,
+                0,
+                Some(record),
+                core.server.config.once_limits(),
+            );
+            core.server.waiting.blocking.wake_other_attempts(request.token, client.session.id);
+        }
     }
     if let Some(entry) = entry {
         let stats = core.server.monitoring.stats.command(entry.id);

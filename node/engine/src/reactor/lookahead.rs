@@ -61,7 +61,7 @@ fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
     if client.reply.protocol.is_memcached() {
         return client.parser.large_capacity_bytes() > 0;
     }
-    let name = client.parser.args(bytes).iter_from(0).next();
+    let name = core.server.commands.registry.without_token(client.parser.args(bytes)).iter_from(0).next();
     let Some(entry) = name.and_then(|name| core.server.commands.find(&client.session, name)) else {
         return false;
     };

@@ -37,6 +37,8 @@ pub struct Stream {
     /// The ranges of `buffer` that hold commands that not every reader supports.
     extended_ranges: Vec<Range<usize>>,
     depth: usize,
+    /// A reusable buffer for [`Stream::add_echo`].
+    message: Vec<u8>,
 }
 
 impl Stream {
@@ -122,6 +124,19 @@ impl Stream {
         if is_extended {
             self.extended_ranges.push(start..self.buffer.len());
         }
+        self.on_command_buffered(start);
+    }
+
+    /// Adds an ECHO whose argument `encode` writes. It carries state that other servers must ignore.
+    #[inline]
+    pub fn add_echo(&mut self, db: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+        encode(&mut self.message);
+        self.select(db);
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(b"*2\r\n$4\r\nECHO\r\n");
+        write_bulk(&mut self.buffer, &self.message);
+        self.message.clear();
+        self.message.shrink_to(BUFFER_RETAINED_BYTES_MAX);
         self.on_command_buffered(start);
     }
 

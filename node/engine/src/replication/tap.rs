@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::stream::write_command;
 use crate::command_table::{CommandSpec, Registry, first_key_position};
 use crate::keyspace::Item;
+use crate::once::message::is_update_for;
 use crate::slot::{SlotSet, key_slot};
 
 /// A chunk of output for the target node.
@@ -107,9 +108,12 @@ impl Tap {
         let Some(name) = args.next() else { return };
         let Some(entry) = self.commands.find(name) else { return };
         if entry.spec.name == "echo" {
-            // An ECHO may carry the memcached metadata of a key.
-            let key = args.next().and_then(Item::decode_record).map(|(_, key)| key);
-            if key.is_some_and(|key| self.slots.contains(key_slot(key))) {
+            // An ECHO may carry the memcached metadata of a key, or the record of an idempotency token.
+            let message = args.next().unwrap_or_default();
+            let key = Item::decode_record(message).map(|(_, key)| key);
+            if key.is_some_and(|key| self.slots.contains(key_slot(key)))
+                || is_update_for(message, &self.slots)
+            {
                 self.current.extend_from_slice(command);
             }
             return;

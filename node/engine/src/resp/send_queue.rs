@@ -1,5 +1,6 @@
 //! A connection's output queue, which references large values instead of copying them.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::ops::Range;
@@ -269,15 +270,20 @@ impl SendQueue {
         }
     }
 
+    /// Returns the output since `mark`. None of it may have been sent.
+    #[inline]
+    pub fn bytes_since(&self, mark: Mark) -> Cow<'_, [u8]> {
+        if self.chunks.len() == mark.chunks {
+            return Cow::Borrowed(&self.tail[mark.tail..]);
+        }
+        let slices = self.chunks.range(mark.chunks..).map(Chunk::bytes).chain([self.tail.as_slice()]);
+        let mut skip = mark.tail;
+        Cow::Owned(slices.map(|slice| &slice[std::mem::take(&mut skip)..]).collect::<Vec<_>>().concat())
+    }
+
     /// Removes and returns the output since `mark` as one buffer. None of it may have been sent.
     pub(super) fn take_since(&mut self, mark: Mark) -> Vec<u8> {
-        let slices = self.chunks.range(mark.chunks..).map(Chunk::bytes);
-        let mut skip = mark.tail;
-        let bytes = slices
-            .chain([self.tail.as_slice()])
-            .flat_map(|slice| &slice[std::mem::take(&mut skip)..])
-            .copied()
-            .collect();
+        let bytes = self.bytes_since(mark).into_owned();
         self.truncate(mark);
         bytes
     }

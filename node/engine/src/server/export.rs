@@ -66,10 +66,13 @@ impl Server {
             + self.stream.tap().map_or(0, Tap::pending_bytes)
     }
 
-    /// Pauses writes to the exported slots.
+    /// Pauses writes to the exported slots, and sends their idempotency tokens.
     pub fn pause_exported_slots(&mut self, keyspace: &mut Keyspace) {
         if let Some(export) = self.ownership.export.as_deref_mut() {
             export.record_pause();
+            if let Some(tap) = self.stream.tap_mut() {
+                keyspace.once.encode(Some(export.slots()), |message| tap.write(&[b"ECHO", message]));
+            }
             self.waiting.pauses.pause_writes(WritePause::SLOT_MIGRATION, keyspace);
         }
     }

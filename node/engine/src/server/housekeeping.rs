@@ -17,6 +17,8 @@ const LAZY_FREE_SLICE_US: u64 = 250;
 const LAZY_FREE_SLICE_IDLE_US: u64 = 500;
 /// Keys or members freed between clock checks.
 const FREES_PER_CLOCK_CHECK: usize = 64;
+/// Sessions of idempotency tokens that expire in one slice.
+const SESSIONS_PER_SLICE: usize = 1_000;
 /// Minimum interval between expiry slices, unless expiry is behind. Keys that expire in between are removed
 /// together.
 const EXPIRE_INTERVAL_US: u64 = 4_000;
@@ -85,6 +87,7 @@ impl Core {
             self.run_advisor_slice(),
             self.remove_foreign_keys_step(),
             self.run_peer_cleanup_slice(),
+            self.expire_token_sessions(),
         ];
         if busy.contains(&true) { NextTick::Busy } else { NextTick::Regular }
     }
@@ -188,6 +191,15 @@ impl Core {
             }
         }
         false
+    }
+
+    /// Drops some expired sessions of idempotency tokens. Returns true if more may remain.
+    fn expire_token_sessions(&mut self) -> bool {
+        self.keyspace.once.expire(
+            self.server.now.unix_ms(),
+            self.server.config.once_limits(),
+            SESSIONS_PER_SLICE,
+        )
     }
 
     /// Frees stale peer subscriptions for one time slice. Returns true if more remain.

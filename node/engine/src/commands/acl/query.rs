@@ -37,7 +37,7 @@ pub(super) fn cat(call: &mut Call<'_>) -> CommandResult {
 
 /// ACL DRYRUN username command [arg ...]
 pub(super) fn dryrun(call: &mut Call<'_>) -> CommandResult {
-    let (name, args) = (call.args.get(2), call.args.skip(3));
+    let (name, args) = (call.args.get(2), call.server.commands.registry.without_token(call.args.skip(3)));
     let Some(user) = call.server.access.users.get(name) else {
         return Err(CommandError::with_quoted_input("ERR User '", name, "' not found"));
     };

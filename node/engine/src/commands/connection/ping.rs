@@ -6,6 +6,7 @@ use crate::command_table::{CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::memcached::apply_metadata_record;
+use crate::commands::once;
 use crate::commands::server::port_settings;
 use crate::resp::Protocol;
 
@@ -32,7 +33,7 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
 
 /// ECHO message
 fn echo(call: &mut Call<'_>) -> CommandResult {
-    if call.keys.is_replaying() {
+    if call.keys.is_replaying() && !once::apply_message(call, call.args.get(1)) {
         apply_metadata_record(call, call.args.get(1));
     }
     match call.args.large_arg(1) {

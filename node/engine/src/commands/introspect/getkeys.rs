@@ -7,7 +7,7 @@ use crate::resp::Args;
 
 /// COMMAND GETKEYS command [arg ...]
 pub(super) fn getkeys(call: &mut Call<'_>) -> CommandResult {
-    let command = call.args.skip(2);
+    let command = registry().without_token(call.args.skip(2));
     let keys = keys_of(command)?;
     call.reply.array(keys.len());
     keys.iter().for_each(|(index, _)| call.reply.bulk(command.get(*index)));
@@ -16,7 +16,7 @@ pub(super) fn getkeys(call: &mut Call<'_>) -> CommandResult {
 
 /// COMMAND GETKEYSANDFLAGS command [arg ...]
 pub(super) fn getkeysandflags(call: &mut Call<'_>) -> CommandResult {
-    let command = call.args.skip(2);
+    let command = registry().without_token(call.args.skip(2));
     let keys = keys_of(command)?;
     call.reply.array(keys.len());
     for (index, flags) in keys {

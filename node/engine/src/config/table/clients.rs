@@ -62,6 +62,8 @@ pub(super) const TABLE: &[Setting] = &[
     memory!("client-query-buffer-limit", client_query_buffer_limit, REQUEST_BYTES_MIN, SIZE_MAX),
     memory!("client-output-pause-bytes", client_output_pause_bytes, 0, SIZE_MAX),
     integer!("client-stall-timeout", client_stall_timeout, 0, INT_MAX).with_unit("s"),
+    integer!("once-ttl", once_ttl, 1, INT_MAX).with_unit("s"),
+    memory!("once-max-memory", once_max_memory, 64 << 10, SIZE_MAX),
     row(
         "client-output-buffer-limit",
         Kind::Custom {

@@ -11,6 +11,7 @@ use super::string::StringBuffer;
 use super::value::{ValueReader, string_value};
 use crate::collections::Object;
 use crate::keyspace::{ITEM_AUX_FIELD, Item, Keyspace, NewValue};
+use crate::once::{self, OnceLimits};
 use crate::rdb::crc64::Crc64;
 use crate::rdb::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
@@ -300,6 +301,9 @@ impl Loader {
                     let item =
                         Item::parse_text(value).ok_or(RdbErrorKind::Malformed(MEMCACHED_METADATA_ERROR))?.0;
                     records.attributes.item = item;
+                } else if name == once::message::AUX_FIELD.as_bytes() {
+                    let applied = target.keyspace().once.apply(value, OnceLimits::NONE);
+                    applied.ok_or(RdbErrorKind::Malformed("invalid idempotency token records"))?;
                 } else if !target.keyspace().apply_memcached_state_field(name, value)
                     && self.aux.len() < AUX_COUNT_MAX
                     && name.len().max(value.len()) <= AUX_BYTES_MAX

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use crate::disk::{PageCachePolicy, RdbOptions};
 use crate::keyspace::Keyspace;
+use crate::once;
 use crate::rdb::write::{FileInfo, write_aux, write_header, write_library};
 use crate::rdb::{Encoder, Format};
 use crate::server::Server;
@@ -46,7 +47,8 @@ pub fn has_field_expiries(keyspace: &Keyspace) -> bool {
     keyspace.database_numbers().any(|index| keyspace.database(index).field_expiries_len() > 0)
 }
 
-/// Encodes the header of a full snapshot, including memcached state and function libraries.
+/// Encodes the header of a full snapshot, including memcached state, idempotency tokens and function
+/// libraries.
 pub(super) fn encode_full_header(
     keyspace: &Keyspace,
     server: &Server,
@@ -57,6 +59,7 @@ pub(super) fn encode_full_header(
     for (name, text) in keyspace.memcached_state_fields() {
         write_aux(name, text.as_bytes(), &mut encoder);
     }
+    keyspace.once.encode(None, |message| write_aux(once::message::AUX_FIELD, message, &mut encoder));
     write_libraries(server, &mut encoder);
     encoder
 }

@@ -84,6 +84,8 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("client_query_buffer_limit_disconnections", stats.query_buffer_limit_disconnections);
     fields.add("client_output_buffer_limit_disconnections", stats.output_buffer_limit_disconnections);
     fields.add("clients_paused_for_output", stats.clients_paused_for_output);
+    fields.add("once_sessions", subject.keyspace.once.sessions_len());
+    fields.add("once_used_memory", subject.keyspace.once.used_bytes());
     fields.add_all(&["reply_buffer_shrinks", "reply_buffer_expands"], 0);
     fields.add("eventloop_cycles", stats.batches);
     fields.add("eventloop_duration_sum", stats.batch_times.sum_us);

@@ -1,0 +1,255 @@
+//! `ONCE session sequence acknowledged command [arg ...]`: runs a command unless its token has been executed.
+
+#[cfg(test)]
+mod tests;
+
+use twox_hash::XxHash3_64;
+
+use super::prepared::PreparedRequest;
+use super::reject::{reject, reject_oversized, reject_unresolved};
+use super::resolve::{resolve, resolve_and_check_arity};
+use super::{Invocation, check, run_slow_path};
+use crate::clients::{Session, SessionFlags, TokenRequest};
+use crate::command_table::{CommandError, Entry, FirstKey, Flags, for_each_key};
+use crate::commands::call::Call;
+use crate::commands::once::{replay_reply, run_and_record};
+use crate::commands::{Outcome, execute_with, handler};
+use crate::once::{SessionKey, Token, TokenState};
+use crate::resp::{Args, Reply, parse_i64};
+use crate::server::Core;
+use crate::slot::{SlotIndex, key_slot};
+
+/// The flags of the commands that accept a token, besides EXEC and DISCARD.
+const DATA_FLAGS: Flags = Flags::WRITE.union(Flags::READONLY).union(Flags::NO_MANDATORY_KEYS);
+
+const INVALID_SESSION: CommandError =
+    CommandError::from_static("ERR the session ID must be a version 7 UUID, as 16 bytes or as text");
+const INVALID_NUMBERS: CommandError = CommandError::from_static(
+    "ERR the sequence number and the acknowledged number must be integers with 0 <= acknowledged <= sequence",
+);
+const REUSED_TOKEN: CommandError = CommandError::from_static(
+    "ERR the token has already been used for another command, database or protocol version",
+);
+const INSIDE_MULTI: CommandError =
+    CommandError::from_static("ERR ONCE is not allowed inside a transaction; add the token to EXEC");
+
+/// Runs a request that has a token. `once` is the table entry of ONCE itself.
+#[inline(never)]
+pub(super) fn run_with_token(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    wrapped: Args<'_>,
+    once: Entry,
+    prepared: &PreparedRequest,
+) -> Outcome {
+    let (args, inner) = prepared.unwrap_token(core, session, wrapped);
+    let entry = match resolve(core, session, args, inner.entry) {
+        Ok(entry) if inner.is_truncated => {
+            return reject_oversized(core, session, reply, args, entry, inner.first_key);
+        }
+        Ok(entry) => entry,
+        Err(error) => {
+            reject_unresolved(core, session, reply, args, inner.entry, error);
+            return Outcome::Done;
+        }
+    };
+    // DISCARD resolves the token of an EXEC without executing it, so it passes the same checks.
+    let is_discard = entry.spec.name == "discard" && session.flags.contains(SessionFlags::MULTI);
+    let entry = is_discard.then(|| core.server.commands.registry.find(b"exec")).flatten().unwrap_or(entry);
+    // Every token is recorded and replicated, so even a read needs a writable primary.
+    let invocation =
+        Invocation { args, entry, first_key: inner.first_key, flags: entry.spec.flags | Flags::WRITE };
+    let error = match parse_request(core, session, reply, wrapped, invocation) {
+        Ok(request) => match is_executed(core, session, &request) {
+            Ok(true) => return replay(core, session, reply, invocation, once, &request),
+            Ok(false) => return run_new(core, session, reply, invocation, request, is_discard),
+            Err(error) => error,
+        },
+        Err(error) => error,
+    };
+    // The client must see the error itself rather than EXECABORT.
+    if entry.spec.name == "exec" {
+        core.server.discard_transaction(session);
+    }
+    reject(core, session, reply, "", Some(once.id), error);
+    end_blocking(core, session);
+    Outcome::Done
+}
+
+/// Resumes a script or transaction that has a token.
+#[cold]
+pub(super) fn resume_with_token(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    wrapped: Args<'_>,
+    prepared: &PreparedRequest,
+) -> Outcome {
+    let (args, inner) = prepared.unwrap_token(core, session, wrapped);
+    let (Ok(entry), Some(request)) =
+        (resolve_and_check_arity(inner.entry, args), session.token_request.take())
+    else {
+        return Outcome::Done;
+    };
+    let Core { keyspace, server, .. } = core;
+    let run = |call: &mut Call<'_>| run_and_record(call, &request, handler(entry.id));
+    execute_with(keyspace, server, session, reply, args, entry, None, inner.first_key, run)
+}
+
+#[inline]
+fn parse_request(
+    core: &Core,
+    session: &Session,
+    reply: &Reply,
+    wrapped: Args<'_>,
+    invocation: Invocation<'_>,
+) -> Result<TokenRequest, CommandError> {
+    let spec = invocation.entry.spec;
+    if spec.name != "exec" {
+        if session.flags.contains(SessionFlags::MULTI) {
+            return Err(INSIDE_MULTI);
+        }
+        // MIGRATE changes another server, which a record on this node cannot undo or repeat.
+        if !spec.flags.intersects(DATA_FLAGS) || spec.name == "migrate" {
+            return Err(CommandError::new(format!("ERR ONCE cannot be used with '{}'", spec.name)));
+        }
+    }
+    // A read-only replica rejects the command later, with a redirect if it is part of a cluster.
+    if core.server.replication.is_replica() && !core.server.config.replication.read_only
+        || session.flags.intersects(SessionFlags::PRIMARY | SessionFlags::SLOT_IMPORT)
+    {
+        return Err(CommandError::READ_ONLY);
+    }
+    let key = SessionKey::parse(wrapped.get(1), session.user.name()).ok_or(INVALID_SESSION)?;
+    let number = |index| parse_i64(wrapped.get(index)).and_then(|number| u64::try_from(number).ok());
+    let (sequence, acknowledged) =
+        number(2).zip(number(3)).filter(|(sequence, below)| below <= sequence).ok_or(INVALID_NUMBERS)?;
+    Ok(TokenRequest {
+        token: Token { session: key, sequence },
+        acknowledged,
+        fingerprint: fingerprint(session, reply, invocation),
+        slot: core.server.identity.cluster.then(|| slot_of(session, invocation)).flatten(),
+    })
+}
+
+/// Hashes everything that determines a command's reply, besides the data.
+#[inline]
+fn fingerprint(session: &Session, reply: &Reply, invocation: Invocation<'_>) -> u32 {
+    let Invocation { args, entry, .. } = invocation;
+    let add = |hash: u64, bytes: &[u8]| XxHash3_64::oneshot_with_seed(hash, bytes);
+    let mut hash = add((session.db as u64) << 1 | u64::from(reply.is_resp3()), entry.spec.name.as_bytes());
+    if let ("exec", Some(transaction)) = (entry.spec.name, &session.transaction) {
+        let queued = transaction.commands().iter();
+        hash = queued.flat_map(|command| transaction.args(command).iter_from(0)).fold(hash, add);
+    } else if entry.spec.flags.contains(Flags::BLOCKING) {
+        // A retry may have a shorter timeout. Invalid arguments are reported when the command runs.
+        let _ = for_each_key(entry.spec, args, |_, index| hash = add(hash, args.get(index)));
+    } else {
+        hash = args.iter_from(1).fold(hash, add);
+    }
+    hash as u32
+}
+
+/// Returns the slot of a command's keys, or of a transaction's.
+#[inline]
+fn slot_of(session: &Session, invocation: Invocation<'_>) -> Option<SlotIndex> {
+    let Invocation { args, entry, first_key, .. } = invocation;
+    if let Some(FirstKey { slot, .. }) = first_key {
+        return Some(slot);
+    }
+    if let ("exec", Some(transaction)) = (entry.spec.name, &session.transaction) {
+        return transaction.commands().iter().find_map(|command| command.slot);
+    }
+    let mut first = None;
+    for_each_key(entry.spec, args, |_, index| first = first.or(Some(index))).ok()?;
+    first.map(|index| key_slot(args.get(index)))
+}
+
+/// Returns whether the token has been executed, or an error if that is unknown.
+#[inline]
+fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result<bool, CommandError> {
+    let (table, now_ms) = (&core.keyspace.once, core.server.now.unix_ms());
+    let cause = match table.state_of(request.token, now_ms, core.server.config.once_limits()) {
+        TokenState::New => return Ok(false),
+        // An aborted transaction has not kept its commands, so there is nothing to compare.
+        TokenState::Executed(record) if record.fingerprint == request.fingerprint || is_aborted(session) => {
+            return Ok(true);
+        }
+        TokenState::Executed(_) => return Err(REUSED_TOKEN),
+        // The token was new when the command blocked, and no other attempt has been answered since.
+        TokenState::SessionExpired if core.server.waiting.blocking.is_waiting(request.token, session.id) => {
+            return Ok(false);
+        }
+        TokenState::SessionExpired => "the session is too old, or dated in the future",
+        TokenState::Dropped => "the reply was acknowledged or dropped",
+    };
+    let time_ms = table.session_time_ms(now_ms);
+    Err(CommandError::new(format!("TOKENEXPIRED {time_ms} {cause}; this attempt was not executed")))
+}
+
+fn is_aborted(session: &Session) -> bool {
+    session.transaction.as_ref().is_some_and(|transaction| transaction.is_aborted)
+}
+
+#[inline]
+fn run_new(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    invocation: Invocation<'_>,
+    request: TokenRequest,
+    is_discard: bool,
+) -> Outcome {
+    let run_command = handler(invocation.entry.id);
+    // A transaction that does not run leaves its token unused, like any other rejected command.
+    let is_rejected = invocation.entry.spec.name == "exec"
+        && (is_aborted(session) || !session.flags.contains(SessionFlags::MULTI));
+    run_slow_path(core, session, reply, invocation, |call| {
+        if is_rejected {
+            return run_command(call);
+        }
+        run_and_record(call, &request, |call| {
+            if !is_discard {
+                return run_command(call);
+            }
+            call.server.discard_transaction(call.session);
+            call.reply.null_array();
+            Ok(())
+        })
+    })
+}
+
+/// Replies with a token's stored reply. The request passes the checks of its command, except for the memory
+/// limit, and counts as a call of ONCE.
+#[cold]
+fn replay(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    invocation: Invocation<'_>,
+    once: Entry,
+    request: &TokenRequest,
+) -> Outcome {
+    let flags = invocation.flags - Flags::DENYOOM - Flags::NO_MANDATORY_KEYS;
+    let outcome = match check::<true>(core, session, reply, Invocation { flags, ..invocation }) {
+        Ok(_) => {
+            if invocation.entry.spec.name == "exec" {
+                core.server.discard_transaction(session);
+            }
+            let Core { keyspace, server, .. } = core;
+            let run = |call: &mut Call<'_>| replay_reply(call, request);
+            execute_with(keyspace, server, session, reply, invocation.args, once, None, None, run)
+        }
+        Err(outcome) => outcome,
+    };
+    if outcome == Outcome::Done {
+        end_blocking(core, session);
+    }
+    outcome
+}
+
+/// Unblocks a client whose command was blocked while another attempt with the same token was answered.
+fn end_blocking(core: &mut Core, session: &mut Session) {
+    core.server.waiting.blocking.unblock(&mut core.server.changes, session);
+}
