@@ -370,7 +370,7 @@ _NOT_EXECUTED_ERRORS = (
 
 def maybe_executed(error: BaseException) -> bool:
     """Return whether a command that failed with ``error`` may have been executed, in any attempt."""
-    if isinstance(error.__cause__, ConnectionLostError):
+    if isinstance(error.__cause__, (ConnectionLostError, NoAckError)):
         return True
     if isinstance(error, DeadlineExceededError):
         return error.maybe_executed

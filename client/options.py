@@ -10,6 +10,7 @@ import attrs
 from attrs.validators import ge, gt, in_, instance_of
 
 from pycluster.client.events import Event
+from pycluster.client.protocol.tokens import TokenSource
 from pycluster.client.unix_sockets import UnixSockets
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ class Settings(OtherSettings, total=False):
     pool_size_max: int
     retries_max: int
     retry_lost_writes: bool
+    idempotency_tokens: bool
     read_from: ReadFrom
     pipeline_depth_max: int
     ssl_context: ssl.SSLContext | None
@@ -87,8 +89,10 @@ class ClientOptions:
             connection until their timeout expires.
         retries_max: The maximum number of retries when a node is unreachable or loading, or the cluster is
             down.
-        retry_lost_writes: Also retry non-idempotent writes (INCR, LPUSH, ...) whose reply was lost. Reads and
-            idempotent writes are always retried.
+        retry_lost_writes: Also retry non-idempotent writes (INCR, LPUSH, ...) whose reply was lost and that
+            have no idempotency token. Such a write may then run twice. Other commands are always retried.
+        idempotency_tokens: Send non-idempotent writes with a token if the server supports it, so that a retry
+            never executes them twice.
         read_from: Which nodes serve reads.
         pipeline_depth_max: The maximum number of commands in one pipeline.
         ssl_context: The TLS context, or None for plaintext connections.
@@ -98,6 +102,7 @@ class ClientOptions:
             undecodable bytes become surrogates.
         timeout_ms: ``timeout_s`` in whole milliseconds, at least 1.
         known_sockets: The Unix sockets that nodes have advertised.
+        tokens: The sessions for idempotency tokens.
     """
 
     username: str | None = None
@@ -110,6 +115,7 @@ class ClientOptions:
     pool_size_max: int = attrs.field(default=32, validator=[instance_of(int), gt(0)])
     retries_max: int = attrs.field(default=16, validator=[instance_of(int), ge(0)])
     retry_lost_writes: bool = False
+    idempotency_tokens: bool = True
     read_from: ReadFrom = attrs.field(default=ReadFrom.PRIMARY, converter=ReadFrom)
     pipeline_depth_max: int = attrs.field(default=10_000, validator=[instance_of(int), gt(0)])
     ssl_context: ssl.SSLContext | None = None
@@ -119,6 +125,7 @@ class ClientOptions:
     # Precomputed, because every command needs it.
     timeout_ms: int = attrs.field(init=False)
     known_sockets: UnixSockets = attrs.field(init=False, factory=UnixSockets, eq=False, repr=False)
+    tokens: TokenSource = attrs.field(init=False, factory=TokenSource, eq=False, repr=False)
 
     @timeout_ms.default
     def _default_timeout_ms(self) -> int:

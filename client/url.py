@@ -34,6 +34,7 @@ _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
     "pool_size_max": int,
     "retries_max": int,
     "retry_lost_writes": _parse_bool,
+    "idempotency_tokens": _parse_bool,
     "read_from": ReadFrom,
     "pipeline_depth_max": int,
     "unix_sockets": _parse_bool,

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 from pycluster.client.address import Address
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, ResponseError
 from pycluster.client.options import ClientOptions, ReadFrom
+from pycluster.client.protocol.tokens import SUPPORT_QUERY
 from pycluster.client.unix_sockets import DISCOVERY_COMMAND
 from pycluster.runtime.member_login import INTERNAL_USER, new_login
 
@@ -53,6 +54,8 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
     # Optional commands whose errors are ignored. Some servers lack them, and READONLY fails outside cluster
     # mode.
     optional: list[tuple[str | int, ...]] = [("CLIENT", "SETINFO", "LIB-NAME", LIBRARY_NAME)]
+    if options.idempotency_tokens:
+        optional.insert(0, SUPPORT_QUERY)
     if options.read_from is not ReadFrom.PRIMARY:
         optional.append(("READONLY",))
     if query_unix_socket := bool(options.unix_sockets and own_address and options.ssl_context is None):
@@ -61,6 +64,8 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
     for reply in replies[: len(required)]:
         if isinstance(reply, ResponseError):
             raise _handshake_error(reply, address)
+    if options.idempotency_tokens:
+        options.tokens.handle_support_reply(replies[len(required)])
     if query_unix_socket:
         options.known_sockets.handle_discovery_reply(address, replies[-1], own_address)
     return protocol

@@ -13,8 +13,8 @@ from pycluster.client.connections.event_loop import now_ms
 from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
-from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import INCOMPLETE
+from pycluster.client.protocol.tokens import is_unknown_to_server
 from pycluster.client.routing.batch import FanOutNodeBatch, NodeBatch
 
 DEADLINE_SLACK_MS: Final = 10
@@ -51,7 +51,7 @@ class AsyncRoundTrip(Call):
         return self.replies if connection.next_replies(self._binary, self.replies) else INCOMPLETE
 
     def is_retry_safe(self) -> bool:
-        return self.repeatable or Access.WRITE not in self.share.access_kinds()
+        return self.repeatable or self.share.is_retry_safe()
 
     def is_done(self) -> bool:
         """Return whether all replies have arrived or an error has occurred."""
@@ -121,7 +121,8 @@ async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, multipl
             connection = await pool.acquire(borrowed, now_ms=now_ms())
             trip.sent_ms = now_ms()
             await connection.exchange(trip.payload, trip.share.binary_reply_flags(), trip.replies)
-            pool.release(borrowed)
+            if not is_unknown_to_server(trip.replies[-1]):  # a rejected ONCE leaves its transaction open
+                pool.release(borrowed)
         except ClusterError:
             if borrowed:
                 pool.drop_idle()

@@ -29,10 +29,13 @@ from pycluster.client.errors import (
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, run_round_trips
 from pycluster.client.options import ClientOptions
+from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument, pack
-from pycluster.client.routing.batch import Batch
+from pycluster.client.protocol.tokens import TokenSession
+from pycluster.client.routing.batch import Attempt, Batch
+from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock
 
@@ -62,6 +65,7 @@ class AsyncExecutor:
         gone.
         """
         self._abandon_connections()
+        self.options.tokens.reset_after_fork()
         self._loop, self._is_current_loop = None, unbound_loop_check
 
     def _abandon_connections(self) -> None:
@@ -96,22 +100,64 @@ class AsyncExecutor:
             retries_max: The maximum number of retries, or None for the client's default.
         """
         payload = pack(request.args)
-        can_multiplex = timeout_ms == self.options.timeout_ms or retries_max is not None
-        multiplexer = self._multiplexer_for(request, payload) if can_multiplex else None
-        if multiplexer is None:
-            return await self._call_slow_path(request, payload, timeout_ms, retries_max)
-        repeatable = request.access is not WRITE or self.options.retry_lost_writes
-        call = Call(payload, request.binary, repeatable, 0 if retries_max is None else timeout_ms)
-        error: Exception
+        tokens, session = self.options.tokens, None
+        if (request.access is WRITE or request.use_token) and request.needs_token():
+            if not self.router.slots.loaded:  # the first handshake reveals whether the server supports tokens
+                deadline_ms = now_ms() + timeout_ms
+                await self.ensure_slots_loaded(deadline_ms)
+                timeout_ms = max(1, deadline_ms - now_ms())
+            if request.block_ms > tokens.block_ms_max and tokens.is_usable():
+                return await self._call_in_rounds(request, timeout_ms, retries_max)
+            if (session := tokens.acquire()) is not None:
+                payload = session.wrap(payload, session.acknowledged)
         try:
-            reply = await multiplexer.request(call)
-            if not isinstance(reply, ResponseError):
+            can_multiplex = timeout_ms == self.options.timeout_ms or retries_max is not None
+            multiplexer = self._multiplexer_for(request, payload) if can_multiplex else None
+            if multiplexer is None:
+                return await self._call_slow_path(request, payload, session, timeout_ms, retries_max)
+            repeatable = request.access is not WRITE or session is not None or self.options.retry_lost_writes
+            call = Call(payload, request.binary, repeatable, 0 if retries_max is None else timeout_ms)
+            error: Exception
+            try:
+                reply = await multiplexer.request(call)
+                if not isinstance(reply, ResponseError):
+                    return reply
+                error = reply
+            except ClusterError as exc:
+                error = exc
+                self._drop_connections(multiplexer.address)
+            attempt = Attempt(request, session, error, multiplexer.address)
+            return await self._retry(attempt, timeout_ms, call.sent_ms + timeout_ms, retries_max)
+        finally:
+            if session is not None:
+                tokens.release(session)
+
+    async def _call_in_rounds(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
+        """Execute a command that may block for longer than a token session lives."""
+        for one_round, round_timeout_ms in blocking_rounds(request, timeout_ms, self.options, now_ms):
+            reply = await AsyncExecutor.call(self, one_round, round_timeout_ms, retries_max)
+            if reply is not None:
                 return reply
-            error = reply
+        return None
+
+    async def resume(self, attempt: Attempt) -> Any:
+        """Retry a command that was first sent on an exclusive connection. Returns its reply or its error."""
+        timeout_ms = self.options.timeout_ms
+        try:
+            return await self._retry(attempt, timeout_ms, now_ms() + timeout_ms)
         except ClusterError as exc:
-            error = exc
-            self._drop_connections(multiplexer.address)
-        return await self._retry(request, error, multiplexer.address, call.sent_ms + timeout_ms, retries_max)
+            return exc
+
+    async def _retry(
+        self, attempt: Attempt, timeout_ms: int, deadline_ms: int, retries_max: int | None = None
+    ) -> Any:
+        """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
+        batch = Batch(self.router, deadline_ms, retries_max)
+        item = batch.add_attempted(attempt, timeout_ms=timeout_ms, now_ms=now_ms())
+        await self.run_batch(batch)
+        if isinstance(item.reply, Exception):
+            raise item.reply
+        return item.reply
 
     def _multiplexer_for(self, request: Request[Any], payload: bytes) -> Multiplexer | None:
         """Return a multiplexed connection that can send the command immediately, or None."""
@@ -124,7 +170,12 @@ class AsyncExecutor:
         return self.connections.multiplexers.get(address)
 
     async def _call_slow_path(
-        self, request: Request[Any], payload: bytes, timeout_ms: int, retries_max: int | None
+        self,
+        request: Request[Any],
+        payload: bytes,
+        session: TokenSession | None,
+        timeout_ms: int,
+        retries_max: int | None,
     ) -> Any:
         """The slow path of :meth:`call`, which may need to load the slot table or open a connection."""
         if not self._is_current_loop():
@@ -140,12 +191,17 @@ class AsyncExecutor:
             try:
                 can_multiplex = timeout_ms == self.options.timeout_ms or retries_max is not None
                 if can_multiplex and not request.block_ms and len(payload) <= PAYLOAD_BYTES_MAX:
-                    repeatable = request.access is not WRITE or self.options.retry_lost_writes
-                    call = Call(payload, request.binary, repeatable)
+                    is_safe = request.access is not WRITE or session is not None
+                    call = Call(payload, request.binary, is_safe or self.options.retry_lost_writes)
                     reply = await self._request_multiplexed(address, call, deadline_ms)
                 else:
+                    end_ms = deadline_ms
+                    if session is not None:
+                        end_ms = attempt_deadline_ms(
+                            start_ms, deadline_ms, block_ms=request.block_ms, payload_bytes=len(payload)
+                        )
                     reply = await self.connections.request_pooled(
-                        address, payload, request.binary, start_ms=start_ms, deadline_ms=deadline_ms
+                        address, payload, request.binary, start_ms=start_ms, deadline_ms=end_ms
                     )
                 if not isinstance(reply, ResponseError):
                     return reply
@@ -153,25 +209,9 @@ class AsyncExecutor:
             except ClusterError as exc:
                 error = exc
                 self._drop_connections(address)
-        return await self._retry(request, error, address, deadline_ms, retries_max)
-
-    async def _retry(
-        self,
-        request: Request[Any],
-        error: Exception | None,
-        queried: Address | None,
-        deadline_ms: int,
-        retries_max: int | None,
-    ) -> Any:
-        """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
-        batch = Batch(self.router, deadline_ms, retries_max)
-        (item,) = batch.add([Part(request)])
-        if error is not None:
-            batch.handle_error(item, error, source=queried, now_ms=now_ms())
-        await self.run_batch(batch)
-        if isinstance(item.reply, Exception):
-            raise item.reply
-        return item.reply
+        return await self._retry(
+            Attempt(request, session, error, address), timeout_ms, deadline_ms, retries_max
+        )
 
     async def call_each(
         self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
@@ -277,6 +317,12 @@ class AsyncExecutor:
 
     async def run_batch(self, batch: Batch) -> None:
         """Run a batch to completion, including redirects and retries."""
+        try:
+            await self._run_rounds(batch)
+        finally:
+            batch.close()
+
+    async def _run_rounds(self, batch: Batch) -> None:
         while batch.has_pending():
             await self.refresh_slots_if_due(batch.deadline_ms)
             if batch.pending and (wait_ms := batch.ms_until_next_due(now_ms())):
@@ -286,7 +332,14 @@ class AsyncExecutor:
                 AsyncRoundTrip(share, retry_lost_writes=retry_lost_writes)
                 for share in batch.node_batches(now_ms())
             ]
-            await run_round_trips(trips, self.connections, deadline_ms=batch.deadline_ms)
+            deadline_ms = batch.deadline_ms
+            # A multiplexed connection detects an unresponsive node by itself.
+            if (
+                not all(trip.can_multiplex for trip in trips)
+                or deadline_ms - now_ms() > self.options.timeout_ms
+            ):
+                deadline_ms = batch.round_deadline_ms([trip.share for trip in trips], now_ms())
+            await run_round_trips(trips, self.connections, deadline_ms=deadline_ms)
             end_ms = now_ms()
             for trip in trips:
                 if trip.error is not None:

@@ -18,6 +18,7 @@ from pycluster.client.errors import (
     ConnectionLostError,
     DeadlineExceededError,
 )
+from pycluster.client.protocol.tokens import is_unknown_to_server
 from pycluster.client.routing.batch import NodeBatch
 from pycluster.runtime import clock
 
@@ -101,7 +102,8 @@ class RoundTrip:
         """Return the connection to its pool, or close it if replies are outstanding."""
         if self.pool is None or not self.borrowed:
             return
-        if len(self.replies) == len(self.share.payloads):
+        # A rejected ONCE leaves its transaction open.
+        if len(self.replies) == len(self.share.payloads) and not is_unknown_to_server(self.replies[-1]):
             self.pool.release(self.borrowed)
         else:
             self.pool.discard(self.borrowed)

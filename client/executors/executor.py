@@ -22,10 +22,12 @@ from pycluster.client.errors import (
 )
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.options import ClientOptions
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.blocking_commands import blocking_rounds
+from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument, pack
-from pycluster.client.routing.batch import Batch
+from pycluster.client.routing.batch import Attempt, Batch
+from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock
 
@@ -59,6 +61,7 @@ class Executor:
         for pool in self._pools.values():
             pool.abandon()
         self._pools = {}
+        self.options.tokens.reset_after_fork()
         self._closing = Wakeup()
         self._reset_refresh_lock()
 
@@ -86,25 +89,60 @@ class Executor:
         """
         payload = pack(request.args)
         now_ms = clock.monotonic_ms()
-        deadline_ms = now_ms + timeout_ms
-        router = self.router
+        deadline_ms = attempt_end_ms = now_ms + timeout_ms
+        router, tokens, session = self.router, self.options.tokens, None
         if not router.slots.loaded:
             self.ensure_slots_loaded(deadline_ms)
-        address = router.address_for_request(request)
-        error: Exception | None = None
-        if address is not None and address not in router.refresh.unresponsive:
-            try:
-                reply = self._round_trip(address, payload, request.binary, now_ms, deadline_ms)
-                if not isinstance(reply, ResponseError):
-                    return reply
-                error = reply
-            except ClusterError as exc:
-                error = exc
-        # Retry as a one-item batch. Redirects are too rare to justify a batch for every call.
-        batch = Batch(router, deadline_ms, retries_max)
-        (item,) = batch.add([Part(request)])
-        if error is not None:
-            batch.handle_error(item, error, source=address, now_ms=clock.monotonic_ms())
+        if (request.access is WRITE or request.use_token) and request.needs_token():
+            if request.block_ms > tokens.block_ms_max and tokens.is_usable():
+                return self._call_in_rounds(request, timeout_ms, retries_max)
+            if (session := tokens.acquire()) is not None:
+                payload = session.wrap(payload, session.acknowledged)
+                attempt_end_ms = attempt_deadline_ms(
+                    now_ms, deadline_ms, block_ms=request.block_ms, payload_bytes=len(payload)
+                )
+        try:
+            address = router.address_for_request(request)
+            error: Exception | None = None
+            if address is not None and address not in router.refresh.unresponsive:
+                try:
+                    reply = self._round_trip(address, payload, request.binary, now_ms, attempt_end_ms)
+                    if not isinstance(reply, ResponseError):
+                        return reply
+                    error = reply
+                except ClusterError as exc:
+                    error = exc
+            return self._retry(
+                Attempt(request, session, error, address), timeout_ms, deadline_ms, retries_max
+            )
+        finally:
+            if session is not None:
+                tokens.release(session)
+
+    def _call_in_rounds(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
+        """Execute a command that may block for longer than a token session lives."""
+        for one_round, round_timeout_ms in blocking_rounds(
+            request, timeout_ms, self.options, clock.monotonic_ms
+        ):
+            reply = Executor.call(self, one_round, round_timeout_ms, retries_max)
+            if reply is not None:
+                return reply
+        return None
+
+    def resume(self, attempt: Attempt) -> Any:
+        """Retry a command that was first sent on an exclusive connection. Returns its reply or its error."""
+        timeout_ms = self.options.timeout_ms
+        try:
+            return self._retry(attempt, timeout_ms, clock.monotonic_ms() + timeout_ms)
+        except ClusterError as exc:
+            return exc
+
+    def _retry(
+        self, attempt: Attempt, timeout_ms: int, deadline_ms: int, retries_max: int | None = None
+    ) -> Any:
+        """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
+        batch = Batch(self.router, deadline_ms, retries_max)
+        item = batch.add_attempted(attempt, timeout_ms=timeout_ms, now_ms=clock.monotonic_ms())
         self.run_batch(batch)
         if isinstance(item.reply, Exception):
             raise item.reply
@@ -145,17 +183,25 @@ class Executor:
 
     def run_batch(self, batch: Batch) -> None:
         """Run a batch to completion, including redirects and retries."""
+        try:
+            self._run_rounds(batch)
+        finally:
+            batch.close()
+
+    def _run_rounds(self, batch: Batch) -> None:
         while batch.has_pending():
             self.refresh_slots_if_due(batch.deadline_ms)
             wait_ms = batch.ms_until_next_due(clock.monotonic_ms())
             if wait_ms and self._closing.wait(wait_ms / 1_000):
                 self._closing.set()  # wake the next waiting thread
                 batch.skip_backoff()  # each command then fails with ClosedError
-            trips = [RoundTrip(share) for share in batch.node_batches(clock.monotonic_ms())]
+            now_ms = clock.monotonic_ms()
+            shares = batch.node_batches(now_ms)
+            trips, deadline_ms = list(map(RoundTrip, shares)), batch.round_deadline_ms(shares, now_ms)
             try:
                 for trip in trips:
-                    self._connect(trip, batch.deadline_ms)
-                run_round_trips(trips, deadline_ms=batch.deadline_ms)
+                    self._connect(trip, deadline_ms)
+                run_round_trips(trips, deadline_ms=deadline_ms)
                 for trip in trips:
                     trip.release()
             finally:

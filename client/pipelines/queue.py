@@ -174,7 +174,7 @@ class PendingFanOut:
             return None
         accesses = [request.access for request in requests]
         binary = [request.binary for request in requests]
-        fan_out = FanOut(payloads, slots, accesses, binary, requests.__getitem__)
+        fan_out = FanOut(payloads, slots, accesses, binary, requests.__getitem__, requests)
         return cls(batch, queued, requests, batch.add_fan_out(fan_out))
 
     def finish(self) -> None:

@@ -10,7 +10,9 @@ from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.transaction_steps import Exchange, Steps, TransactionSteps
-from pycluster.client.protocol.request import V
+from pycluster.client.protocol.request import Part, V
+from pycluster.client.protocol.tokens import is_unknown_to_server
+from pycluster.client.routing.batch import Attempt
 
 
 class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
@@ -57,15 +59,25 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
         try:
             step = next(steps)
             while True:
-                if isinstance(step, Exchange):
-                    reply: Any = self._exchange(step)
+                try:
+                    reply = self._run_step(step)
+                except ConnectionLostError as exc:
+                    step = steps.throw(exc)
                 else:
-                    (reply,) = self._executor.execute_parts([step], self._executor.options.timeout_ms)
-                step = steps.send(reply)
+                    step = steps.send(reply)
         except StopIteration as stop:
             if self._watch_node is None and self._pool is not None and self._borrowed:
                 self._pool.release(self._borrowed)
             return stop.value
+
+    def _run_step(self, step: Exchange | Part | Attempt) -> Any:
+        if isinstance(step, Exchange):
+            return self._exchange(step)
+        timeout_ms = self._executor.options.timeout_ms
+        if isinstance(step, Part):
+            (reply,) = self._executor.execute_parts([step], timeout_ms)
+            return reply
+        return self._executor.resume(step)
 
     def _exchange(self, exchange: Exchange) -> list[Any]:
         pool = self._pool
@@ -77,7 +89,9 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             with self._executor.observe_commands(exchange.commands) as errors:
                 replies = pool.call_many(self._borrowed, exchange.commands)
                 errors += [reply for reply in replies if isinstance(reply, Exception)]
-                return replies
+            if is_unknown_to_server(replies[-1]):  # a rejected ONCE leaves its transaction open
+                self.reset()
+            return replies
         except ClusterError as exc:
             self.reset()
             self._executor.router.refresh.request()

@@ -13,7 +13,9 @@ from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.errors import (
     AskError,
     ConnectionFailedError,
+    ConnectionLostError,
     MovedError,
+    NoAckError,
     NotExecutedError,
     ResponseError,
     SlotNotCoveredError,
@@ -28,6 +30,8 @@ from pycluster.client.pipelines.queue import CommandQueue, Queued, mark_unanswer
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request
 from pycluster.client.protocol.resp import Argument, pack
+from pycluster.client.protocol.tokens import is_token_rejection
+from pycluster.client.routing.batch import Attempt
 from pycluster.client.routing.redirects import REDIRECTS_MAX, backoff_ms
 from pycluster.client.routing.router import Router
 from pycluster.runtime import clock
@@ -50,9 +54,9 @@ class Exchange:
     read_only: bool = True
 
 
-Steps: TypeAlias = Generator[Exchange | Part, Any, R]
-"""Yields commands to send and receives the replies: a list for a `Exchange`, or a single reply for a
-`Part`.
+Steps: TypeAlias = Generator[Exchange | Part | Attempt, Any, R]
+"""Yields commands to send and receives the replies: a list for an `Exchange`, or a single reply for a
+`Part` or for an `Attempt` to retry. A lost connection is thrown into the generator.
 """
 
 RETRYABLE_ERRORS: Final = (WatchError, MovedError, AskError, TryAgainError, ConnectionFailedError)
@@ -181,6 +185,7 @@ class TransactionSteps(OperationRunner):
         watch_node, self._watch_node, self._slot = self._watch_node, None, None
         self._queue = self._new_queue()
         commands = [one.noscript_fallback or one.args for one in requests if isinstance(one, Request)]
+        key = next((one.key for one in requests if isinstance(one, Request) and one.key is not None), None)
         # Mark the commands as unanswered until the reply arrives, because the driver may never resume this
         # generator.
         mark_unanswered(queued)
@@ -188,17 +193,43 @@ class TransactionSteps(OperationRunner):
             if not queued:
                 yield Exchange(watch_node, [("UNWATCH",)])
                 return []
-            replies = yield Exchange(watch_node, [("MULTI",), *commands, ("EXEC",)], read_only=False)
-            reply = next((one for one in replies if isinstance(one, ResponseError)), replies[-1])
+            reply = yield from self._watched_exec_steps(watch_node, commands, key)
         elif queued:
             before = tuple(map(pack, [("MULTI",), *commands]))
-            key = next(
-                (one.key for one in requests if isinstance(one, Request) and one.key is not None), None
-            )
             reply = yield Part(Request(("EXEC",), key, Access.WRITE, prelude=before))
         else:
             return []
         return self._process_exec_reply(queued, reply)
+
+    def _watched_exec_steps(
+        self, node: Address, commands: Sequence[Sequence[Argument]], key: Argument | None
+    ) -> Steps[Any]:
+        """Execute a transaction on the connection that watches its keys, and return its reply or error."""
+        tokens = self._router.options.tokens
+        session = None if key is None else tokens.acquire()
+        if session is None:
+            return _first_error_or_last(
+                (yield Exchange(node, [("MULTI",), *commands, ("EXEC",)], read_only=False))
+            )
+        try:
+            execute = ("ONCE", session.id, session.acknowledged, session.acknowledged, "EXEC")
+            try:
+                replies = yield Exchange(node, [("MULTI",), *commands, execute], read_only=False)
+                reply = _first_error_or_last(replies)
+            except ConnectionLostError as exc:
+                reply = exc
+            if isinstance(reply, ResponseError) and is_token_rejection(reply):
+                tokens.handle_rejection(session, reply)
+                raise WatchError(f"the transaction was not executed: {reply}")
+            if not isinstance(reply, (ConnectionLostError, NoAckError)):
+                return reply
+            # Another connection has no watches, so it must not execute the transaction. DISCARD returns the
+            # reply of the EXEC if that has run, and otherwise prevents it from running.
+            before = tuple(map(pack, [("MULTI",), *commands]))
+            discard = Request[Any](("DISCARD",), key, Access.WRITE, prelude=before, use_token=True)
+            return (yield Attempt(discard, session, reply, node))
+        finally:
+            tokens.release(session)
 
     def _process_exec_reply(self, queued: list[Queued[Any]], reply: Any) -> list[Any]:
         if reply is None:
@@ -219,6 +250,10 @@ class TransactionSteps(OperationRunner):
 
     def __bool__(self) -> bool:
         return True
+
+
+def _first_error_or_last(replies: Sequence[Any]) -> Any:
+    return next((one for one in replies if isinstance(one, ResponseError)), replies[-1])
 
 
 def _merge_decoder(operation: Operation[R], parts: Sequence[Part]) -> Callable[[Any], R]:

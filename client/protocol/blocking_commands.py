@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Final
 
+import attrs
+
+from pycluster.client.options import ClientOptions
+from pycluster.client.protocol.command_table import command_name
+from pycluster.client.protocol.request import R, Request
 from pycluster.client.protocol.resp import Argument, encode
 
 FOREVER_MS: Final = 2**31 - 1
@@ -38,11 +43,51 @@ def block_timeout_ms(name: str, args: Sequence[Argument]) -> int:
     return round(limit_ms) if 0 < limit_ms < FOREVER_MS else FOREVER_MS
 
 
+def with_block_timeout(request: Request[R], block_ms: int) -> Request[R]:
+    """Return a copy of a blocking command that blocks for ``block_ms``, which must be positive."""
+    name, args = command_name(request.args), list(request.args)
+    if name in _TIMEOUT_S_ARG_INDEX:
+        args[_TIMEOUT_S_ARG_INDEX[name]] = block_ms / 1_000
+    elif name in _STREAM_READ_COMMANDS:
+        args[_block_option_index(args)] = block_ms
+    return attrs.evolve(request, args=tuple(args), block_ms=block_ms)
+
+
+def blocking_rounds(
+    request: Request[Any], timeout_ms: int, options: ClientOptions, monotonic_ms: Callable[[], int]
+) -> Iterator[tuple[Request[Any], int]]:
+    """Split a long wait into commands that are short enough for a token, and yield each with its timeout.
+
+    The caller continues while the replies are null.
+    """
+    round_ms = options.tokens.block_ms_max
+    first_ms = monotonic_ms()
+    while True:
+        start_ms = monotonic_ms()
+        block_ms = min(round_ms, max(1, request.block_ms - (start_ms - first_ms)))
+        # A round may start late, because the node has paused writes.
+        round_timeout_ms = block_ms + round_ms // 2 + options.timeout_ms
+        yield (
+            with_block_timeout(request, block_ms),
+            min(round_timeout_ms, max(1, timeout_ms - (start_ms - first_ms))),
+        )
+        end_ms = monotonic_ms()
+        # An early null reply comes from CLIENT UNBLOCK.
+        if block_ms < round_ms or end_ms - start_ms < 0.95 * block_ms:
+            return
+
+
 def _parse_block_option(args: Sequence[Argument]) -> int:
+    index = _block_option_index(args)
+    return index and (int(args[index]) or FOREVER_MS)
+
+
+def _block_option_index(args: Sequence[Argument]) -> int:
+    """Return the index of the value of BLOCK, or 0 if the option is absent."""
     for position, arg in enumerate(args[:-1]):
         option = encode(arg, position).upper()
         if option == b"STREAMS":
             break
         if option == b"BLOCK":
-            return int(args[position + 1]) or FOREVER_MS
+            return position + 1
     return 0

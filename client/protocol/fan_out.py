@@ -8,7 +8,7 @@ attempts.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 import attrs
@@ -31,6 +31,8 @@ class FanOut:
         accesses: Whether each command writes and is safe to retry.
         binary: Whether the strings in each reply stay bytes.
         request_at: Builds the request at a position, for a retry.
+        requests: The commands, or None for the parts of one command, which are all alike.
+        with_token: The positions of the commands that have an idempotency token.
         replies: The reply or final error of each command.
     """
 
@@ -39,6 +41,8 @@ class FanOut:
     accesses: Sequence[Access]
     binary: Sequence[bool]
     request_at: Callable[[int], Request[Any]]
+    requests: Sequence[Request[Any]] | None = None
+    with_token: Collection[int] = attrs.field(default=(), init=False)
     replies: list[Any] = attrs.field(init=False)
 
     @replies.default

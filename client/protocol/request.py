@@ -17,7 +17,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.resp import Argument, command_template, encode_all, pack
 from pycluster.client.slots import key_slots
@@ -73,6 +73,8 @@ class Request(Operation[R]):
             commands that an EXEC executes. Their replies are discarded. Only batches send them.
         block_ms: How long the server may block before replying. This is added to the timeout.
         noscript_fallback: The EVAL command to send instead if the node replies NOSCRIPT.
+        use_token: Whether to send an idempotency token if the server supports it. By default, only writes
+            that are unsafe to retry get one.
     """
 
     args: tuple[Argument, ...]
@@ -83,6 +85,11 @@ class Request(Operation[R]):
     prelude: tuple[bytes, ...] = ()
     block_ms: int = 0
     noscript_fallback: tuple[Argument, ...] | None = None
+    use_token: bool | None = None
+
+    def needs_token(self) -> bool:
+        """Return whether the command gets a token. Without a key, a retry could reach another shard."""
+        return (self.access is WRITE if self.use_token is None else self.use_token) and self.key is not None
 
     def parts(self, topology: Topology) -> list[Part]:
         return [Part(self)]

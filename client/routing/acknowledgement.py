@@ -53,5 +53,6 @@ def route_wait_in_pipeline(request: Request[Any], queued: Sequence[Any]) -> Requ
     """Route a pipelined WAIT or WAITAOF to the node of the most recently queued command that has a key."""
     if is_wait_command(request):
         keys = (getattr(operation, "key", None) for operation in reversed(queued))
+        request.use_token = False
         request.key = next((key for key in keys if key is not None), None)
     return request

@@ -12,6 +12,8 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.errors import (
     ClusterError,
+    ConnectionFailedError,
+    ConnectionLostError,
     DeadlineExceededError,
     MovedError,
     NoNodeReachableError,
@@ -21,11 +23,21 @@ from pycluster.client.errors import (
     SlotNotCoveredError,
 )
 from pycluster.client.events import Redirected, Retried
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.options import ReadFrom
+from pycluster.client.protocol.blocking_commands import FOREVER_MS, with_block_timeout
+from pycluster.client.protocol.command_table import READ, WRITE
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request, SplitParts
 from pycluster.client.protocol.resp import pack
-from pycluster.client.routing.redirects import GiveUp, RetryState
+from pycluster.client.protocol.tokens import TOKENS_PER_CALL_MAX, TokenSession, is_token_rejection
+from pycluster.client.routing.batch_tokens import token_positions
+from pycluster.client.routing.redirects import (
+    EARLY_RETRY_SPARE_MS_MIN,
+    GiveUp,
+    RetryState,
+    add_note,
+    attempt_deadline_ms,
+)
 from pycluster.client.routing.router import Router
 
 UNANSWERED: Final = object()
@@ -33,17 +45,21 @@ UNANSWERED: Final = object()
 
 ASKING: Final = pack(("ASKING",))
 
+RENEWALS_MAX: Final = 2
+"""A command whose token is rejected more often than this is sent without one."""
+
 
 class BatchItem:
     """One command of a batch.
 
     Attributes:
-        payload: The encoded command.
+        request: The command.
+        payload: The encoded command, without a token.
         slot: Its hash slot, or None for any primary.
         node: The only node that may execute it, or None to route it by slot.
-        access: Whether the command writes and is safe to retry.
-        binary: Whether strings in the reply stay bytes.
-        prelude: Encoded commands that are sent immediately before it on every attempt.
+        session: The session of its idempotency token, or None if it has no token.
+        sequence: The sequence number of its token.
+        renewals: How many of its tokens were rejected.
         noscript_fallback: The payload to send instead if the node replies NOSCRIPT.
         reply: The reply, the final error, or :data:`UNANSWERED`.
         retry_state: Its retry state, created on the first error.
@@ -54,7 +70,9 @@ class BatchItem:
 
     # Class-level defaults keep construction cheap: a pipeline creates thousands of items, and few of them
     # ever change these values.
-    prelude: tuple[bytes, ...] = ()
+    session: TokenSession | None = None
+    sequence: int = 0
+    renewals: int = 0
     noscript_fallback: bytes | None = None
     reply: Any = UNANSWERED
     retry_state: RetryState | None = None
@@ -62,14 +80,28 @@ class BatchItem:
     asking: bool = False
     due_ms: int = 0
 
-    def __init__(
-        self, payload: bytes, slot: int | None, node: Address | None, access: Access, binary: bool
-    ) -> None:
-        self.payload = payload
+    def __init__(self, request: Request[Any], slot: int | None, node: Address | None) -> None:
+        self.request = request
+        self.payload = pack(request.args)
         self.slot = slot
         self.node = node
-        self.access = access
-        self.binary = binary
+
+
+@attrs.define(eq=False)
+class Attempt:
+    """The failed first attempt of a single command.
+
+    Attributes:
+        request: The command.
+        session: The session whose reserved token the command has, if any. The caller releases it.
+        error: The error, or None if the command could not be sent.
+        node: The node that it was sent to.
+    """
+
+    request: Request[Any]
+    session: TokenSession | None
+    error: Exception | None
+    node: Address | None
 
 
 @attrs.define(eq=False)
@@ -88,11 +120,13 @@ class NodeBatch:
 
     def binary_reply_flags(self) -> Sequence[bool]:
         """Return, for each reply, whether its strings stay bytes."""
-        return [item is not None and item.binary for item in self.items]
+        return [item is not None and item.request.binary for item in self.items]
 
-    def access_kinds(self) -> Sequence[Access]:
-        """Return the access kind of each command, which determines whether it is safe to retry."""
-        return [item.access for item in self.items if item is not None]
+    def is_retry_safe(self) -> bool:
+        """Return whether all commands are safe to retry even if they may have been executed."""
+        return all(
+            item.session or item.request.access is not WRITE for item in self.items if item is not None
+        )
 
 
 @attrs.define(eq=False)
@@ -113,8 +147,11 @@ class FanOutNodeBatch(NodeBatch):
             return binary[: len(self.positions)]
         return [binary[position] for position in self.positions]
 
-    def access_kinds(self) -> Sequence[Access]:
-        return [self.fan_out.accesses[position] for position in self.positions]
+    def is_retry_safe(self) -> bool:
+        accesses, with_token = self.fan_out.accesses, self.fan_out.with_token
+        if len(with_token) == len(accesses):
+            return True
+        return all(position in with_token or accesses[position] is not WRITE for position in self.positions)
 
 
 @attrs.define
@@ -123,7 +160,7 @@ class Batch:
 
     While :meth:`has_pending` is true, the executor sleeps for :meth:`ms_until_next_due`, sends each group
     from :meth:`node_batches` to its node, and passes the replies to :meth:`handle_replies`. Commands for the
-    same node stay in order.
+    same node stay in order. The executor then calls :meth:`close`.
 
     Attributes:
         retries_max: The retry limit per command, or None to use the client's setting.
@@ -139,6 +176,29 @@ class Batch:
     errors: list[Exception] = attrs.field(factory=list)
     _fan_out: FanOut | None = attrs.field(default=None, init=False)
     _retried: list[tuple[int, BatchItem]] = attrs.field(factory=list, init=False)
+    _has_started: bool = attrs.field(default=False, init=False)
+    _session: TokenSession | None = attrs.field(default=None, init=False)
+    _renewed_sessions: list[TokenSession] = attrs.field(factory=list, init=False)
+    _block_until_ms: int | None = attrs.field(default=None, init=False)
+
+    def add_attempted(self, attempt: Attempt, *, timeout_ms: int, now_ms: int) -> BatchItem:
+        """Add the batch's only command, whose first attempt took place outside a batch."""
+        (item,) = self.add([Part(attempt.request)])
+        self._has_started = True
+        if attempt.session is not None:
+            item.session, item.sequence = attempt.session, attempt.session.acknowledged
+            if 0 < attempt.request.block_ms < FOREVER_MS:
+                self._block_until_ms = self.deadline_ms - timeout_ms + attempt.request.block_ms
+        if attempt.error is not None:
+            self.handle_error(item, attempt.error, source=attempt.node, now_ms=now_ms)
+        return item
+
+    def close(self) -> None:
+        """Return the batch's token sessions."""
+        for session in (self._session, *self._renewed_sessions):
+            if session is not None:
+                self.router.options.tokens.release(session)
+        self._session, self._renewed_sessions = None, []
 
     def has_pending(self) -> bool:
         """Return whether any command remains to be sent."""
@@ -192,9 +252,7 @@ class Batch:
     def _make_item(self, request: Request[Any], node: Address | None, slot: int | None = None) -> BatchItem:
         if slot is None:
             slot = self.router.slot_of(request)
-        item = BatchItem(pack(request.args), slot, node, request.access, request.binary)
-        if request.prelude:
-            item.prelude = request.prelude
+        item = BatchItem(request, slot, node)
         if request.noscript_fallback is not None:
             item.noscript_fallback = pack(request.noscript_fallback)
         return item
@@ -214,6 +272,10 @@ class Batch:
         The groups are sorted by address, so threads always acquire connections in the same order and cannot
         deadlock.
         """
+        if not self._has_started:
+            self._has_started = True
+            if self.router.options.tokens.is_usable():
+                self._assign_tokens()
         if self._fan_out is not None:
             fan_out, self._fan_out = self._fan_out, None
             return self._fan_out_node_batches(fan_out)
@@ -224,7 +286,9 @@ class Batch:
                 continue
             address = item.target or item.node
             if address is None:
-                address = address_for(item.slot, item.access, primary_only=item.retry_state is not None)
+                address = address_for(
+                    item.slot, item.request.access, primary_only=item.retry_state is not None
+                )
             if address is None:
                 error = NoNodeReachableError(()) if item.slot is None else SlotNotCoveredError(item.slot)
                 self._retry_or_fail(item, error, source=None, now_ms=now_ms)
@@ -235,13 +299,59 @@ class Batch:
             if item.asking:
                 node_batch.items.append(None)
                 node_batch.payloads.append(ASKING)
-            if item.prelude:
-                node_batch.items += [None] * len(item.prelude)
-                node_batch.payloads += item.prelude
+            if prelude := item.request.prelude:
+                node_batch.items += [None] * len(prelude)
+                node_batch.payloads += prelude
             node_batch.items.append(item)
-            node_batch.payloads.append(item.payload)
+            node_batch.payloads.append(self._payload_of(item, now_ms))
         self._drop_finished()
         return [node_batches[address] for address in sorted(node_batches)]
+
+    def round_deadline_ms(self, node_batches: Sequence[NodeBatch], now_ms: int) -> int:
+        """Return the deadline for one round, which is earlier than the batch's if tokens allow a retry."""
+        has_tokens = self._session is not None or any(item.session for item in self.pending)
+        if not has_tokens or not all(share.is_retry_safe() for share in node_batches):
+            return self.deadline_ms
+        block_ms = sum([item.request.block_ms for item in self.pending])
+        if self._block_until_ms is not None:
+            block_ms = max(0, self._block_until_ms - now_ms)
+        payload_bytes = sum([sum(map(len, share.payloads)) for share in node_batches])
+        return attempt_deadline_ms(now_ms, self.deadline_ms, block_ms=block_ms, payload_bytes=payload_bytes)
+
+    def _payload_of(self, item: BatchItem, now_ms: int) -> bytes:
+        payload = item.payload
+        if self._block_until_ms is not None:
+            payload = pack(with_block_timeout(item.request, max(1, self._block_until_ms - now_ms)).args)
+        return payload if item.session is None else item.session.wrap(payload, item.sequence)
+
+    def _assign_tokens(self) -> None:
+        """Give a token to each command that needs one. Its sequence number follows from its position."""
+        options, fan_out, count = self.router.options, self._fan_out, len(self)
+        reads_from_replicas = options.read_from is not ReadFrom.PRIMARY
+        positions: Sequence[int]
+        if fan_out is None:
+            requests, slots = [item.request for item in self.pending], [item.slot for item in self.pending]
+            if sum([request.block_ms for request in requests]) > options.tokens.block_ms_max:
+                return  # the session could expire before the last command runs
+            positions = token_positions(requests, slots, reads_from_replicas=reads_from_replicas)
+        elif fan_out.requests is None:
+            positions = range(count if WRITE in fan_out.accesses[:1] else 0)
+        else:
+            positions = token_positions(
+                fan_out.requests, fan_out.slots, reads_from_replicas=reads_from_replicas
+            )
+        if not positions or count > TOKENS_PER_CALL_MAX or (session := options.tokens.acquire()) is None:
+            return
+        self._session, first, wrap = session, session.acknowledged, session.wrap
+        session.reserve(count)
+        if fan_out is None:
+            for position in positions:
+                self.pending[position].session, self.pending[position].sequence = session, first + position
+            return
+        payloads = list(fan_out.payloads)
+        for position in positions:
+            payloads[position] = wrap(payloads[position], first + position)
+        fan_out.payloads, fan_out.with_token = payloads, frozenset(positions)
 
     def _fan_out_node_batches(self, fan_out: FanOut) -> list[NodeBatch]:
         positions_by_node = fan_out.group_by_node(
@@ -263,9 +373,13 @@ class Batch:
             if address is not None
         ]
 
-    def _make_items(self, fan_out: FanOut, positions: Iterable[int]) -> list[BatchItem]:
+    def _make_items(self, fan_out: FanOut, positions: Sequence[int]) -> list[BatchItem]:
         """Convert commands of a :class:`FanOut` to pending items, so that they can be retried."""
         items = [self._make_item(fan_out.request_at(position), None) for position in positions]
+        if (session := self._session) is not None:
+            for position, item in zip(positions, items, strict=True):
+                if position in fan_out.with_token:
+                    item.session, item.sequence = session, session.acknowledged + position
         self._retried += zip(positions, items, strict=True)
         self.pending += items
         return items
@@ -282,11 +396,16 @@ class Batch:
             now_ms: The current time.
         """
         if isinstance(node_batch, FanOutNodeBatch):
-            positions, replies = node_batch.fan_out.store_replies(node_batch.positions, replies)
+            positions, errors = node_batch.fan_out.store_replies(node_batch.positions, replies)
             if not positions:
                 return
+            if any(map(is_token_rejection, errors)):
+                positions = node_batch.positions
+            else:
+                replies = errors
             node_batch = NodeBatch(node_batch.address, [*self._make_items(node_batch.fan_out, positions)])
         rejection: ResponseError | None = None
+        follows_rejected_token = False
         for item, reply in zip(node_batch.items, replies, strict=False):
             if item is None:
                 if rejection is None and isinstance(reply, ResponseError):
@@ -296,8 +415,9 @@ class Batch:
                 # EXECABORT only reports that an earlier command was rejected, so use that command's error.
                 cause = rejection if rejection is not None and reply.code == "EXECABORT" else reply
                 self._retry_or_fail(item, cause, source=node_batch.address, now_ms=now_ms)
-            else:
-                item.reply = reply
+                follows_rejected_token |= is_token_rejection(cause)
+            elif not (follows_rejected_token and item.request.access is READ):
+                item.reply = reply  # otherwise the read is repeated after the write that it should have seen
             rejection = None
         if error is not None:
             for item in node_batch.items[len(replies) :]:
@@ -316,12 +436,27 @@ class Batch:
         """Apply the retry rules to a failed command: schedule another attempt or record the final error."""
         if item.noscript_fallback is not None and isinstance(error, NoScriptError):
             item.payload, item.noscript_fallback = item.noscript_fallback, None
+            if item.session is not None:  # NOSCRIPT is the final reply to the old token
+                item.sequence = item.session.reserve()
             return
         options = self.router.options
         if item.retry_state is None:
-            retryable = item.access is not Access.WRITE or options.retry_lost_writes
             retries_max = options.retries_max if self.retries_max is None else self.retries_max
-            item.retry_state = RetryState(retryable, self.deadline_ms, retries_max)
+            item.retry_state = RetryState(False, self.deadline_ms, retries_max)
+        if item.session is not None and isinstance(error, ResponseError) and is_token_rejection(error):
+            options.tokens.handle_rejection(item.session, error)
+            self._replace_token(item, error, item.retry_state.ambiguous_error)
+            item.target = source
+            return
+        has_tokens = item.session is not None or self._session is not None
+        is_early = has_tokens and self.deadline_ms - now_ms >= EARLY_RETRY_SPARE_MS_MIN // 4
+        if isinstance(error, DeadlineExceededError) and is_early and source is not None:
+            # Only the attempt has timed out; see `attempt_deadline_ms`.
+            failure = ConnectionLostError if error.maybe_executed else ConnectionFailedError
+            error = failure(source, "the node is not responding")
+            self.router.refresh.request(unresponsive=source)
+        item.retry_state.retryable = item.session is not None or self._is_repeatable(item.request)
+        item.retry_state.awaits_confirmation = item.session is not None or item.request.access is READ
         decision = item.retry_state.decide(error, source=source, now_ms=now_ms, rng=self.router.rng)
         if isinstance(decision, GiveUp):
             item.reply = decision.error
@@ -342,6 +477,30 @@ class Batch:
         if decision.try_replica and item.slot is not None and item.node is None and source is not None:
             target = self.router.slots.failover_candidate(item.slot, source, self.router.rng)
         item.target, item.asking, item.due_ms = target, decision.asking, now_ms + decision.delay_ms
+
+    def _is_repeatable(self, request: Request[Any]) -> bool:
+        """Return whether a command may be retried without a token."""
+        return request.access is not WRITE or (
+            self.router.options.retry_lost_writes and not request.use_token
+        )
+
+    def _replace_token(self, item: BatchItem, rejection: ResponseError, ambiguous: Exception | None) -> None:
+        """Retry a command whose token was rejected, unless an earlier attempt may have been executed."""
+        rejected, item.session = item.session, None
+        if ambiguous is not None:
+            if not self._is_repeatable(item.request):
+                add_note(ambiguous, f"the retry was rejected: {rejection.message[:200]}")
+                item.reply = ambiguous
+                self.errors.append(ambiguous)
+            return
+        item.renewals += 1
+        if rejection.code != "TOKENEXPIRED" or item.renewals > RENEWALS_MAX:
+            return
+        sessions = self._renewed_sessions
+        if (not sessions or sessions[-1] is rejected) and (new := self.router.options.tokens.acquire()):
+            sessions.append(new)
+        if sessions:
+            item.session, item.sequence = sessions[-1], sessions[-1].reserve()
 
     def _drop_finished(self) -> None:
         self.pending = [item for item in self.pending if item.reply is UNANSWERED]

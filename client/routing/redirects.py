@@ -18,7 +18,9 @@ from pycluster.client.errors import (
     LoadingError,
     MasterDownError,
     MovedError,
+    NoAckError,
     RedirectError,
+    ResponseError,
     SlotNotCoveredError,
     TooManyRedirectsError,
     TryAgainError,
@@ -37,6 +39,11 @@ BACKOFF_CONSTANT_STEPS: Final = 4
 """The number of initial backoff steps that stay at the base delay, because a failover takes only tens of
 milliseconds. Later steps double up to the maximum. With jitter, each delay is 50 to 100% of its step.
 """
+EARLY_RETRY_SPARE_MS_MIN: Final = 2_000
+EARLY_RETRY_BYTES_MAX: Final = 1 << 20
+"""With less time or more data than this, an attempt waits for its whole timeout, because a retry would
+probably not finish.
+"""
 
 
 class FailureKind(enum.Enum):
@@ -51,6 +58,7 @@ class FailureKind(enum.Enum):
     SLOT_NOT_COVERED = enum.auto()
     UNREACHABLE = enum.auto()
     CONNECTION_LOST = enum.auto()
+    UNCONFIRMED = enum.auto()
     TIMEOUT = enum.auto()
     NOT_RETRYABLE = enum.auto()
 
@@ -86,6 +94,7 @@ RETRY_RULES: Final = {
     FailureKind.SLOT_NOT_COVERED: RetryRule(refresh=True),
     FailureKind.UNREACHABLE: RetryRule(refresh=True),
     FailureKind.CONNECTION_LOST: RetryRule(refresh=True, maybe_executed=True),
+    FailureKind.UNCONFIRMED: RetryRule(refresh=True),
     # This command has timed out, but a refresh may keep the next command from waiting on the same node.
     FailureKind.TIMEOUT: RetryRule(retry=False, refresh=True),
     FailureKind.NOT_RETRYABLE: RetryRule(retry=False),
@@ -101,6 +110,7 @@ _FAILURE_KINDS: Final[dict[type[Exception], FailureKind]] = {
     SlotNotCoveredError: FailureKind.SLOT_NOT_COVERED,
     ConnectionFailedError: FailureKind.UNREACHABLE,
     ConnectionLostError: FailureKind.CONNECTION_LOST,
+    NoAckError: FailureKind.UNCONFIRMED,
     DeadlineExceededError: FailureKind.TIMEOUT,
 }
 
@@ -151,6 +161,18 @@ def backoff_ms(step: int, rng: random.Random) -> int:
     return full_ms - rng.randrange(full_ms // 2 + 1)
 
 
+def attempt_deadline_ms(now_ms: int, deadline_ms: int, *, block_ms: int, payload_bytes: int) -> int:
+    """Return when to stop waiting for the reply to an attempt with tokens, and retry on a new connection.
+
+    A host that has lost its power or network closes no connections. Giving up after half of the remaining
+    time leaves the other half for the node that replaces it.
+    """
+    spare_ms = deadline_ms - now_ms - block_ms
+    if spare_ms < EARLY_RETRY_SPARE_MS_MIN or payload_bytes > EARLY_RETRY_BYTES_MAX:
+        return deadline_ms
+    return deadline_ms - spare_ms // 2
+
+
 @attrs.define
 class RetryState:
     """The retry state of one command across redirects and failures.
@@ -159,26 +181,33 @@ class RetryState:
         retryable: Whether the command may be retried even if it may already have been executed.
         deadline_ms: The time after which no attempt starts.
         retries_max: The maximum number of retries after failures. Redirects do not count.
+        awaits_confirmation: Whether the command is retried after NOACK.
+        ambiguous_error: The error of the last attempt that may have been executed.
     """
 
     retryable: bool
     deadline_ms: int
     retries_max: int
+    awaits_confirmation: bool = False
+    ambiguous_error: ConnectionLostError | NoAckError | None = attrs.field(default=None, init=False)
     _hops: list[str] = attrs.field(factory=list, init=False)
     _failures: int = attrs.field(default=0, init=False)
-    _connection_lost: ConnectionLostError | None = attrs.field(default=None, init=False)
 
     def decide(
         self, error: Exception, *, source: Address | None, now_ms: int, rng: random.Random
     ) -> Retry | GiveUp:
         """Decide whether to retry after an error reply from ``source`` or a failure to reach it."""
         rule = RETRY_RULES[classify(error)]
-        if isinstance(error, ConnectionLostError):
-            self._connection_lost = error
-        elif (
-            self._connection_lost is not None and error.__cause__ is None
-        ):  # an earlier attempt may have been executed
-            error.__cause__ = self._connection_lost
+        if self.ambiguous_error is not None and isinstance(error, ResponseError) and error.code == "BUSY":
+            rule = RetryRule()  # the busy script may be the earlier attempt
+        if isinstance(error, ConnectionLostError) or (isinstance(error, NoAckError) and error.maybe_executed):
+            self.ambiguous_error = error
+        elif isinstance(error, DeadlineExceededError) and isinstance(self.ambiguous_error, NoAckError):
+            return GiveUp(self.ambiguous_error, refresh=True)  # it names the cause
+        elif self.ambiguous_error is not None and error.__cause__ is None:
+            error.__cause__ = self.ambiguous_error
+        if isinstance(error, NoAckError) and not self.awaits_confirmation:
+            return GiveUp(error, refresh=False)
         if not rule.retry or (rule.maybe_executed and not self.retryable):
             return GiveUp(error, rule.refresh)
         address = None
@@ -198,17 +227,17 @@ class RetryState:
             self._hops.clear()
             self._failures += 1
             if self._failures > self.retries_max:
-                _add_note(error, f"gave up after {self._failures} attempts")
+                add_note(error, f"gave up after {self._failures} attempts")
                 return GiveUp(error, rule.refresh)
             delay_ms = backoff_ms(self._failures - 1, rng)
         if now_ms + delay_ms >= self.deadline_ms:
-            _add_note(error, "gave up because the command would exceed its timeout")
+            add_note(error, "gave up because the command would exceed its timeout")
             return GiveUp(error, rule.refresh)
         try_replica = address is None and classify(error) in _NODE_DOWN_FAILURES
         return Retry(address, rule.asking and address is not None, delay_ms, rule.refresh, try_replica)
 
 
-def _add_note(error: Exception, note: str) -> None:
-    # All commands of a pipeline share the exception of a broken connection, so avoid duplicate notes.
+def add_note(error: Exception, note: str) -> None:
+    """Add a note unless it is present. All commands of a pipeline share the error of a broken connection."""
     if note not in getattr(error, "__notes__", ()):
         error.add_note(note)

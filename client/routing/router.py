@@ -37,6 +37,8 @@ from pycluster.client.routing.slot_cache import (
 from pycluster.client.slots import SLOT_COUNT, key_slot, key_slots
 
 CLUSTER_SLOTS: Final = pack(("CLUSTER", "SLOTS"))
+_WITHOUT_TOKEN: Final = ("PUBLISH", "SPUBLISH", "MIGRATE")
+"""Commands whose effect is outside the node's data, so that no record can tell whether it happened."""
 
 
 @attrs.define
@@ -152,6 +154,8 @@ class Router:
         name = args[0] if args[0] in BUILT_IN_SPECS else command_name(args)
         if name in BLOCKING_COMMANDS:
             request.block_ms = block_timeout_ms(str(name), args)
+        elif name in _WITHOUT_TOKEN:
+            request.use_token = False
         return request
 
     def discover_request(

@@ -18,7 +18,12 @@ Reply = bytes | None
 HOST = "127.0.0.1"
 OK = b"+OK\r\n"
 CLUSTER_DISABLED = b"-ERR This instance has cluster support disabled\r\n"
-HANDSHAKE_REPLIES: dict[bytes, Reply] = {b"HELLO": b"%1\r\n+proto\r\n:3\r\n", b"CLIENT": OK, b"READONLY": OK}
+HANDSHAKE_REPLIES: dict[bytes, Reply] = {
+    b"HELLO": b"%1\r\n+proto\r\n:3\r\n",
+    b"CLIENT": OK,
+    b"READONLY": OK,
+    b"ONCE": b"-ERR unknown command 'ONCE', with args beginning with: \r\n",
+}
 
 
 class ScriptedServer:
@@ -30,7 +35,7 @@ class ScriptedServer:
 
     Attributes:
         received: the commands passed to `script`.
-        handshake_replies: the replies to HELLO, CLIENT and READONLY.
+        handshake_replies: the replies to HELLO, CLIENT, READONLY and ONCE.
         slots: the reply to CLUSTER SLOTS. The default is the error of a standalone server.
         slots_queries: the number of CLUSTER SLOTS commands received.
         connections: the number of connections accepted.

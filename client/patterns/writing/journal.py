@@ -95,7 +95,10 @@ class Journal:
         request = write_request(
             "XADD", self._key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True
         )
-        added, pending = yield SendAll([request, read_request("XLEN", self._key)])
+        # Without a token, a repeated entry is better than a lost one.
+        request.use_token, length = True, read_request("XLEN", self._key)
+        length.use_token = False
+        added, pending = yield SendAll([request, length])
         if isinstance(added, Exception):
             raise added
         if not isinstance(pending, Exception):

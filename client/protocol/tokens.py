@@ -1,0 +1,147 @@
+"""Idempotency tokens, which make any write safe to retry on a pycluster server (the ONCE command).
+
+Each call or pipeline borrows a *session* for as long as it runs. The next borrower can therefore acknowledge
+all of the session's earlier tokens, and no outstanding sequence numbers need to be tracked.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any, Final
+
+from pycluster.client.errors import ResponseError
+
+SUPPORT_QUERY: Final = ("ONCE",)
+"""A server that supports tokens replies with its clock and the lifetime of a session."""
+UNSUPPORTED_PAUSE_S: Final = 60
+"""How long no tokens are sent after a node has turned out not to support them, as during an upgrade."""
+
+# All sequence numbers have seven digits, so that one template encodes them.
+_SEQUENCE_MIN: Final = 1_000_000
+_SEQUENCE_REUSE_MAX: Final = 2_000_000
+TOKENS_PER_CALL_MAX: Final = 2_000_000
+
+_ARRAY_HEADERS: Final = {b"*%d\r\n" % count: b"*%d\r\n" % (count + 4) for count in range(10)}
+"""Maps the header of a short command to the header of the same command with a token."""
+
+
+class TokenSession:
+    """A session ID and its sequence numbers.
+
+    Attributes:
+        acknowledged: The first sequence number of the current borrower.
+        next_sequence: The first unused sequence number.
+        reuse_until_s: The Unix time after which the session is not lent again.
+    """
+
+    __slots__ = ("_template", "acknowledged", "id", "next_sequence", "reuse_until_s")
+
+    def __init__(self, created_ms: int, reuse_until_s: float) -> None:
+        uuid = bytearray(created_ms.to_bytes(6, "big") + os.urandom(10))
+        uuid[6], uuid[8] = uuid[6] & 0x0F | 0x70, uuid[8] & 0x3F | 0x80  # version 7, RFC 9562
+        self.id = bytes(uuid)
+        self.acknowledged = self.next_sequence = _SEQUENCE_MIN
+        self.reuse_until_s = reuse_until_s
+        self._template = (
+            b"%b$4\r\nONCE\r\n$16\r\n" + self.id.replace(b"%", b"%%") + b"\r\n$7\r\n%d\r\n$7\r\n%d\r\n%b"
+        )
+
+    def reserve(self, count: int = 1) -> int:
+        """Reserve ``count`` consecutive sequence numbers and return the first."""
+        self.next_sequence += count
+        return self.next_sequence - count
+
+    def wrap(self, payload: bytes, sequence: int) -> bytes:
+        """Add a token to an encoded command."""
+        header = _ARRAY_HEADERS.get(payload[:4])
+        if header is not None:
+            return self._template % (header, sequence, self.acknowledged, payload[4:])
+        count, _, rest = payload.partition(b"\r\n")
+        return self._template % (b"*%d\r\n" % (int(count[1:]) + 4), sequence, self.acknowledged, rest)
+
+
+class TokenSource:
+    """One client's idle sessions, and what it knows about its servers' support. It is shared between threads.
+
+    Attributes:
+        block_ms_max: How long a command with a token may block, so that its session outlives any retry.
+    """
+
+    def __init__(self) -> None:
+        self.block_ms_max = 0
+        self._idle: list[TokenSession] = []
+        self._usable_from_s = float("inf")
+        self._paused_until_s = 0.0
+        self._clock_offset_ms = 0
+        self._reuse_s = 0.0
+
+    def handle_support_reply(self, reply: Any) -> None:
+        """Record a node's reply to :data:`SUPPORT_QUERY`."""
+        match reply:
+            case [int(now_ms), int(ttl_ms)] if 0 < now_ms < 2**47 and ttl_ms > 0:
+                self._set_clock(now_ms)
+                self._reuse_s, self.block_ms_max = ttl_ms / 10_000, ttl_ms // 2
+                self._usable_from_s = self._paused_until_s
+            case _:
+                self._pause()
+
+    def handle_rejection(self, session: TokenSession, error: ResponseError) -> None:
+        """Record an error for which :func:`is_token_rejection` is true."""
+        session.reuse_until_s = 0
+        if error.code == "TOKENEXPIRED":
+            time_ms = error.message.partition(" ")[2].partition(" ")[0]
+            if time_ms.isascii() and time_ms.isdigit() and len(time_ms) < 15:
+                self._set_clock(int(time_ms))
+            self._idle.clear()  # they are as old as this session, or dated by the same clock
+        elif is_unknown_to_server(error):
+            self._pause()
+
+    def _set_clock(self, server_ms: int) -> None:
+        self._clock_offset_ms = server_ms - int(time.time() * 1_000)
+
+    def _pause(self) -> None:
+        self._paused_until_s = time.time() + UNSUPPORTED_PAUSE_S
+        self._usable_from_s = max(self._usable_from_s, self._paused_until_s)
+
+    def is_usable(self) -> bool:
+        """Return whether commands get tokens now."""
+        return time.time() >= self._usable_from_s
+
+    def acquire(self) -> TokenSession | None:
+        """Borrow a session and reserve its token ``acknowledged``. Return None if tokens cannot be used."""
+        # The wall clock also advances while a process is frozen or its virtual machine is suspended.
+        now_s = time.time()
+        if now_s < self._usable_from_s:
+            return None
+        try:
+            session = self._idle.pop()
+        except IndexError:
+            session = None
+        if session is None or now_s >= session.reuse_until_s or session.next_sequence > _SEQUENCE_REUSE_MAX:
+            session = TokenSession(int(now_s * 1_000) + self._clock_offset_ms, now_s + self._reuse_s)
+        session.acknowledged = session.next_sequence
+        session.next_sequence += 1
+        return session
+
+    def release(self, session: TokenSession) -> None:
+        """Return a session whose tokens will not be sent again."""
+        self._idle.append(session)
+
+    def reset_after_fork(self) -> None:
+        """Drop the idle sessions, which the parent process still uses."""
+        self._idle = []
+
+
+def is_unknown_to_server(reply: Any) -> bool:
+    """Return whether a reply says that the server has no ONCE command."""
+    return isinstance(reply, ResponseError) and reply.message.startswith(
+        ("ERR unknown command 'ONCE'", "ERR unknown command `ONCE`")
+    )
+
+
+def is_token_rejection(reply: Any) -> bool:
+    """Return whether a command was rejected because of its token, and was therefore not executed."""
+    return isinstance(reply, ResponseError) and (
+        reply.message.startswith(("TOKENEXPIRED ", "ERR ONCE cannot be used")) or is_unknown_to_server(reply)
+    )

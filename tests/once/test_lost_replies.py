@@ -1,0 +1,191 @@
+"""Both clients execute a command exactly once, wherever its connection breaks."""
+
+import itertools
+import os
+import time
+
+import pytest
+import redis
+from client_servers.cutting_proxy import CuttingProxy
+from client_servers.scripted import ScriptedServer
+from client_servers.shells import SHELLS, run
+from support.waiting import wait_until
+
+from pycluster.client import Cluster, ConnectionLostError
+from pycluster.client.patterns import Cache, SlidingWindow, WriteBehind
+from pycluster.client.routing import redirects
+from pycluster.supervisor import LocalServer
+
+
+@pytest.fixture(scope="module")
+def running_server():
+    with LocalServer() as server:
+        yield server
+
+
+@pytest.fixture
+def admin(running_server):
+    with redis.Redis(*running_server.address) as client:
+        client.flushall()
+        yield client
+        client.config_set("once-ttl", 300)
+
+
+@pytest.fixture
+def proxy(running_server, admin, monkeypatch):
+    monkeypatch.setattr(redirects, "backoff_ms", lambda step, rng: 0)
+    with CuttingProxy(running_server.address) as running:
+        yield running
+
+
+async def increment(client):
+    assert await client.incr("n") == 1
+
+
+async def pipeline(client):
+    pipe = client.pipeline()
+    pipe.get("n")
+    pipe.set("n", 0)
+    pipe.incr("n")
+    assert await pipe.execute() == [None, True, 1]
+
+
+async def transaction(client):
+    async with client.pipeline(transaction=True) as pipe:
+        await pipe.incr("n")
+        assert await pipe.execute() == [1]
+
+
+async def watched_transaction(client):
+    async def add_one(pipe):
+        value = int(await pipe.get("n") or 0)
+        pipe.multi()
+        await pipe.set("n", value + 1)
+
+    assert await client.transaction(add_one, "n") == [True]
+
+
+async def script(client):
+    assert await client.eval("return redis.call('INCR', KEYS[1])", 1, "n") == 1
+
+
+async def blocking_pop(client):
+    assert await client.blpop("queue", timeout=30) == (b"queue", b"first")
+    await increment(client)
+
+
+OPERATIONS = [increment, pipeline, transaction, watched_transaction, script, blocking_pop]
+
+
+@pytest.mark.parametrize("direction", ["request", "reply"])
+@pytest.mark.parametrize(
+    ("shell", "operation"), [*itertools.product(SHELLS[:2], OPERATIONS), ("asyncio", increment)]
+)
+def test_connection_cut_at_every_byte(proxy, admin, shell, operation, direction):
+    async def scenario(client):
+        for offset in itertools.count():
+            admin.pipeline().delete("n", "queue").rpush("queue", "first", "second").execute()
+            await client.ping()
+            proxy.cut(direction, offset)
+            await operation(client)
+            assert admin.pipeline().get("n").lindex("queue", -1).execute() == [b"1", b"second"], offset
+            if not proxy.has_cut:
+                assert offset > 3
+                return
+
+    run(shell, scenario, proxy.address, unix_sockets=False)
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+def test_silent_connection_is_replaced_within_the_timeout(proxy, admin, shell):
+    async def scenario(client):
+        await client.incr("other")
+        proxy.cut("reply", 0, is_silent=True)
+        await increment(client)
+
+    run(shell, scenario, proxy.address, unix_sockets=False, timeout_s=6)
+    assert admin.get("n") == b"1"
+
+
+def test_patterns_count_once(proxy, admin):
+    with Cluster(*proxy.address, unix_sockets=False, timeout_s=30) as client:
+        limit, lock = SlidingWindow(client, "limit", limit=3, period=600), client.lock("lock", timeout=600)
+        writer = WriteBehind(Cache(client), "journal", lambda changes: None, ttl=600)
+        assert limit.allow("user")
+        for call in (lambda: limit.allow("user"), lambda: lock.acquire(blocking=False)):
+            proxy.cut("reply", 0)
+            assert call()
+            assert proxy.has_cut
+        assert [bool(limit.allow("user")) for _ in range(2)] == [True, False]
+        proxy.cut("reply", 0)
+        writer.set("key", 1)
+        assert [admin.xlen(key) for key in admin.scan_iter(_type="stream")] == [1]
+
+
+def test_lost_reply_is_an_error_without_a_token_or_a_record(proxy, admin):
+    admin.set("large", bytes(10 << 20))
+    for settings, command in (({"idempotency_tokens": False}, ("INCR", "n")), ({}, ("GETDEL", "large"))):
+        with Cluster(*proxy.address, unix_sockets=False, timeout_s=30, **settings) as client:
+            client.ping()
+            proxy.cut("reply", 0)
+            with pytest.raises(ConnectionLostError):
+                client.execute(*command)
+    assert admin.mget("n", "large") == [b"1", None]
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+def test_expired_session_is_replaced_without_reordering_a_pipeline(running_server, admin, shell):
+    async def scenario(client):
+        await client.incr("other")
+        admin.config_set("once-ttl", 1)
+        wait_until(lambda: admin.info("stats")["once_sessions"] == 0, "the session to expire")
+        pipe = client.pipeline()
+        pipe.incr("n")
+        pipe.get("n")
+        assert await pipe.execute() == [1, b"1"]
+
+    run(shell, scenario, running_server.address)
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+def test_pop_may_block_for_longer_than_a_session_lives(running_server, admin, shell):
+    admin.config_set("once-ttl", 1)
+
+    async def scenario(client):
+        start_s = time.monotonic()
+        assert await client.blpop("queue", timeout=1.2) is None
+        assert time.monotonic() - start_s >= 1.15
+
+    run(shell, scenario, running_server.address)
+
+
+def test_forked_child_does_not_reuse_the_tokens_of_its_parent(running_server, admin):
+    with Cluster(*running_server.address, timeout_s=30) as client:
+        client.incr("n")
+        if (pid := os.fork()) == 0:
+            try:
+                client.incr("n")
+            finally:
+                os._exit(0)
+        os.waitpid(pid, 0)
+        assert client.incr("n") == 3
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+def test_node_without_token_support_gets_plain_commands_on_a_new_connection(shell):
+    def answer(command):
+        return {b"MULTI": b"+OK\r\n", b"INCR": b"+QUEUED\r\n", b"EXEC": b"*1\r\n:1\r\n"}[command[0]]
+
+    async def scenario(client):
+        await client.connect()
+        # Another node of the same cluster has already been upgraded.
+        tokens = client._executor.options.tokens
+        tokens._paused_until_s = 0
+        tokens.handle_support_reply([int(time.time() * 1_000), 300_000])
+        await transaction(client)
+        assert not tokens.is_usable()
+
+    with ScriptedServer(answer) as server:
+        run(shell, scenario, server.address)
+        assert [command[0] for command in server.received] == [b"MULTI", b"INCR"] * 2 + [b"EXEC"]
+        assert server.connections == 2
