@@ -8,6 +8,7 @@ from contextlib import nullcontext
 import attrs
 
 from pycluster.chaos.direct_workload import DirectWorkload
+from pycluster.chaos.exactly_once import ExactlyOnceReport, ExactlyOnceWorkload
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.scenarios import SkippedError
 from pycluster.chaos.timeline import Event, FaultInjector
@@ -34,6 +35,7 @@ class Outcome:
     verdict: Verdict
     transactions: Sequence[Transaction] = ()
     """The operations of the direct clients."""
+    exactly_once: ExactlyOnceReport | None = None
 
     def history(self) -> list[Transaction]:
         """Return the operations of all clients."""
@@ -52,6 +54,7 @@ class RunOptions:
         clients: Number of clients that read and write.
         keys: Number of keys that the clients use in acknowledged mode.
         acknowledged: Whether the cluster guarantees that no acknowledged write is lost.
+        exactly_once: Whether to add the clients of :class:`ExactlyOnceWorkload`.
         namespaces: Network namespaces, assigned to the clients round-robin. Defaults to the current one.
     """
 
@@ -61,6 +64,7 @@ class RunOptions:
     clients: int
     keys: int
     acknowledged: bool
+    exactly_once: bool = False
     namespaces: Sequence[NamespaceContext] = (nullcontext,)
 
 
@@ -68,7 +72,7 @@ def run(
     plan: RunOptions,
     scenario: str | None,
     faults: FaultInjector,
-    connect: Callable[[], Cluster[str]],
+    connect: Callable[..., Cluster[str]],
     actions: Actions,
     direct: DirectWorkload | None = None,
 ) -> Outcome:
@@ -95,10 +99,11 @@ def run(
         namespaces=plan.namespaces,
         gate=direct.gate if direct else None,
     )
+    once = ExactlyOnceWorkload(connect, plan.clients, plan.namespaces) if plan.exactly_once else None
     begin = time.monotonic()
     workload.start()
     try:
-        with direct.running() if direct else nullcontext():
+        with direct.running() if direct else nullcontext(), once.running() if once else nullcontext():
             time.sleep(SETTLE_S)
             if scenario is None:
                 _inject_random_faults(plan, faults, actions, until=begin + plan.seconds)
@@ -124,6 +129,7 @@ def run(
         events=tuple(faults.events),
         records=tuple(workload.records),
         verdict=verdict,
+        exactly_once=once.report if once else None,
         transactions=transactions,
     )
 

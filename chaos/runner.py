@@ -112,6 +112,10 @@ def _drop_probes_if_eventual(plan: RunOptions, scenario: str | None) -> RunOptio
     """Remove the probes from a plan for eventual mode, which does not guarantee linearizability."""
     if plan.acknowledged:
         return plan
+    if plan.exactly_once:
+        raise InputError(
+            "--exactly-once needs --consistency acknowledged, because other modes can lose writes"
+        )
     if scenario in HOST_PROBE_SCENARIOS:
         raise SkippedError(f"{scenario} needs --consistency acknowledged")
     kinds = [kind for kind in plan.kinds if kind not in HOST_PROBE_FAULTS]

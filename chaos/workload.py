@@ -45,11 +45,11 @@ class ClientRecord:
     failures: list[Failure] = attrs.field(factory=list)
 
 
-def client_factory(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable[[], Cluster[str]]:
+def client_factory(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable[..., Cluster[str]]:
     """Return a factory for clients of the nodes at ``addresses``, configured with ``settings``."""
     host, port = addresses[0]
-    return lambda: Cluster(
-        host, port, seeds=addresses, **settings, decode_responses=True, timeout_s=OPERATION_TIMEOUT_S
+    return partial(
+        Cluster, host, port, seeds=addresses, **settings, decode_responses=True, timeout_s=OPERATION_TIMEOUT_S
     )
 
 
@@ -155,7 +155,7 @@ class Workload:
             if value is None:
                 observed = cluster.execute("GET", key)
             else:
-                # Never retry after a lost reply: the write could be applied twice, with another write in
+                # Retry only with a token. Otherwise the write could be applied twice, with another write in
                 # between.
                 cluster.execute("SET", key, value, repeatable=False)
             end = time.monotonic()

@@ -410,6 +410,14 @@ class FullCache(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
+class TokenCost(PyclusterBenchmark):
+    """CPU time with idempotency tokens relative to without, in ``laps`` pairs of laps, and their memory."""
+
+    laps: int = 15
+    laps_quick: int = 3
+
+
+@attrs.frozen(kw_only=True)
 class EvictionAdvice(PyclusterBenchmark):
     """Error of the hit rate that `INFO advice` predicts for another policy. Measured over the second half of
     a trace.

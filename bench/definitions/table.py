@@ -33,6 +33,7 @@ from pycluster.bench.definitions.kinds import (
     RollingRestart,
     ServerStart,
     SlotMigration,
+    TokenCost,
     WriteStorm,
     absolute,
     cpu_per_op,
@@ -291,6 +292,21 @@ BENCHMARKS: tuple[Benchmark, ...] = (
             absolute("cpu", "%", 2, 0.5),
         ),
         extra=True,
+    ),
+    TokenCost(
+        name="once",
+        title="idempotency tokens: CPU relative to the same commands without, and memory",
+        figures=(
+            *(
+                absolute(f"server cpu, {name}", "x", 1.25, 1.1)
+                for name in ("SET", "INCR", "SET with a replica")
+            ),
+            *(absolute(f"client cpu, {name} INCR", "x", 1.15, 1.05) for name in ("one", "pipelined")),
+            absolute("idle session", "B", 200, 100),
+            absolute("unacknowledged reply", "B", 100, 60),
+        ),
+        extra=True,
+        fresh_rounds_max=1,
     ),
     WriteStorm(
         name="write-storm",

@@ -22,6 +22,7 @@ from pycluster.bench.runners import (
     replica,
     storm,
     structures,
+    tokens,
 )
 from pycluster.bench.runners.cluster import (
     console,
@@ -61,6 +62,7 @@ PINNED_RUNNERS: Runners = {
     types.SaveAndLoad: durability.measure_save_and_load,
     types.SaveUnderWrites: durability.measure_save_under_writes,
     types.SyncReplication: durability.measure_sync_replication,
+    types.TokenCost: tokens.measure_token_cost,
     types.WriteStorm: storm.measure_write_storm,
 }
 """Runners that generate load, and are pinned to the load generator's core."""

@@ -13,6 +13,7 @@ from click.core import ParameterSource
 from pycluster.chaos import faults as process_faults
 from pycluster.chaos import host_faults, host_scenarios, scenarios, stale_reads
 from pycluster.chaos.counterexample import format_counterexample
+from pycluster.chaos.exactly_once import ExactlyOnceReport
 from pycluster.chaos.history import INDETERMINATE_END_TIME, write_history
 from pycluster.chaos.html_report import to_html
 from pycluster.chaos.run import Outcome, RunOptions
@@ -57,6 +58,11 @@ HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
     type=click.Choice(["eventual", "acknowledged"]),
     help="Consistency mode of the cluster that --hosts creates.",
 )
+@click.option(
+    "--exactly-once",
+    is_flag=True,
+    help="Also check that counters, transactions and blocking pops run exactly once, without errors.",
+)
 @click.option("--clients", type=click.IntRange(1, 100), default=4, show_default=True)
 @click.option("--keys", type=click.IntRange(1, 100_000), default=40, show_default=True)
 @click.option(
@@ -81,6 +87,7 @@ def chaos(
     faults: str,
     scenario: str | None,
     consistency: str | None,
+    exactly_once: bool,
     clients: int,
     keys: int,
     html: Path | None,
@@ -109,6 +116,7 @@ def chaos(
         seed=random.randrange(1_000_000) if seed is None else seed,
         clients=clients,
         keys=keys,
+        exactly_once=exactly_once,
         acknowledged=consistency != "eventual",
     )
     if scenario is not None and scenario not in (HOST_SCENARIOS if hosts else SCENARIOS):
@@ -144,13 +152,22 @@ def chaos(
     if outcome.transactions:
         click.echo(_describe_coverage(outcome))
     click.echo(summary)
-    if outcome.verdict.has_violation:
+    if (once := outcome.exactly_once) is not None:
+        click.echo("\n".join([*once.errors, *once.wrong_effects, _describe_exactly_once(once)]))
+    if outcome.verdict.has_violation or (once is not None and (once.errors or once.wrong_effects)):
         raise SupervisorError(f"the cluster violated its guarantees (seed {plan.seed})")
     if outcome.verdict.unknown:
         raise SupervisorError(
             f"the linearizability check reached its time or memory limit (seed {plan.seed}); "
             "use fewer --clients, more --keys or fewer --seconds"
         )
+
+
+def _describe_exactly_once(report: ExactlyOnceReport) -> str:
+    return (
+        f"exactly-once clients: {report.operations} calls, longest {report.longest_call_s:.2f} s, "
+        f"{len(report.errors)} errors, {len(report.wrong_effects)} lost or duplicated effects"
+    )
 
 
 def _describe_coverage(outcome: Outcome) -> str:
