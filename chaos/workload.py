@@ -48,8 +48,9 @@ class ClientRecord:
 def client_factory(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable[..., Cluster[str]]:
     """Return a factory for clients of the nodes at ``addresses``, configured with ``settings``."""
     host, port = addresses[0]
-    return partial(
-        Cluster, host, port, seeds=addresses, **settings, decode_responses=True, timeout_s=OPERATION_TIMEOUT_S
+    defaults = {"timeout_s": OPERATION_TIMEOUT_S, **settings}
+    return lambda **overrides: Cluster(
+        host, port, seeds=addresses, decode_responses=True, **defaults | overrides
     )
 
 

@@ -47,10 +47,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if not item.get_closest_marker("extended")]
 
 
+def pytest_collection() -> None:
+    """Disable the GC during collection, which creates many objects and frees few."""
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Freeze the collected tests and their imports, so that a full GC pass over them cannot stall a test."""
     gc.collect()
     gc.freeze()
+    gc.enable()
 
 
 @pytest.fixture(autouse=True)

@@ -11,9 +11,9 @@ from types import TracebackType
 from typing import Self
 from urllib.parse import quote
 
+from pycluster.supervisor.connections.exchange import pack_command
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.processes.lifeline import start_with_lifeline
-from pycluster.supervisor.report.node_replies import pack_command
 from pycluster.supervisor.testing.port_retries import PortRetries
 
 HOST = "127.0.0.1"

@@ -124,8 +124,8 @@ def test_patterns_count_once(proxy, admin):
 
 def test_lost_reply_is_an_error_without_a_token_or_a_record(proxy, admin):
     admin.set("large", bytes(10 << 20))
-    for settings, command in (({"idempotency_tokens": False}, ("INCR", "n")), ({}, ("GETDEL", "large"))):
-        with Cluster(*proxy.address, unix_sockets=False, timeout_s=30, **settings) as client:
+    for tokens, command in ((False, ("INCR", "n")), (True, ("GETDEL", "large"))):
+        with Cluster(*proxy.address, unix_sockets=False, timeout_s=30, idempotency_tokens=tokens) as client:
             client.ping()
             proxy.cut("reply", 0)
             with pytest.raises(ConnectionLostError):
