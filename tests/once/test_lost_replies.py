@@ -174,7 +174,7 @@ def test_forked_child_does_not_reuse_the_tokens_of_its_parent(running_server, ad
 @pytest.mark.parametrize("shell", SHELLS)
 def test_node_without_token_support_gets_plain_commands_on_a_new_connection(shell):
     def answer(command):
-        return {b"MULTI": b"+OK\r\n", b"INCR": b"+QUEUED\r\n", b"EXEC": b"*1\r\n:1\r\n"}[command[0]]
+        return {b"MULTI": b"+OK\r\n", b"INCRBY": b"+QUEUED\r\n", b"EXEC": b"*1\r\n:1\r\n"}[command[0]]
 
     async def scenario(client):
         await client.connect()
@@ -187,5 +187,5 @@ def test_node_without_token_support_gets_plain_commands_on_a_new_connection(shel
 
     with ScriptedServer(answer) as server:
         run(shell, scenario, server.address)
-        assert [command[0] for command in server.received] == [b"MULTI", b"INCR"] * 2 + [b"EXEC"]
+        assert [command[0] for command in server.received] == [b"MULTI", b"INCRBY"] * 2 + [b"EXEC"]
         assert server.connections == 2

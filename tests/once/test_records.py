@@ -52,7 +52,7 @@ def test_records_survive_a_crash_and_redis_reads_the_files(tmp_path, options, pe
             assert other.get("n") == b"2"
 
 
-def test_records_follow_failovers_and_slot_moves_and_other_servers_skip_them(tmp_path):
+def test_records_follow_failovers_and_slot_moves():
     once, settings = ("ONCE", new_session()), {"consistency": "acknowledged"}
     with (
         LocalCluster(nodes=4, replicas=1, settings=settings) as cluster,

@@ -45,7 +45,7 @@ end
 redis.call('PEXPIREAT', key, math.ceil((now + period) / 1000))
 return {1, limit - used - cost, 0}
 """,
-    repeatable=True,  # counting twice after a lost reply is harmless
+    repeatable=True,  # without a token, counting twice after a lost reply is harmless
 )
 
 # The generic cell rate algorithm (GCRA): stores only the time at which the bucket will be full again.

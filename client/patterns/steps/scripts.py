@@ -20,7 +20,7 @@ class Script:
 
     Attributes:
         source: The Lua code.
-        repeatable: Whether the script is safe to retry after a lost reply.
+        repeatable: Whether the script is safe to retry after a lost reply even without an idempotency token.
     """
 
     source: str
@@ -56,5 +56,10 @@ class Script:
         access = Access.IDEMPOTENT if self.repeatable else Access.WRITE
         eval_args = ("EVAL", self.source, *script_args)
         return Request(
-            ("EVALSHA", self.digest, *script_args), keys[0], access, binary=True, noscript_fallback=eval_args
+            ("EVALSHA", self.digest, *script_args),
+            keys[0],
+            access,
+            binary=True,
+            noscript_fallback=eval_args,
+            use_token=self.repeatable or None,
         )

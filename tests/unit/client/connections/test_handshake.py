@@ -11,6 +11,7 @@ from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.runtime.member_login import INTERNAL_USER, NONCE_DIGITS
 
 NODE = Address("h", 1)
+TOKENS = ("ONCE",)
 LIBRARY = ("CLIENT", "SETINFO", "LIB-NAME", "pycluster")
 
 
@@ -31,8 +32,8 @@ def run_handshake(
 
 
 def test_resp3_is_negotiated_by_default() -> None:
-    rounds, protocol = run_handshake(ClientOptions(), [{b"proto": 3}], [b"OK"])
-    assert (rounds, protocol) == ([[("HELLO", 3)], [LIBRARY]], 3)
+    rounds, protocol = run_handshake(ClientOptions(), [{b"proto": 3}], [b"OK"] * 2)
+    assert (rounds, protocol) == ([[("HELLO", 3)], [TOKENS, LIBRARY]], 3)
 
 
 @pytest.mark.parametrize("refusal", ["NOPROTO unsupported protocol version", "ERR unknown command 'HELLO'"])
@@ -43,17 +44,26 @@ def test_handshake_falls_back_to_resp2_if_hello_is_rejected(refusal: str) -> Non
 
 
 def test_protocol_2_skips_hello() -> None:
-    rounds, protocol = run_handshake(ClientOptions(protocol=2, password="p"), [b"OK", b"OK"])
-    assert (rounds, protocol) == ([[("AUTH", "p"), LIBRARY]], 2)
+    rounds, protocol = run_handshake(ClientOptions(protocol=2, password="p"), [b"OK"] * 3)
+    assert (rounds, protocol) == ([[("AUTH", "p"), TOKENS, LIBRARY]], 2)
 
 
 def test_handshake_sends_auth_select_setname_and_readonly() -> None:
     options = ClientOptions(password="p", database=3, client_name="n", read_from=ReadFrom.REPLICA)
-    rounds, _ = run_handshake(options, [{}], [b"OK"] * 4)
+    rounds, _ = run_handshake(options, [{}], [b"OK"] * 5)
     assert rounds == [
         [("HELLO", 3, "AUTH", "default", "p")],
-        [("SELECT", 3), ("CLIENT", "SETNAME", "n"), LIBRARY, ("READONLY",)],
+        [("SELECT", 3), ("CLIENT", "SETNAME", "n"), TOKENS, LIBRARY, ("READONLY",)],
     ]
+
+
+@pytest.mark.parametrize("reply", [error_from_reply("ERR unknown command 'ONCE'"), b"OK", [1, 0], [2**60, 1]])
+def test_tokens_are_used_only_while_every_node_supports_them(reply: Any) -> None:
+    options = ClientOptions(protocol=2)
+    assert not options.tokens.is_usable()
+    for support, is_usable in (([1_800_000_000_000, 300_000], True), (reply, False)):
+        run_handshake(options, [support, b"OK"])
+        assert options.tokens.is_usable() == is_usable
 
 
 def test_wrong_password_raises_authentication_error() -> None:

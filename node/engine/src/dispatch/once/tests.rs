@@ -9,6 +9,13 @@ fn session(core: &Core, number: u64) -> String {
     format!("ONCE {:012x}7000{number:016x}", core.server.now.unix_ms())
 }
 
+/// Returns a server whose clock is already current.
+fn server() -> TestServer {
+    let mut host = TestServer::standalone();
+    host.core.refresh_time();
+    host
+}
+
 #[track_caller]
 fn assert_error(reply: &str, text: &str) {
     assert!(reply.starts_with('-') && reply.contains(text), "{reply}");
@@ -85,7 +92,7 @@ fn misuse_gets_a_clear_error_and_executes_nothing() {
 
 #[test]
 fn permissions_and_introspection_see_the_wrapped_command() {
-    let mut host = TestServer::standalone();
+    let mut host = server();
     let once = session(&host.core, 1);
     let (mut admin, mut user, mut monitor) = (host.connect(), host.connect(), host.connect());
     host.run(&mut admin, "ACL SETUSER u on >p +incr ~n");
@@ -111,7 +118,7 @@ fn permissions_and_introspection_see_the_wrapped_command() {
 
 #[test]
 fn transaction_runs_once_and_discard_resolves_its_token() {
-    let mut host = TestServer::standalone();
+    let mut host = server();
     let (once, mut client) = (session(&host.core, 1), host.connect());
     let mut end = |last: &str| host.run(&mut client, &format!("MULTI\nINCR n\n{once} {last}"));
     for last in ["1 1 EXEC", "1 1 EXEC", "1 1 DISCARD"] {
@@ -126,7 +133,7 @@ fn transaction_runs_once_and_discard_resolves_its_token() {
 
 #[test]
 fn suspended_script_is_recorded_when_it_finishes() {
-    let mut host = TestServer::standalone();
+    let mut host = server();
     let (once, mut client) = (session(&host.core, 1), host.connect());
     host.run(&mut client, "CONFIG SET busy-reply-threshold 1");
     let script = "EVAL \"for i = 1, 2e5 do end return redis.call('INCR', 'n')\" 0";
@@ -146,7 +153,7 @@ fn suspended_script_is_recorded_when_it_finishes() {
 
 #[test]
 fn blocked_attempts_with_one_token_share_one_element() {
-    let mut host = TestServer::standalone();
+    let mut host = server();
     let once = session(&host.core, 1);
     let (mut original, mut retry, mut writer) = (host.connect(), host.connect(), host.connect());
     host.run(&mut original, &format!("{once} 1 1 BLPOP q 0"));
