@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import ResponseError
@@ -59,6 +60,17 @@ class TokenSession:
             return self._template % (header, sequence, self.acknowledged, payload[4:])
         count, _, rest = payload.partition(b"\r\n")
         return self._template % (b"*%d\r\n" % (int(count[1:]) + 4), sequence, self.acknowledged, rest)
+
+    def wrap_all(self, payloads: Sequence[bytes], first: int) -> list[bytes]:
+        """Add consecutive tokens to encoded commands. This is faster than :meth:`wrap` for short commands."""
+        template, acknowledged = self._template, self.acknowledged
+        try:
+            return [
+                template % (_ARRAY_HEADERS[payload[:4]], sequence, acknowledged, payload[4:])
+                for sequence, payload in enumerate(payloads, first)
+            ]
+        except KeyError:
+            return [self.wrap(payload, sequence) for sequence, payload in enumerate(payloads, first)]
 
 
 class TokenSource:

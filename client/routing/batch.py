@@ -348,6 +348,9 @@ class Batch:
             for position in positions:
                 self.pending[position].session, self.pending[position].sequence = session, first + position
             return
+        if len(positions) == count:
+            fan_out.payloads, fan_out.with_token = session.wrap_all(fan_out.payloads, first), range(count)
+            return
         payloads = list(fan_out.payloads)
         for position in positions:
             payloads[position] = wrap(payloads[position], first + position)

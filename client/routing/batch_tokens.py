@@ -11,16 +11,20 @@ from pycluster.client.protocol.request import Request
 
 def token_positions(
     requests: Sequence[Request[Any]], slots: Sequence[int | None], *, reads_from_replicas: bool
-) -> list[int]:
+) -> Sequence[int]:
     """Return the positions of the commands that need a token, in ascending order.
 
     If one command needs a token, a retry must not repeat the commands around it either. In ``SET k 1; INCR
     k``, a repeated SET would undo the INCR. In ``GET k; DEL k``, a repeated GET would miss the value.
     """
-    # The first test is the cheaper one, and settles most pipelines.
-    may_need_tokens = any([request.use_token or request.access is WRITE for request in requests])  # noqa: C419
-    if not (may_need_tokens and any(request.needs_token() for request in requests)):
-        return []
+    # Two common cases need no look at the individual slots: no such write at all, and nothing else.
+    accesses, choices = [request.access for request in requests], {request.use_token for request in requests}
+    if WRITE not in accesses and True not in choices:
+        return ()
+    if READ not in accesses and choices == {None} and None not in slots:
+        return range(len(requests))
+    if not any(request.needs_token() for request in requests):
+        return ()
     positions = []
     written_slots: set[int | None] = set()
     for position in range(len(requests) - 1, -1, -1):

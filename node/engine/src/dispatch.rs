@@ -24,6 +24,7 @@ pub use sampling::{count_keys, count_memcached_keys};
 use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::command_table::{CommandError, CommandSpec, Entry, FirstKey, Flags};
 use crate::commands::call::{Call, CommandResult};
+use crate::commands::once::run_and_record;
 use crate::commands::{Outcome, execute, execute_with, handler};
 use crate::keyspace::ExpiryMode;
 use crate::memory_limit;
@@ -35,7 +36,7 @@ use crate::server::clients::{AclRequest, needs_replication_check};
 use crate::slot::SlotIndex;
 use eviction::evict_if_needed;
 use held_keys::writes_held_keys;
-use once::{resume_with_token, run_with_token};
+use once::run_with_token;
 use queued::{is_never_queued, queue};
 use reject::{redirect, reject, reject_oversized, reject_unresolved};
 use resolve::{resolve, resolve_and_check_arity};
@@ -55,28 +56,54 @@ pub fn run(
         session.flags.remove(SessionFlags::REPLY_SKIP_NEXT);
         session.flags.insert(SessionFlags::REPLY_SKIP);
     }
-    let outcome = match resolve(core, session, args, prepared.entry) {
-        Ok(entry) if prepared.is_truncated | prepared.has_token => match prepared.has_token {
-            true => run_with_token(core, session, reply, args, entry, prepared),
-            false => reject_oversized(core, session, reply, args, entry, prepared.first_key),
-        },
+    let outcome = if prepared.has_token {
+        run_with_token(core, session, reply, args, prepared)
+    } else {
+        run_plain(core, session, reply, args, prepared)
+    };
+    finish(core, session, reply, start, outcome, prepared);
+    outcome
+}
+
+/// Runs a request that has no idempotency token.
+#[inline(always)]
+fn run_plain(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: Args<'_>,
+    prepared: &PreparedRequest,
+) -> Outcome {
+    match resolve(core, session, args, prepared.entry) {
+        Ok(entry) if prepared.is_truncated => {
+            reject_oversized(core, session, reply, args, entry, prepared.first_key)
+        }
         Ok(entry) => {
             let invocation =
                 Invocation { args, entry, first_key: prepared.first_key, flags: entry.spec.flags };
-            let run = |call: &mut Call<'_>| handler(entry.id)(call);
-            if session.flags.intersects(SessionFlags::SLOW_PATH) {
-                run_slow_path(core, session, reply, invocation, run)
-            } else {
-                check_and_run::<false>(core, session, reply, invocation, run)
-            }
+            run_invocation(core, session, reply, invocation, |call| handler(entry.id)(call))
         }
         Err(error) => {
             reject_unresolved(core, session, reply, args, prepared.entry, error);
             Outcome::Done
         }
-    };
-    finish(core, session, reply, start, outcome, prepared);
-    outcome
+    }
+}
+
+/// Checks and runs a resolved command, on the path that its client needs.
+#[inline(always)]
+fn run_invocation(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    invocation: Invocation<'_>,
+    run: impl FnOnce(&mut Call<'_>) -> CommandResult,
+) -> Outcome {
+    if session.flags.intersects(SessionFlags::SLOW_PATH) {
+        run_slow_path(core, session, reply, invocation, run)
+    } else {
+        check_and_run::<false>(core, session, reply, invocation, run)
+    }
 }
 
 /// Resumes a request that was suspended while running. It has already passed the checks.
@@ -88,13 +115,16 @@ pub fn resume(
     args: Args<'_>,
     prepared: &PreparedRequest,
 ) -> Outcome {
-    let Ok(entry) = resolve_and_check_arity(prepared.entry, args) else { return Outcome::Done };
+    let (args, inner) = if prepared.has_token { prepared.unwrap_token(args) } else { (args, *prepared) };
+    let Ok(entry) = resolve_and_check_arity(inner.entry, args) else { return Outcome::Done };
     let start = ReplyStart::of(reply);
-    let outcome = if prepared.has_token {
-        resume_with_token(core, session, reply, args, prepared)
-    } else {
-        execute(&mut core.keyspace, &mut core.server, session, reply, args, entry, None, prepared.first_key)
+    let request = session.token_request.take();
+    let run = |call: &mut Call<'_>| match request {
+        Some(request) => run_and_record(call, &request, handler(entry.id)),
+        None => handler(entry.id)(call),
     };
+    let Core { keyspace, server, .. } = core;
+    let outcome = execute_with(keyspace, server, session, reply, args, entry, None, inner.first_key, run);
     finish(core, session, reply, start, outcome, prepared);
     outcome
 }

@@ -7,8 +7,8 @@ use twox_hash::XxHash3_64;
 
 use super::prepared::PreparedRequest;
 use super::reject::{reject, reject_oversized, reject_unresolved};
-use super::resolve::{resolve, resolve_and_check_arity};
-use super::{Invocation, check, run_slow_path};
+use super::resolve::resolve;
+use super::{Invocation, check, run_invocation};
 use crate::clients::{Session, SessionFlags, TokenRequest};
 use crate::command_table::{CommandError, Entry, FirstKey, Flags, for_each_key};
 use crate::commands::call::Call;
@@ -33,17 +33,16 @@ const REUSED_TOKEN: CommandError = CommandError::from_static(
 const INSIDE_MULTI: CommandError =
     CommandError::from_static("ERR ONCE is not allowed inside a transaction; add the token to EXEC");
 
-/// Runs a request that has a token. `once` is the table entry of ONCE itself.
+/// Runs a request that has a token.
 #[inline(never)]
 pub(super) fn run_with_token(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
     wrapped: Args<'_>,
-    once: Entry,
     prepared: &PreparedRequest,
 ) -> Outcome {
-    let (args, inner) = prepared.unwrap_token(core, session, wrapped);
+    let (args, inner) = prepared.unwrap_token(wrapped);
     let entry = match resolve(core, session, args, inner.entry) {
         Ok(entry) if inner.is_truncated => {
             return reject_oversized(core, session, reply, args, entry, inner.first_key);
@@ -62,7 +61,7 @@ pub(super) fn run_with_token(
         Invocation { args, entry, first_key: inner.first_key, flags: entry.spec.flags | Flags::WRITE };
     let error = match parse_request(core, session, reply, wrapped, invocation) {
         Ok(request) => match is_executed(core, session, &request) {
-            Ok(true) => return replay(core, session, reply, invocation, once, &request),
+            Ok(true) => return replay(core, session, reply, invocation, &request),
             Ok(false) => return run_new(core, session, reply, invocation, request, is_discard),
             Err(error) => error,
         },
@@ -72,29 +71,15 @@ pub(super) fn run_with_token(
     if entry.spec.name == "exec" {
         core.server.discard_transaction(session);
     }
-    reject(core, session, reply, "", Some(once.id), error);
+    reject(core, session, reply, "", Some(once_entry(core).id), error);
     end_blocking(core, session);
     Outcome::Done
 }
 
-/// Resumes a script or transaction that has a token.
+/// Returns the table entry of ONCE itself, under which replays and rejected tokens are counted.
 #[cold]
-pub(super) fn resume_with_token(
-    core: &mut Core,
-    session: &mut Session,
-    reply: &mut Reply,
-    wrapped: Args<'_>,
-    prepared: &PreparedRequest,
-) -> Outcome {
-    let (args, inner) = prepared.unwrap_token(core, session, wrapped);
-    let (Ok(entry), Some(request)) =
-        (resolve_and_check_arity(inner.entry, args), session.token_request.take())
-    else {
-        return Outcome::Done;
-    };
-    let Core { keyspace, server, .. } = core;
-    let run = |call: &mut Call<'_>| run_and_record(call, &request, handler(entry.id));
-    execute_with(keyspace, server, session, reply, args, entry, None, inner.first_key, run)
+fn once_entry(core: &Core) -> Entry {
+    core.server.commands.registry.find(b"once").expect("ONCE should be in the command table")
 }
 
 #[inline]
@@ -138,7 +123,8 @@ fn parse_request(
 fn fingerprint(session: &Session, reply: &Reply, invocation: Invocation<'_>) -> u32 {
     let Invocation { args, entry, .. } = invocation;
     let add = |hash: u64, bytes: &[u8]| XxHash3_64::oneshot_with_seed(hash, bytes);
-    let mut hash = add((session.db as u64) << 1 | u64::from(reply.is_resp3()), entry.spec.name.as_bytes());
+    let context = (session.db as u64) << 1 | u64::from(reply.is_resp3());
+    let mut hash = add(context, entry.spec.name.as_bytes());
     if let ("exec", Some(transaction)) = (entry.spec.name, &session.transaction) {
         let queued = transaction.commands().iter();
         hash = queued.flat_map(|command| transaction.args(command).iter_from(0)).fold(hash, add);
@@ -205,7 +191,7 @@ fn run_new(
     // A transaction that does not run leaves its token unused, like any other rejected command.
     let is_rejected = invocation.entry.spec.name == "exec"
         && (is_aborted(session) || !session.flags.contains(SessionFlags::MULTI));
-    run_slow_path(core, session, reply, invocation, |call| {
+    run_invocation(core, session, reply, invocation, |call| {
         if is_rejected {
             return run_command(call);
         }
@@ -228,7 +214,6 @@ fn replay(
     session: &mut Session,
     reply: &mut Reply,
     invocation: Invocation<'_>,
-    once: Entry,
     request: &TokenRequest,
 ) -> Outcome {
     let flags = invocation.flags - Flags::DENYOOM - Flags::NO_MANDATORY_KEYS;
@@ -237,6 +222,7 @@ fn replay(
             if invocation.entry.spec.name == "exec" {
                 core.server.discard_transaction(session);
             }
+            let once = once_entry(core);
             let Core { keyspace, server, .. } = core;
             let run = |call: &mut Call<'_>| replay_reply(call, request);
             execute_with(keyspace, server, session, reply, invocation.args, once, None, None, run)

@@ -14,7 +14,7 @@ pub struct PreparedRequest {
     pub(super) first_key: Option<FirstKey>,
     /// The request is larger than the memory limit, so the parser has discarded the excess.
     pub(super) is_truncated: bool,
-    /// The command is ONCE, and `first_key` is that of the command that it wraps.
+    /// The request is an ONCE, and the other fields describe the command that it wraps.
     pub(super) has_token: bool,
 }
 
@@ -27,16 +27,9 @@ impl PreparedRequest {
 
     /// Returns the arguments and the prepared data of the command that ONCE wraps.
     #[inline]
-    pub(super) fn unwrap_token<'a>(
-        &self,
-        core: &Core,
-        session: &Session,
-        args: Args<'a>,
-    ) -> (Args<'a>, Self) {
-        let args = args.skip(TOKEN_ARGS);
-        let entry = core.server.commands.find(session, args.get(0));
+    pub(super) fn unwrap_token<'a>(&self, args: Args<'a>) -> (Args<'a>, Self) {
         let first_key = self.first_key.map(|key| FirstKey { index: key.index - TOKEN_ARGS, ..key });
-        (args, Self { entry, first_key, has_token: false, ..*self })
+        (args.skip(TOKEN_ARGS), Self { first_key, has_token: false, ..*self })
     }
 }
 
@@ -45,12 +38,12 @@ impl PreparedRequest {
 /// Pipelined requests are prepared in batches so that their cache misses overlap.
 #[inline(always)]
 pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> PreparedRequest {
-    let entry = core.server.commands.find(session, args.get(0));
+    let mut entry = core.server.commands.find(session, args.get(0));
     let mut first_key = entry.and_then(|entry| entry.spec.first_key_index);
     let has_token = first_key.is_none() && entry.is_some_and(|entry| entry.spec.has_token(args));
     if has_token {
-        let wrapped = core.server.commands.find(session, args.get(TOKEN_ARGS));
-        first_key = wrapped.and_then(|entry| entry.spec.first_key_index).map(|index| index + TOKEN_ARGS);
+        entry = core.server.commands.find(session, args.get(TOKEN_ARGS));
+        first_key = entry.and_then(|entry| entry.spec.first_key_index).map(|index| index + TOKEN_ARGS);
     }
     let first_key = first_key.filter(|index| *index < args.len());
     let first_key = first_key.map(|index| {
@@ -76,10 +69,7 @@ pub fn prefetch_entry(core: &Core, session: &Session, args: Args<'_>, prepared: 
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
         let key = HashedKey { bytes: args.get(index), slot, hash };
         let database = core.keyspace.database(session.db);
-        let may_add = || {
-            prepared.has_token
-                || prepared.entry.is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM))
-        };
+        let may_add = || prepared.entry.is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM));
         if !database.prefetch_entry(&key) && may_add() {
             database.prefetch_insert(&key);
             core.keyspace.access_clock.prefetch(hash);

@@ -19,8 +19,7 @@ pub fn count_keys(
     prepared: &PreparedRequest,
     weight: f64,
 ) {
-    let (args, prepared) =
-        if prepared.has_token { prepared.unwrap_token(core, session, args) } else { (args, *prepared) };
+    let (args, prepared) = if prepared.has_token { prepared.unwrap_token(args) } else { (args, *prepared) };
     let Ok(entry) = resolve_and_check_arity(prepared.entry, args) else { return };
     let mut keys: Vec<(AccessType, usize)> = Vec::new();
     let found = for_each_key(entry.spec, args, |flags, index| {

@@ -12,7 +12,7 @@ fn session(core: &Core, number: u64) -> String {
 /// Returns a server whose clock is already current.
 fn server() -> TestServer {
     let mut host = TestServer::standalone();
-    host.core.refresh_time();
+    host.core.set_now(crate::clock::Now::read());
     host
 }
 
