@@ -87,7 +87,7 @@ class ExactlyOnceWorkload:
     def _write(self, cluster: Cluster[str], keys: "_ClientKeys") -> None:
         counter = f"{keys.prefix}:counter"
         while not self._stopping.wait(PAUSE_S) and not keys.has_stopped.is_set():
-            count, start_s = 4 * keys.pushed, time.monotonic()
+            count, start_s = 6 * keys.pushed, time.monotonic()
             self._expect("INCR", cluster.incr(counter), count + 1, start_s)
             start_s = time.monotonic()
             with cluster.pipeline(transaction=True) as transaction:
@@ -97,8 +97,9 @@ class ExactlyOnceWorkload:
             start_s = time.monotonic()
             with cluster.pipeline() as pipeline:
                 pipeline.rpush(f"{keys.prefix}:list", keys.pushed)
-                pipeline.incr(counter)
-                self._expect("a pipeline", pipeline.execute()[1], count + 4, start_s)
+                for _ in range(3):
+                    pipeline.incr(counter)
+                self._expect("a pipeline", pipeline.execute()[1:], [count + 4, count + 5, count + 6], start_s)
             keys.pushed += 1
 
     def _consume(self, cluster: Cluster[str], keys: "_ClientKeys") -> None:

@@ -15,7 +15,7 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.protocol.resp import INCOMPLETE
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.routing.batch import FanOutNodeBatch, NodeBatch
+from pycluster.client.routing.batch_items import FanOutNodeBatch, NodeBatch
 
 DEADLINE_SLACK_MS: Final = 10
 """How far a batch may overrun its deadline.

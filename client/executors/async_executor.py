@@ -34,7 +34,8 @@ from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument, pack
 from pycluster.client.protocol.tokens import TokenSession
-from pycluster.client.routing.batch import Attempt, Batch
+from pycluster.client.routing.batch import Batch
+from pycluster.client.routing.batch_items import Attempt
 from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock

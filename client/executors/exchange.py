@@ -19,7 +19,7 @@ from pycluster.client.errors import (
     DeadlineExceededError,
 )
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.routing.batch import NodeBatch
+from pycluster.client.routing.batch_items import NodeBatch
 from pycluster.runtime import clock
 
 

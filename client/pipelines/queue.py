@@ -20,7 +20,8 @@ from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import BroadcastRequest, Operation, Part, Request, SplitRequest
 from pycluster.client.protocol.resp import pack_all
 from pycluster.client.routing.acknowledgement import route_wait_in_pipeline
-from pycluster.client.routing.batch import UNANSWERED, Batch, BatchItem
+from pycluster.client.routing.batch import Batch
+from pycluster.client.routing.batch_items import UNANSWERED, BatchItem
 
 R = TypeVar("R")
 

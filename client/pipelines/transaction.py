@@ -12,7 +12,7 @@ from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.transaction_steps import Exchange, Steps, TransactionSteps
 from pycluster.client.protocol.request import Part, V
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.routing.batch import Attempt
+from pycluster.client.routing.batch_items import Attempt
 
 
 class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):

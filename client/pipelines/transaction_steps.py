@@ -31,7 +31,7 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request
 from pycluster.client.protocol.resp import Argument, pack
 from pycluster.client.protocol.tokens import is_token_rejection
-from pycluster.client.routing.batch import Attempt
+from pycluster.client.routing.batch_items import Attempt
 from pycluster.client.routing.redirects import REDIRECTS_MAX, backoff_ms
 from pycluster.client.routing.router import Router
 from pycluster.runtime import clock

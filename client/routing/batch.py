@@ -30,128 +30,24 @@ from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request, SplitParts
 from pycluster.client.protocol.resp import pack
 from pycluster.client.protocol.tokens import TOKENS_PER_CALL_MAX, TokenSession, is_token_rejection
+from pycluster.client.routing.batch_items import Attempt, BatchItem, FanOutNodeBatch, NodeBatch
 from pycluster.client.routing.batch_tokens import token_positions
 from pycluster.client.routing.redirects import (
     EARLY_RETRY_SPARE_MS_MIN,
+    FailureKind,
     GiveUp,
     RetryState,
     add_note,
     attempt_deadline_ms,
+    classify,
 )
+from pycluster.client.routing.retry_order import RetryOrder
 from pycluster.client.routing.router import Router
-
-UNANSWERED: Final = object()
-"""The placeholder for a reply that has not arrived yet."""
 
 ASKING: Final = pack(("ASKING",))
 
 RENEWALS_MAX: Final = 2
 """A command whose token is rejected more often than this is sent without one."""
-
-
-class BatchItem:
-    """One command of a batch.
-
-    Attributes:
-        request: The command.
-        payload: The encoded command, without a token.
-        slot: Its hash slot, or None for any primary.
-        node: The only node that may execute it, or None to route it by slot.
-        session: The session of its idempotency token, or None if it has no token.
-        sequence: The sequence number of its token.
-        renewals: How many of its tokens were rejected.
-        noscript_fallback: The payload to send instead if the node replies NOSCRIPT.
-        reply: The reply, the final error, or :data:`UNANSWERED`.
-        retry_state: Its retry state, created on the first error.
-        target: The node for the next attempt, after a redirect.
-        asking: Whether ASKING is sent before it.
-        due_ms: The earliest time at which it may be sent.
-    """
-
-    # Class-level defaults keep construction cheap: a pipeline creates thousands of items, and few of them
-    # ever change these values.
-    session: TokenSession | None = None
-    sequence: int = 0
-    renewals: int = 0
-    noscript_fallback: bytes | None = None
-    reply: Any = UNANSWERED
-    retry_state: RetryState | None = None
-    target: Address | None = None
-    asking: bool = False
-    due_ms: int = 0
-
-    def __init__(self, request: Request[Any], slot: int | None, node: Address | None) -> None:
-        self.request = request
-        self.payload = pack(request.args)
-        self.slot = slot
-        self.node = node
-
-
-@attrs.define(eq=False)
-class Attempt:
-    """The failed first attempt of a single command.
-
-    Attributes:
-        request: The command.
-        session: The session whose reserved token the command has, if any. The caller releases it.
-        error: The error, or None if the command could not be sent.
-        node: The node that it was sent to.
-    """
-
-    request: Request[Any]
-    session: TokenSession | None
-    error: Exception | None
-    node: Address | None
-
-
-@attrs.define(eq=False)
-class NodeBatch:
-    """The commands of a batch that go to one node in one round.
-
-    Attributes:
-        address: The node.
-        items: The commands in reply order, with None for each reply to discard, such as that of ASKING.
-        payloads: The encoded commands, in the same order.
-    """
-
-    address: Address
-    items: list[BatchItem | None] = attrs.field(factory=list)
-    payloads: list[bytes] = attrs.field(factory=list)
-
-    def binary_reply_flags(self) -> Sequence[bool]:
-        """Return, for each reply, whether its strings stay bytes."""
-        return [item is not None and item.request.binary for item in self.items]
-
-    def is_retry_safe(self) -> bool:
-        """Return whether all commands are safe to retry even if they may have been executed."""
-        return all(
-            item.session or item.request.access is not WRITE for item in self.items if item is not None
-        )
-
-
-@attrs.define(eq=False)
-class FanOutNodeBatch(NodeBatch):
-    """The commands of a :class:`FanOut` that go to one node. ``items`` is empty.
-
-    Attributes:
-        fan_out: All commands, for all nodes.
-        positions: The positions of this node's commands in ``fan_out``.
-    """
-
-    fan_out: FanOut = attrs.field(kw_only=True)
-    positions: list[int] = attrs.field(kw_only=True)
-
-    def binary_reply_flags(self) -> Sequence[bool]:
-        binary = self.fan_out.binary
-        if not any(binary):
-            return binary[: len(self.positions)]
-        return [binary[position] for position in self.positions]
-
-    def is_retry_safe(self) -> bool:
-        accesses, with_token = self.fan_out.accesses, self.fan_out.with_token
-        if len(with_token) == len(accesses):
-            return True
-        return all(position in with_token or accesses[position] is not WRITE for position in self.positions)
 
 
 @attrs.define
@@ -180,6 +76,7 @@ class Batch:
     _session: TokenSession | None = attrs.field(default=None, init=False)
     _renewed_sessions: list[TokenSession] = attrs.field(factory=list, init=False)
     _block_until_ms: int | None = attrs.field(default=None, init=False)
+    _order: RetryOrder = attrs.field(factory=RetryOrder, init=False)
 
     def add_attempted(self, attempt: Attempt, *, timeout_ms: int, now_ms: int) -> BatchItem:
         """Add the batch's only command, whose first attempt took place outside a batch."""
@@ -259,6 +156,7 @@ class Batch:
 
     def ms_until_next_due(self, now_ms: int) -> int:
         """Return the time in milliseconds until the next command is due."""
+        self._hold_followers()
         return max(0, min((item.due_ms for item in self.pending), default=now_ms) - now_ms)
 
     def skip_backoff(self) -> None:
@@ -279,6 +177,7 @@ class Batch:
         if self._fan_out is not None:
             fan_out, self._fan_out = self._fan_out, None
             return self._fan_out_node_batches(fan_out)
+        self._hold_followers()
         node_batches: dict[Address, NodeBatch] = {}
         address_for = self.router.address_for_slot
         for item in self.pending:
@@ -419,14 +318,16 @@ class Batch:
                 cause = rejection if rejection is not None and reply.code == "EXECABORT" else reply
                 self._retry_or_fail(item, cause, source=node_batch.address, now_ms=now_ms)
                 follows_rejected_token |= is_token_rejection(cause)
-            elif not (follows_rejected_token and item.request.access is READ):
-                item.reply = reply  # otherwise the read is repeated after the write that it should have seen
+            elif follows_rejected_token and item.request.access is READ:
+                self._order.add_failed(item)  # repeat the read after the write that it should have seen
+            else:
+                item.reply = reply
             rejection = None
         if error is not None:
             for item in node_batch.items[len(replies) :]:
                 if item is not None:
                     self._retry_or_fail(item, error, source=node_batch.address, now_ms=now_ms)
-        self._drop_finished()
+        self._drop_finished(node_batch.address)
 
     def handle_error(self, item: BatchItem, error: Exception, *, source: Address | None, now_ms: int) -> None:
         """Process one command's error, which is an error reply from ``source`` or a failure to reach it."""
@@ -437,6 +338,7 @@ class Batch:
         self, item: BatchItem, error: Exception, *, source: Address | None, now_ms: int
     ) -> None:
         """Apply the retry rules to a failed command: schedule another attempt or record the final error."""
+        self._order.add_failed(item)
         if item.noscript_fallback is not None and isinstance(error, NoScriptError):
             item.payload, item.noscript_fallback = item.noscript_fallback, None
             if item.session is not None:  # NOSCRIPT is the final reply to the old token
@@ -461,9 +363,14 @@ class Batch:
         item.retry_state.retryable = item.session is not None or self._is_repeatable(item.request)
         item.retry_state.awaits_confirmation = item.session is not None or item.request.access is READ
         decision = item.retry_state.decide(error, source=source, now_ms=now_ms, rng=self.router.rng)
+        item.last_error = error
         if isinstance(decision, GiveUp):
-            item.reply = decision.error
-            self.errors.append(decision.error)
+            self._fail(item, decision.error)
+            is_unsafe = isinstance(error, ConnectionLostError) and not item.retry_state.retryable
+            if classify(error) is not FailureKind.NOT_RETRYABLE and not is_unsafe:
+                # The slot is unavailable for the waiting commands too.
+                for follower in self._order.take_followers(item):
+                    self._fail(follower, _final_error(follower, decision.error))
             if decision.refresh:
                 unresponsive = source if isinstance(error, DeadlineExceededError) else None
                 self.router.refresh.request(unresponsive=unresponsive)
@@ -493,8 +400,7 @@ class Batch:
         if ambiguous is not None:
             if not self._is_repeatable(item.request):
                 add_note(ambiguous, f"the retry was rejected: {rejection.message[:200]}")
-                item.reply = ambiguous
-                self.errors.append(ambiguous)
+                self._fail(item, ambiguous)
             return
         item.renewals += 1
         if rejection.code != "TOKENEXPIRED" or item.renewals > RENEWALS_MAX:
@@ -505,5 +411,18 @@ class Batch:
         if sessions:
             item.session, item.sequence = sessions[-1], sessions[-1].reserve()
 
-    def _drop_finished(self) -> None:
-        self.pending = [item for item in self.pending if item.reply is UNANSWERED]
+    def _fail(self, item: BatchItem, error: Exception) -> None:
+        item.reply = error
+        self.errors.append(error)
+
+    def _hold_followers(self) -> None:
+        self.pending = self._order.hold_followers(self.pending, sharded=self.router.slots.sharded)
+
+    def _drop_finished(self, node: Address | None = None) -> None:
+        self.pending = self._order.without_finished(self.pending, node)
+
+
+def _final_error(follower: BatchItem, error: Exception) -> Exception:
+    """Return the error of a command that was not retried, because an earlier one failed with ``error``."""
+    ambiguous = None if follower.retry_state is None else follower.retry_state.ambiguous_error
+    return ambiguous or follower.last_error or error

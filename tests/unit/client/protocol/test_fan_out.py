@@ -18,7 +18,8 @@ from pycluster.client.pipelines.queue import Queued, as_simple_requests, begin, 
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request, SplitRequest
 from pycluster.client.protocol.resp import pack
-from pycluster.client.routing.batch import Batch, NodeBatch
+from pycluster.client.routing.batch import Batch
+from pycluster.client.routing.batch_items import NodeBatch
 
 NEVER_MS = 10**9
 GetReplies = Callable[[], list[Any]]

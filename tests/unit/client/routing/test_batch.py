@@ -16,7 +16,8 @@ from pycluster.client.options import ReadFrom
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import pack
-from pycluster.client.routing.batch import ASKING, UNANSWERED, Batch, BatchItem, NodeBatch
+from pycluster.client.routing.batch import ASKING, Batch
+from pycluster.client.routing.batch_items import UNANSWERED, BatchItem, NodeBatch
 from pycluster.client.slots import key_slot
 
 NEVER_MS = 10**9
@@ -189,3 +190,26 @@ def test_unencodable_command_leaves_the_batch_unchanged() -> None:
     with pytest.raises(ArgumentError):
         one.add([Part(get("k")), Part(Request(("SET", "k", None), "k", Access.WRITE))])  # type: ignore[arg-type]
     assert one.pending == []
+
+
+def test_commands_of_a_slot_are_retried_after_their_first_command_and_on_its_node() -> None:
+    one = batch()
+    items = [one.add_request(get(key_of(A))) for _ in range(20)]
+    one.handle_replies(only_node_batch(one), [], ConnectionLostError(A, "reset"), now_ms=0)
+    for now_ms in range(1_000, 5_000, 1_000):
+        probe = only_node_batch(one, now_ms)
+        assert probe.items == items[:1]
+        one.handle_replies(probe, [], ConnectionFailedError(probe.address, "refused"), now_ms=now_ms)
+    one.handle_replies(only_node_batch(one, 10_000), [moved(items[0], B.port)], None, now_ms=10_000)
+    one.handle_replies(only_node_batch(one, 10_000), [b"value"], None, now_ms=10_000)
+    rest = only_node_batch(one, 10_000)
+    assert (rest.address.port, rest.items) == (B.port, items[1:])
+
+
+def test_waiting_commands_fail_with_the_first_command_of_their_slot() -> None:
+    one = batch(retries_max=1)
+    first, second = (one.add_request(get(key_of(A))) for _ in range(2))
+    lost, refused = ConnectionLostError(A, "reset"), ConnectionFailedError(A, "refused")
+    one.handle_replies(only_node_batch(one), [], lost, now_ms=0)
+    one.handle_replies(only_node_batch(one, 1_000), [], refused, now_ms=1_000)
+    assert (first.reply, second.reply, one.has_pending()) == (refused, lost, False)

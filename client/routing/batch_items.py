@@ -1,0 +1,128 @@
+"""The commands of a batch, and their grouping by node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import attrs
+
+from pycluster.client.address import Address
+from pycluster.client.protocol.command_table import WRITE
+from pycluster.client.protocol.fan_out import FanOut
+from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.resp import pack
+from pycluster.client.protocol.tokens import TokenSession
+from pycluster.client.routing.redirects import (
+    RetryState,
+)
+
+UNANSWERED: Final = object()
+"""The placeholder for a reply that has not arrived yet."""
+
+
+class BatchItem:
+    """One command of a batch.
+
+    Attributes:
+        request: The command.
+        payload: The encoded command, without a token.
+        slot: Its hash slot, or None for any primary.
+        node: The only node that may execute it, or None to route it by slot.
+        session: The session of its idempotency token, or None if it has no token.
+        sequence: The sequence number of its token.
+        renewals: How many of its tokens were rejected.
+        noscript_fallback: The payload to send instead if the node replies NOSCRIPT.
+        reply: The reply, the final error, or :data:`UNANSWERED`.
+        last_error: The error of its last attempt.
+        retry_state: Its retry state, created on the first error.
+        target: The node for the next attempt, after a redirect.
+        asking: Whether ASKING is sent before it.
+        due_ms: The earliest time at which it may be sent.
+    """
+
+    # Class-level defaults keep construction cheap: a pipeline creates thousands of items, and few of them
+    # ever change these values.
+    session: TokenSession | None = None
+    sequence: int = 0
+    renewals: int = 0
+    last_error: Exception | None = None
+    noscript_fallback: bytes | None = None
+    reply: Any = UNANSWERED
+    retry_state: RetryState | None = None
+    target: Address | None = None
+    asking: bool = False
+    due_ms: int = 0
+
+    def __init__(self, request: Request[Any], slot: int | None, node: Address | None) -> None:
+        self.request = request
+        self.payload = pack(request.args)
+        self.slot = slot
+        self.node = node
+
+
+@attrs.define(eq=False)
+class Attempt:
+    """The failed first attempt of a single command.
+
+    Attributes:
+        request: The command.
+        session: The session whose reserved token the command has, if any. The caller releases it.
+        error: The error, or None if the command could not be sent.
+        node: The node that it was sent to.
+    """
+
+    request: Request[Any]
+    session: TokenSession | None
+    error: Exception | None
+    node: Address | None
+
+
+@attrs.define(eq=False)
+class NodeBatch:
+    """The commands of a batch that go to one node in one round.
+
+    Attributes:
+        address: The node.
+        items: The commands in reply order, with None for each reply to discard, such as that of ASKING.
+        payloads: The encoded commands, in the same order.
+    """
+
+    address: Address
+    items: list[BatchItem | None] = attrs.field(factory=list)
+    payloads: list[bytes] = attrs.field(factory=list)
+
+    def binary_reply_flags(self) -> Sequence[bool]:
+        """Return, for each reply, whether its strings stay bytes."""
+        return [item is not None and item.request.binary for item in self.items]
+
+    def is_retry_safe(self) -> bool:
+        """Return whether all commands are safe to retry even if they may have been executed."""
+        return all(
+            item.session or item.request.access is not WRITE for item in self.items if item is not None
+        )
+
+
+@attrs.define(eq=False)
+class FanOutNodeBatch(NodeBatch):
+    """The commands of a :class:`FanOut` that go to one node. ``items`` is empty.
+
+    Attributes:
+        fan_out: All commands, for all nodes.
+        positions: The positions of this node's commands in ``fan_out``.
+    """
+
+    fan_out: FanOut = attrs.field(kw_only=True)
+    positions: list[int] = attrs.field(kw_only=True)
+
+    def binary_reply_flags(self) -> Sequence[bool]:
+        binary = self.fan_out.binary
+        if not any(binary):
+            return binary[: len(self.positions)]
+        return [binary[position] for position in self.positions]
+
+    def is_retry_safe(self) -> bool:
+        accesses, with_token = self.fan_out.accesses, self.fan_out.with_token
+        if len(with_token) == len(accesses):
+            return True
+        return all(position in with_token or accesses[position] is not WRITE for position in self.positions)
