@@ -24,6 +24,7 @@ from pycluster.chaos.stale_reads import ProbeContext
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.chaos.topology import Topology
 from pycluster.chaos.workload import client_factory
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.probe import Target, client_options
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
@@ -54,6 +55,8 @@ def run_on_one_host(
     directory, config = open_cluster(path)
     if not config.replicas:
         raise InputError("this cluster has no replicas, so it cannot fail over")
+    with control.require_supervisor(path, "its processes would not be restarted"):
+        control.request_report(directory.control_socket)
     host = Target.from_bind(config.host, config.port).host
     connect = client_factory([(host, node.port) for node in config.sharded_nodes], **client_options(config))
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")

@@ -13,7 +13,8 @@ from pycluster.client.address import Address
 from pycluster.client.errors import ConnectionLostError, error_from_reply
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
-from pycluster.client.routing.batch import Batch, BatchItem, NodeBatch
+from pycluster.client.routing.batch import Batch
+from pycluster.client.routing.batch_items import BatchItem, NodeBatch
 
 NODES = (A, B, C)
 ROUNDS_MAX = 60

@@ -10,7 +10,7 @@ use super::reject::{reject, reject_oversized, reject_unresolved};
 use super::resolve::resolve;
 use super::{Invocation, check, run_invocation};
 use crate::clients::{Session, SessionFlags, TokenRequest};
-use crate::command_table::{CommandError, Entry, FirstKey, Flags, for_each_key};
+use crate::command_table::{CommandError, Entry, FirstKey, Flags, Group, for_each_key};
 use crate::commands::call::Call;
 use crate::commands::once::{replay_reply, run_and_record};
 use crate::commands::{Outcome, execute_with, handler};
@@ -99,6 +99,8 @@ fn parse_request(
         if !spec.flags.intersects(DATA_FLAGS) || spec.name == "migrate" {
             return Err(CommandError::new(format!("ERR ONCE cannot be used with '{}'", spec.name)));
         }
+    } else if let Some(name) = queued_connection_command(session) {
+        return Err(CommandError::new(format!("ERR ONCE cannot be used with '{name}' in the transaction")));
     }
     // A read-only replica rejects the command later, with a redirect if it is part of a cluster.
     if core.server.replication.is_replica() && !core.server.config.replication.read_only
@@ -116,6 +118,17 @@ fn parse_request(
         fingerprint: fingerprint(session, reply, invocation),
         slot: core.server.identity.cluster.then(|| slot_of(session, invocation)).flatten(),
     })
+}
+
+/// Returns a queued command that changes the connection's state, which a replayed reply would not do.
+fn queued_connection_command(session: &Session) -> Option<&'static str> {
+    let mut specs = session.transaction.as_ref()?.commands().iter().map(|command| command.entry.spec);
+    let found = specs.find(|spec| match spec.group {
+        Group::Connection => !matches!(spec.name, "ping" | "echo"),
+        Group::PubSub => spec.name.ends_with("subscribe"),
+        _ => matches!(spec.name, "readonly" | "readwrite"),
+    });
+    found.map(|spec| spec.name)
 }
 
 /// Hashes everything that determines a command's reply, besides the data.

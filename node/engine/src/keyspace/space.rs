@@ -120,6 +120,12 @@ impl Keyspace {
         }
     }
 
+    /// Removes all keys and the records of the tokens that wrote them, before files replace both.
+    pub fn clear_for_reload(&mut self) {
+        self.clear_all();
+        self.once = OnceTable::default();
+    }
+
     /// Returns an empty keyspace that can replace this one: it has the same hasher and carries over the
     /// stats.
     pub fn empty_like(&self) -> Self {

@@ -121,7 +121,7 @@ impl Core {
         cancel_snapshot(keyspace, server, Purpose::Save);
         server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
         let expiry_mode = keyspace.expiry_mode;
-        keyspace.clear_all();
+        keyspace.clear_for_reload();
         server.scripting.libraries.clear();
         let result = self.start_aof();
         self.keyspace.expiry_mode = expiry_mode;

@@ -7,6 +7,9 @@ use super::session::{Record, SESSION_BYTES, TokenSession};
 use super::token::{SessionKey, Token};
 use crate::slot::SlotSet;
 
+/// How far a session may be dated after a horizon that is itself in the future, in milliseconds.
+const LEAD_MS: i64 = 1_000;
+
 /// The limits that the settings impose.
 #[derive(Clone, Copy, Debug)]
 pub struct OnceLimits {
@@ -77,8 +80,10 @@ impl OnceTable {
         }
         // A session that is in the table may still have been dropped, and then added again by another node.
         let created_ms = token.session.created_ms();
-        let is_current = created_ms > self.horizon_ms.max(now_ms.saturating_sub(limits.ttl_ms))
-            && created_ms <= self.session_time_ms(now_ms).saturating_add(limits.ttl_ms);
+        // Sessions from the future raise the horizon when they are dropped, so their lead must be small.
+        let newest_ms = now_ms.saturating_add(limits.ttl_ms / 5).max(self.horizon_ms.saturating_add(LEAD_MS));
+        let is_current =
+            created_ms > self.horizon_ms.max(now_ms.saturating_sub(limits.ttl_ms)) && created_ms <= newest_ms;
         if is_current { TokenState::New } else { TokenState::SessionExpired }
     }
 

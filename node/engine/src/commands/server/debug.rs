@@ -130,7 +130,7 @@ fn reload(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::from_static("ERR"));
     }
     if flush {
-        keyspace.clear_all();
+        keyspace.clear_for_reload();
     }
     if let Err(error) = load_now(keyspace, server) {
         log_lines::add(&format!("DEBUG RELOAD cannot load the dump: {error}"));

@@ -2,7 +2,7 @@
 
 use crate::export::tests::NodePair;
 use crate::server::Core;
-use crate::testing::{Node, TestServer};
+use crate::testing::{Node, TempDir, TestServer};
 
 /// Returns the start of an ONCE command: its name and the ID of session `number`, created now.
 fn session(core: &Core, number: u64) -> String {
@@ -128,6 +128,10 @@ fn transaction_runs_once_and_discard_resolves_its_token() {
         assert_eq!(end(last), "+OK\r\n+QUEUED\r\n*-1\r\n");
     }
     assert!(end("0 0 EXEC").contains("-TOKENEXPIRED"));
+    for command in ["SELECT 2", "SUBSCRIBE c"] {
+        let replies = host.run(&mut client, &format!("MULTI\n{command}\nINCR n\n{once} 3 1 EXEC"));
+        assert!(replies.contains("-ERR ONCE cannot be used with"), "{replies}");
+    }
     assert_eq!(host.run(&mut client, "GET n"), "$1\r\n1\r\n");
 }
 
@@ -202,6 +206,33 @@ fn expired_or_displaced_token_never_runs_again() {
         node.core.tick();
         assert_eq!(node.core.keyspace.once.used_bytes(), 0);
         node.run("CONFIG SET once-ttl 1000");
+    }
+}
+
+#[test]
+fn sessions_from_the_future_cannot_keep_advancing_the_session_time() {
+    let mut node = Node::standalone();
+    node.run("CONFIG SET once-max-memory 64kb");
+    let now_ms = node.core.server.now.unix_ms();
+    for number in 0..2_000 {
+        let created_ms = node.core.keyspace.once.session_time_ms(now_ms) + 59_000;
+        node.run(&format!("ONCE {created_ms:012x}7000{number:016x} 1 1 INCR n"));
+    }
+    assert!(node.core.keyspace.once.session_time_ms(now_ms) <= now_ms + 60_000);
+}
+
+#[test]
+fn reloading_an_older_dump_drops_the_records_of_the_lost_writes() {
+    let (directory, mut node) = (TempDir::new(), Node::standalone());
+    node.core.server.config.enable_debug_command = crate::config::DebugAccess::Enabled;
+    node.core.server.config.dir = directory.path().display().to_string();
+    let once = session(&node.core, 1);
+    node.run(&format!("{once} 1 1 INCR n"));
+    assert_eq!(node.run("DEBUG RELOAD"), "+OK\r\n");
+    node.run(&format!("{once} 2 1 INCR n"));
+    node.run("DEBUG RELOAD NOSAVE");
+    for (request, reply) in [("1 1 INCR n", ":1\r\n"), ("2 1 INCR n", ":2\r\n"), ("3 1 INCR n", ":3\r\n")] {
+        assert_eq!(node.run(&format!("{once} {request}")), reply);
     }
 }
 

@@ -20,7 +20,9 @@ pub fn feed_monitors_before_script(
     args: Args<'_>,
 ) {
     // A suspended script that resumes was already reported when it started.
-    if spec.flags.contains(Flags::SKIP_MONITOR) && !server.scripting.scripts.is_busy() {
+    if spec.flags.contains(Flags::SKIP_MONITOR | Flags::NO_MANDATORY_KEYS)
+        && !server.scripting.scripts.is_busy()
+    {
         feed(server, session, reply, spec, args);
     }
 }
