@@ -233,7 +233,9 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     options = ("--consistency", "acknowledged", "--cluster-node-timeout", "1000", "--save", "")
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "1", "--port", str(port), *options)
     page = command_line.directory.path / "run.html"
-    output = command_line.succeed("chaos", "--seconds", "15" if RUN_ALL else "5", "--html", str(page))
+    seconds = "15" if RUN_ALL else "5"
+    output = command_line.succeed("chaos", "--exactly-once", "--seconds", seconds, "--html", str(page))
+    assert "0 errors, 0 lost or duplicated effects" in output
     assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in output
     assert "<svg" in page.read_text()
     history = command_line.directory.path / "run.jsonl"
@@ -247,6 +249,8 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     assert "the old process has exited" in output
     lines = command_line.succeed("history", "--json").splitlines()
     assert all(json.loads(line)["after"] for line in lines)
+    command_line.succeed("down")
+    assert "no supervisor is running" in command_line.run("chaos").stderr
 
 
 def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: CommandLine) -> None:
