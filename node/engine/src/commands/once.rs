@@ -110,5 +110,5 @@ const FLAGS: Flags = Flags::NO_AUTH
 
 pub(super) const TABLE: &[Command] = &[Command::new("once", -1, Group::Generic, once)
     .flags(FLAGS)
-    .usage("[session sequence acknowledged command [arg ...]]")
+    .usage("[session sequence acknowledged command [arg [arg ...]]]")
     .with_docs("7.2.0", "Run a command at most once. A retry with the same token returns the stored reply.")];

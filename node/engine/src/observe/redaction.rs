@@ -3,6 +3,7 @@
 use crate::command_table::CommandSpec;
 use crate::commands::{registry, resolve_subcommand};
 use crate::config::is_sensitive;
+use crate::once::TOKEN_ARGS;
 use crate::resp::Args;
 
 /// The placeholder that replaces a secret.
@@ -68,6 +69,7 @@ fn innermost_command(name: &'static str, args: Args<'_>) -> (&'static str, usize
     let (mut name, mut begin) = (name, 0);
     loop {
         begin += match name {
+            "once" => TOKEN_ARGS,
             "acl|dryrun" => 3,
             "command|getkeys" | "command|getkeysandflags" => 2,
             _ => return (name, begin),
@@ -119,6 +121,7 @@ mod tests {
         ("ACL DRYRUN me NOSUCH AUTH", "ACL DRYRUN me NOSUCH AUTH"),
         ("COMMAND GETKEYS MIGRATE h 1 k 0 9 AUTH s", "COMMAND GETKEYS MIGRATE h 1 k 0 9 AUTH *"),
         ("COMMAND GETKEYSANDFLAGS HELLO 3 AUTH s s", "COMMAND GETKEYSANDFLAGS HELLO 3 AUTH * *"),
+        ("ONCE id 1 1 AUTH s", "ONCE id 1 1 AUTH *"),
         ("SET AUTH s", "SET AUTH s"),
     ];
 
