@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 from support.ports import use_worker_port_range
 from support.tiers import RUN_ALL
 
@@ -22,6 +23,9 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("any machine")
+# Hypothesis also draws constants from the project's imported modules. Its examples would then depend on
+# unrelated source changes, and on the tests that a worker has run before. It has no setting for this.
+providers._get_local_constants = lambda: providers._local_constants
 
 use_worker_port_range()
 

@@ -135,7 +135,9 @@ class AsyncExecutor:
 
     async def _call_in_rounds(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
         """Execute a command that may block for longer than a token session lives."""
-        for one_round, round_timeout_ms in blocking_rounds(request, timeout_ms, self.options, now_ms):
+        for one_round, round_timeout_ms in blocking_rounds(
+            request, timeout_ms, self.options.tokens.block_ms_max, now_ms
+        ):
             reply = await AsyncExecutor.call(self, one_round, round_timeout_ms, retries_max)
             if reply is not None:
                 return reply

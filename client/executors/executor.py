@@ -123,7 +123,7 @@ class Executor:
     def _call_in_rounds(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
         """Execute a command that may block for longer than a token session lives."""
         for one_round, round_timeout_ms in blocking_rounds(
-            request, timeout_ms, self.options, clock.monotonic_ms
+            request, timeout_ms, self.options.tokens.block_ms_max, clock.monotonic_ms
         ):
             reply = Executor.call(self, one_round, round_timeout_ms, retries_max)
             if reply is not None:

@@ -7,13 +7,14 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import command_name
 from pycluster.client.protocol.request import R, Request
 from pycluster.client.protocol.resp import Argument, encode
 
 FOREVER_MS: Final = 2**31 - 1
 """About 24 days, the longest socket timeout that the operating system supports."""
+
+ROUND_SPARE_MS_MIN: Final = 5_000
 
 _TIMEOUT_S_ARG_INDEX: Final[Mapping[str, int]] = {
     **dict.fromkeys(("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX", "BRPOPLPUSH"), -1),
@@ -54,19 +55,18 @@ def with_block_timeout(request: Request[R], block_ms: int) -> Request[R]:
 
 
 def blocking_rounds(
-    request: Request[Any], timeout_ms: int, options: ClientOptions, monotonic_ms: Callable[[], int]
+    request: Request[Any], timeout_ms: int, round_ms: int, monotonic_ms: Callable[[], int]
 ) -> Iterator[tuple[Request[Any], int]]:
-    """Split a long wait into commands that are short enough for a token, and yield each with its timeout.
+    """Split a long wait into commands that block for at most ``round_ms``, and yield each with its timeout.
 
     The caller continues while the replies are null.
     """
-    round_ms = options.tokens.block_ms_max
     first_ms = monotonic_ms()
     while True:
         start_ms = monotonic_ms()
         block_ms = min(round_ms, max(1, request.block_ms - (start_ms - first_ms)))
-        # A round may start late, because the node has paused writes.
-        round_timeout_ms = block_ms + round_ms // 2 + options.timeout_ms
+        # The extra time covers retries, and a node that has paused writes. The session outlives both.
+        round_timeout_ms = block_ms + max(round_ms * 3 // 4, ROUND_SPARE_MS_MIN)
         yield (
             with_block_timeout(request, block_ms),
             min(round_timeout_ms, max(1, timeout_ms - (start_ms - first_ms))),

@@ -34,7 +34,7 @@ def test_generated_user_permissions_match_valkey(pair: Pair) -> None:
     )
     def check(rules: list[bytes], commands: list[Argv]) -> None:
         queries = [
-            argv for argv in commands if sum(map(len, argv)) < 10_000 and not is_single_key_pfmerge(argv)
+            argv for argv in commands if sum(map(len, argv)) < 10_000 and not has_only_a_destination(argv)
         ]
         requests: list[Argv] = [
             (b"ACL", b"DELUSER", b"ada"),
@@ -49,11 +49,13 @@ def test_generated_user_permissions_match_valkey(pair: Pair) -> None:
     check()
 
 
-def is_single_key_pfmerge(argv: Argv) -> bool:
-    """Whether this is PFMERGE with a single key. Valkey finds no key in it and so allows it for every
-    user.
+def has_only_a_destination(argv: Argv) -> bool:
+    """Whether the command stores a result but has no source key. Valkey finds no key in it, and so allows it
+    for every user.
     """
-    return argv[0].upper() == b"PFMERGE" and len(argv) == 2
+    name = argv[0].upper()
+    has_no_sources = name in (b"ZUNIONSTORE", b"ZINTERSTORE", b"ZDIFFSTORE") and argv[2:3] == (b"0",)
+    return has_no_sources or (name == b"PFMERGE" and len(argv) == 2)
 
 
 def _exchange(server: Server, commands: Sequence[Argv]) -> list[Frame]:

@@ -134,7 +134,7 @@ def test_wheel_contains_only_the_packages(wheel: Path) -> None:
     }
     assert {"pycluster/__main__.py", "pycluster/py.typed", *others} < set(names)
     suffixes = {Path(name).suffix for name in names if "dist-info" not in name and name not in others}
-    assert suffixes == {".py", ".pyi", ".typed", ".so"}
+    assert suffixes == {".py", ".pyi", ".typed"}
 
 
 def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Path) -> None:
