@@ -116,7 +116,7 @@ def test_key_read_and_write_permissions_match_valkey(pair: Pair) -> None:
     different = [
         f"{format_command(args)}: got {our_reply.raw!r}, Valkey returned {their_reply.raw!r}"
         for args, our_reply, their_reply in zip(queries, ours, theirs, strict=True)
-        if our_reply.raw != their_reply.raw and not is_single_key_pfmerge(args[3:])
+        if our_reply.raw != their_reply.raw and not has_only_a_destination(args[3:])
     ]
     pair.reset()
     for server in pair.servers:
