@@ -63,10 +63,10 @@ class TokenSession:
 
     def wrap_all(self, payloads: Sequence[bytes], first: int) -> list[bytes]:
         """Add consecutive tokens to encoded commands. This is faster than :meth:`wrap` for short commands."""
-        template, acknowledged = self._template, self.acknowledged
+        template = self._template.removesuffix(b"%d\r\n%b") + b"%d\r\n%%b" % self.acknowledged
         try:
             return [
-                template % (_ARRAY_HEADERS[payload[:4]], sequence, acknowledged, payload[4:])
+                template % (_ARRAY_HEADERS[payload[:4]], sequence, payload[4:])
                 for sequence, payload in enumerate(payloads, first)
             ]
         except KeyError:
