@@ -54,7 +54,8 @@ class ShardController:
         wake_ms: When to reconcile the shard again even if no event occurs; None for never.
         waits_for: What the shard is waiting for before it can accept writes; empty if it is writable.
         vacant_since_ms: When the shard lost its primary; None while it has one.
-        proposed_change: The most recently proposed primary change.
+        proposed_changes: For each node, the latest proposal to make it the primary. A better candidate can
+            appear while a proposal is in flight, so the committed proposal is not always the last one.
         last_live_primary: The last primary that was observed alive.
     """
 
@@ -67,7 +68,7 @@ class ShardController:
     wake_ms: int | None = None
     waits_for: str = ""
     vacant_since_ms: int | None = None
-    proposed_change: PrimaryChange | None = None
+    proposed_changes: dict[NodeId, PrimaryChange] = attrs.field(factory=dict)
     last_live_primary: Incarnation | None = None
 
     @property
@@ -109,7 +110,8 @@ class ShardController:
         """Handle a committed change of primary. Return the record of the change if this controller proposed
         the change.
         """
-        proposed, self.proposed_change, self.vacant_since_ms = self.proposed_change, None, None
+        proposed = None if primary is None else self.proposed_changes.get(primary.node_id)
+        self.proposed_changes, self.vacant_since_ms = {}, None
         return proposed if proposed is not None and proposed.new_primary == primary else None
 
     def reconcile(
@@ -145,7 +147,7 @@ class ShardController:
             )
         if decision.change is not None:
             changes.append(decision.change)
-            self.proposed_change = self._build_primary_change(
+            self.proposed_changes[decision.change.incarnation.node_id] = self._build_primary_change(
                 shard, decision.change, decision, incarnations, now_ms
             )
         self.wake_ms = decision.wake_ms

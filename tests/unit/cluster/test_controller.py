@@ -1,11 +1,11 @@
-"""Failover of shards whose hosts use different consistency settings from the coordinator."""
+"""The coordinator's failover decisions, and its record of them."""
 
 import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map
 
 from pycluster.cluster.controller.controller import Controller
-from pycluster.cluster.map.changes import PromotePrimary
+from pycluster.cluster.map.changes import PromotePrimary, apply_changes
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
@@ -47,3 +47,31 @@ def test_failover_uses_the_settings_of_the_failed_primarys_host(ack_replicas, ex
     assert [change.incarnation for change in changes if isinstance(change, PromotePrimary)] == (
         [] if expected_primary is None else [expected_primary]
     )
+
+
+def test_failover_is_recorded_if_another_replica_is_proposed_before_the_commit():
+    cluster_map = planned_cluster_map(3, 2)
+    (shard,) = cluster_map.shards
+    replicas = (incarnation_of(1), incarnation_of(2))
+    shard = attrs.evolve(shard, primary_run_id=incarnation_of(0).run_id, is_new=False, in_sync_set=replicas)
+    cluster_map = attrs.evolve(cluster_map, shards=(shard,))
+    controller = Controller(EVENTUAL)
+    controller.handle_cluster_map(cluster_map)
+
+    def propose(seq, offsets):
+        states = (ReplicationState(fence_version=shard.entry_version, offset=each) for each in offsets)
+        reports = tuple(
+            IncarnationReport(incarnation=replica, is_connected=True, data=state)
+            for replica, state in zip(replicas, states, strict=True)
+        )
+        report = HostReport(seq=seq, incarnations=reports, exited=(incarnation_of(0),))
+        controller.handle_report(HOST_ID, report)
+        (change,), _directives = controller.reconcile(now_ms=seq)
+        return change
+
+    first, second = propose(1, (5, 4)), propose(2, (5, 6))
+    assert (first.incarnation, second.incarnation) == replicas
+
+    committed, *_ = apply_changes(cluster_map, [first])
+    controller.handle_cluster_map(committed)
+    assert [change.new_primary for change in controller.primary_changes] == [first.incarnation]
