@@ -715,6 +715,54 @@ class Engine:
         """Flush output without blocking and close all connections. Later calls raise `EngineError`."""
 
 @final
+class Proxy:
+    """Serves one proxy port on native threads. All methods except :meth:`drain` return at once.
+
+    Args:
+        port: The port number that `INFO` reports.
+        sockets: The listening TCP and Unix sockets, which are duplicated.
+        protocol: The protocol of the clients.
+        database: The database that a new client uses.
+        is_sharded: False if the nodes are those of a plain port, which has no slots.
+        splits_transactions: Run a transaction that spans slots as one transaction per slot.
+        timeout_ms: How long a request waits for its shard.
+        workers: The number of threads that serve clients.
+    """
+
+    def __new__(
+        cls,
+        *,
+        port: int,
+        sockets: Sequence[int],
+        protocol: Literal["redis", "memcached"],
+        database: int,
+        is_sharded: bool,
+        splits_transactions: bool,
+        timeout_ms: int,
+        workers: int,
+    ) -> Proxy: ...
+    def configure(self, settings: Mapping[str, str], *, secret: str) -> None:
+        """Apply the nodes' settings and their secret. Raises `ValueError`, and then changes nothing."""
+
+    def set_nodes(self, nodes: Sequence[Mapping[str, object]]) -> None:
+        """Replace the routes. Each mapping has the fields of `NodeRoute` in ``proxy/routes.rs``, with `ip` and
+        `port` instead of `address`.
+        """
+
+    def start(self) -> None:
+        """Start accepting connections."""
+
+    def stats(self) -> dict[str, int]:
+        """Return the gauges and counters that `INFO proxy` reports."""
+
+    def drain(self, timeout_s: float) -> None:
+        """Stop accepting, close each client after its last reply, and join the threads. Releases the GIL."""
+
+    @property
+    def failure(self) -> str | None:
+        """The reason why a thread has stopped, or None."""
+
+@final
 class RdbSplitter:
     """A streaming parser that splits an RDB snapshot into keys with DUMP payloads. It buffers at most one
     value.

@@ -7,6 +7,7 @@ mod memcached_binary;
 mod memcached_login;
 mod once;
 mod prepared;
+pub mod proxy_link;
 mod queued;
 mod reject;
 mod replay;
@@ -15,10 +16,15 @@ mod sampling;
 mod slot_import;
 
 pub use eviction::evict_for_input;
-pub use memcached::{prepare_memcached, run_memcached};
-pub use memcached_binary::{prepare_memcached_binary, run_memcached_binary};
+pub use memcached::{is_noreply, prepare_memcached, request_key, run_memcached};
+pub use memcached_binary::{
+    is_allowed_before_login, prepare_memcached_binary, rejection_status, run_memcached_binary,
+};
+pub use memcached_login::{parse_credentials, parse_sasl_plain};
 pub use prepared::{PreparedRequest, prefetch_cells, prefetch_entry, prepare};
+pub use reject::is_http_request;
 pub use replay::replay;
+pub use resolve::resolve_and_check_arity;
 pub use sampling::{count_keys, count_memcached_keys};
 
 use crate::clients::{Session, SessionFlags, WaitReason};
@@ -39,7 +45,7 @@ use held_keys::writes_held_keys;
 use once::run_with_token;
 use queued::{is_never_queued, queue};
 use reject::{redirect, reject, reject_oversized, reject_unresolved};
-use resolve::{resolve, resolve_and_check_arity};
+use resolve::resolve;
 use slot_import::run_from_source;
 
 /// Runs one client request.
@@ -82,6 +88,9 @@ fn run_plain(
             let invocation =
                 Invocation { args, entry, first_key: prepared.first_key, flags: entry.spec.flags };
             run_invocation(core, session, reply, invocation, |call| handler(entry.id)(call))
+        }
+        Err(_) if proxy_link::is_memcached_request(session, args) => {
+            proxy_link::run_memcached(core, session, reply, args, None, prepared.is_truncated)
         }
         Err(error) => {
             reject_unresolved(core, session, reply, args, prepared.entry, error);
@@ -157,8 +166,13 @@ fn finish(
     prepared: &PreparedRequest,
 ) {
     const NO_REPLY_FLAGS: SessionFlags = SessionFlags::REPLY_SKIP.union(SessionFlags::REPLY_OFF);
-    if session.flags.intersects(NO_REPLY_FLAGS | SessionFlags::ASKING) {
-        clear_asking(session, outcome, prepared);
+    if session.flags.intersects(NO_REPLY_FLAGS | SessionFlags::ASKING | SessionFlags::SHARED_LINK) {
+        if session.flags.contains(SessionFlags::ASKING) {
+            clear_asking(session, outcome, prepared);
+        }
+        if reply.queue.len().saturating_sub(start.bytes) > proxy_link::SHARED_BYTES_MAX {
+            proxy_link::withhold_large_reply(session, reply, start.mark, prepared);
+        }
         if session.flags.intersects(NO_REPLY_FLAGS) {
             suppress_reply(session, reply, start.mark, outcome);
         }

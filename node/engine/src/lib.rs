@@ -36,6 +36,7 @@ mod migration;
 pub mod observe;
 pub mod once;
 pub mod ownership;
+pub mod proxy;
 pub mod pubsub;
 #[cfg(feature = "python")]
 mod python;
@@ -49,6 +50,7 @@ pub mod segmented;
 pub mod server;
 pub mod slot;
 pub mod snapshot;
+mod sockets;
 #[cfg(test)]
 mod testing;
 mod text;

@@ -4,6 +4,7 @@ mod aof;
 mod control_request;
 mod error;
 mod export;
+mod proxy;
 mod pubsub;
 mod rdb;
 mod replication;
@@ -528,6 +529,7 @@ fn key_slot(key: &[u8]) -> u16 {
 fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<Engine>()?;
     module.add_class::<ControlRequest>()?;
+    module.add_class::<proxy::Proxy>()?;
     module.add_class::<Reply>()?;
     module.add_class::<TlsLink>()?;
     module.add_class::<rdb::RdbSplitter>()?;

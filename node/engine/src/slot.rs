@@ -32,6 +32,11 @@ impl SlotIndex {
     pub fn all() -> impl DoubleEndedIterator<Item = SlotIndex> {
         (0..SLOT_COUNT).map(SlotIndex)
     }
+
+    /// Returns the slot that a scan cursor is in.
+    pub fn of_cursor(cursor: u64) -> Self {
+        Self((cursor % u64::from(SLOT_COUNT)) as u16)
+    }
 }
 
 /// A set of slots.

@@ -12,7 +12,7 @@ SOURCE = Path(__file__).parents[3] / "node" / "engine" / "src"
 LAYERS = (
     # Utilities that are independent of the Redis data model.
     "bits clock descriptors glob log_lines long_double memory scheduling slot text tls version",
-    "geo hyperloglog once resp",
+    "geo hyperloglog once resp sockets",
     "collections evict keyspace lua rdb",
     "segmented",
     # Command metadata, without the implementations.
@@ -36,6 +36,8 @@ LAYERS = (
     # Replay of commands from files.
     "loading",
     "reactor",
+    # The proxy shares the parsers and the command table with the node.
+    "proxy",
     "engine",
     "python testing",
 )

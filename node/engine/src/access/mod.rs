@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use crate::acl::{AclLog, DenialRecord, User, Users, superuser};
 use crate::clients::Clients;
-use crate::clients::{ClientInfo, Session, SessionFlags, SubscriptionKind, WaitReason, relay_token};
+use crate::clients::{
+    ClientInfo, Session, SessionFlags, SubscriptionKind, WaitReason, proxy_token, relay_token,
+};
 use crate::clock::Now;
 use crate::config::Config;
 
@@ -112,6 +114,12 @@ impl AccessControl {
     /// incarnation `run_id`.
     pub fn verify_relay_token(&self, run_id: &str, token: &[u8]) -> bool {
         self.secrets().any(|secret| constant_time_eq(relay_token(secret, run_id).as_bytes(), token))
+    }
+
+    /// Returns whether `token` shows that one of the cluster's proxies is connecting to the incarnation `run_id`.
+    pub fn verify_proxy_token(&self, run_id: &str, certificate_users: &[u8], token: &[u8]) -> bool {
+        self.secrets()
+            .any(|secret| constant_time_eq(proxy_token(secret, run_id, certificate_users).as_bytes(), token))
     }
 
     /// Adds a user or replaces the user of the same name. Connected clients get the new permissions, and are

@@ -69,11 +69,21 @@ impl Challenge {
 /// An eavesdropper who learns the token gains only an ordinary client's rights, plus the ability to choose
 /// the reported address.
 pub fn relay_token(secret: &[u8], run_id: &str) -> String {
+    sign(secret, &[b"pycluster relay to run ", run_id.as_bytes()])
+}
+
+/// Returns the token with which a proxy opens a link to an incarnation. The token also vouches for the user names in the certificate of the proxy's client, so a token of one link grants no other link's identity.
+pub fn proxy_token(secret: &[u8], run_id: &str, certificate_users: &[u8]) -> String {
+    sign(secret, &[b"pycluster proxy to run ", run_id.as_bytes(), b" for ", certificate_users])
+}
+
+/// Returns the HMAC of the concatenated `parts`, or an empty string if there is no secret.
+fn sign(secret: &[u8], parts: &[&[u8]]) -> String {
     if secret.is_empty() {
         return String::new();
     }
     let mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC accepts keys of any length");
-    to_hex(&mac.chain_update("pycluster relay to run ").chain_update(run_id).finalize().into_bytes())
+    to_hex(&parts.iter().fold(mac, |mac, part| mac.chain_update(part)).finalize().into_bytes())
 }
 
 fn to_hex(bytes: &[u8]) -> String {

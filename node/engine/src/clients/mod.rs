@@ -27,7 +27,7 @@ mod transaction;
 
 pub use blocked::{BlockedState, WakeCondition};
 pub use buffers::{BufferTotal, ClientBufferUsage};
-pub use challenge::{Challenge, relay_token};
+pub use challenge::{Challenge, proxy_token, relay_token};
 pub use client::{CHUNK_CLOSE_COST, Client, ClientKey, Interest};
 pub use control::{ControlQueue, ControlRequest, ReplyValue, Requester};
 pub use deferred::{DeferredReplies, DeferredReply};

@@ -81,6 +81,11 @@ bitflags! {
         /// The client's user has ACL restrictions.
         const ACL_RESTRICTED = 1 << 28;
 
+        /// The connection is a proxy's link; see `dispatch/proxy_link.rs`.
+        const PROXY_LINK = 1 << 32;
+        /// The proxy's link carries the requests of many clients.
+        const SHARED_LINK = 1 << 33;
+
         /// CLIENT TRACKING: the client uses client-side caching.
         const TRACKING = 1 << 26;
         /// The client is, or has been, the redirect target for another client's invalidation messages.

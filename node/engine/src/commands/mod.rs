@@ -45,8 +45,10 @@ mod stream;
 mod string;
 mod transaction;
 
+pub use client::identity::{validate_library_info, validate_name};
 pub use command::{Command, Handler, handler};
 pub use execute::{Outcome, execute, execute_with};
+pub use scan_options::parse_cursor;
 
 use std::sync::OnceLock;
 

@@ -44,6 +44,19 @@ pub fn run_and_record(
     result
 }
 
+/// Replays the reply of `request` if its token has been executed, and otherwise runs the command and records its reply.
+pub fn run_or_replay(
+    call: &mut Call<'_>,
+    request: &TokenRequest,
+    run: impl FnOnce(&mut Call<'_>) -> CommandResult,
+) -> CommandResult {
+    let limits = call.server.config.once_limits();
+    match call.keys.keyspace.once.state_of(request.token, call.now.unix_ms(), limits) {
+        TokenState::Executed(_) => replay_reply(call, request),
+        _ => run_and_record(call, &TokenRequest { slot: call.slot, ..*request }, run),
+    }
+}
+
 /// Writes the stored reply of an executed token.
 pub fn replay_reply(call: &mut Call<'_>, request: &TokenRequest) -> CommandResult {
     let limits = call.server.config.once_limits();

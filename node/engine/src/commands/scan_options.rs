@@ -101,7 +101,7 @@ fn parse_type(name: &[u8]) -> Result<&'static str, CommandError> {
 
 /// Parses a cursor. Like Redis, falls back to the rules of C's `strtoull` if the text is not a canonical
 /// integer.
-fn parse_cursor(text: &[u8]) -> Option<u64> {
+pub fn parse_cursor(text: &[u8]) -> Option<u64> {
     if let Some(value) = parse_i64(text) {
         return u64::try_from(value).ok();
     }

@@ -9,7 +9,7 @@ use crate::resp::parse_i64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeout {
     /// The deadline on the monotonic clock, in microseconds. `None` means no timeout.
-    pub(super) deadline_us: Option<u64>,
+    pub deadline_us: Option<u64>,
 }
 
 impl Timeout {

@@ -1,5 +1,7 @@
 //! Dispatches memcached text requests, which pass the same checks as the equivalent Redis commands.
 
+use std::borrow::Cow;
+
 use base64ct::{Base64, Encoding};
 
 use super::memcached_login::{is_login, log_in};
@@ -11,6 +13,7 @@ use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::Outcome;
 use crate::commands::call::Call;
 use crate::commands::memcached::{Kind, Verb, find};
+use crate::commands::once::run_or_replay;
 use crate::keyspace::ValueType;
 use crate::resp::{Args, Reply, TOO_LARGE_ERROR};
 use crate::server::Core;
@@ -57,24 +60,7 @@ pub fn run_memcached(
     {
         log_in(core, session, reply, args)
     } else {
-        match verb.filter(|_| prepared.entry.is_some()) {
-            Some(verb) if prepared.is_truncated => reject_oversized(core, session, reply, args, verb),
-            Some(verb) => match verb.kind {
-                Kind::TouchedKeys => run_for_each_key(core, session, reply, args, verb),
-                // The key is base64-encoded; otherwise it would have been hashed already.
-                Kind::Meta if prepared.first_key.is_none() => {
-                    run_with_base64_key(core, session, reply, args, verb)
-                }
-                _ => {
-                    let extra_args = args.skip(if verb.kind == Kind::Meta { 1 } else { verb.args_len });
-                    let entry = prepared.entry.unwrap_or_else(|| verb.equivalent_command(args));
-                    let invocation =
-                        build_invocation(verb, entry, args.first_n(verb.args_len), prepared.first_key);
-                    run(core, session, reply, verb, invocation, extra_args)
-                }
-            },
-            None => reject_unknown(core, reply, args.get(0)),
-        }
+        run_verb(core, session, reply, verb, args, prepared)
     };
     session.is_before_first_request &= outcome == Outcome::Postponed;
     if is_noreply(verb, args) && outcome == Outcome::Done {
@@ -82,6 +68,36 @@ pub fn run_memcached(
     }
     finish(core, session, reply, start, outcome, prepared);
     if session.listing.is_some() && outcome == Outcome::Done { continue_listing(session) } else { outcome }
+}
+
+/// Runs the request of an authenticated client. `verb` is `None` for an unknown command.
+#[inline(always)]
+pub(super) fn run_verb(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    verb: Option<&'static Verb>,
+    args: Args<'_>,
+    prepared: &PreparedRequest,
+) -> Outcome {
+    match verb.filter(|_| prepared.entry.is_some()) {
+        Some(verb) if prepared.is_truncated => reject_oversized(core, session, reply, args, verb),
+        Some(verb) => match verb.kind {
+            Kind::TouchedKeys => run_for_each_key(core, session, reply, args, verb),
+            // The key is base64-encoded; otherwise it would have been hashed already.
+            Kind::Meta if prepared.first_key.is_none() => {
+                run_with_base64_key(core, session, reply, args, verb)
+            }
+            _ => {
+                let extra_args = args.skip(if verb.kind == Kind::Meta { 1 } else { verb.args_len });
+                let entry = prepared.entry.unwrap_or_else(|| verb.equivalent_command(args));
+                let invocation =
+                    build_invocation(verb, entry, args.first_n(verb.args_len), prepared.first_key);
+                run(core, session, reply, verb, invocation, extra_args)
+            }
+        },
+        None => reject_unknown(core, reply, args.get(0)),
+    }
 }
 
 /// Schedules a listing request to run again once the client has read enough output, unless this attempt was
@@ -102,7 +118,7 @@ fn continue_listing(session: &mut Session) -> Outcome {
 /// Returns whether a request has the `noreply` option. As in memcached, an unknown command or a wrong
 /// argument count always gets a reply.
 #[inline]
-fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
+pub fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
     let ends_with_noreply = || args.get(args.len() - 1) == b"noreply";
     match verb {
         Some(verb) => {
@@ -134,7 +150,11 @@ pub(super) fn run(
     invocation: Invocation<'_>,
     extra_args: Args<'_>,
 ) -> Outcome {
-    let run = |call: &mut Call<'_>| verb.run(call, extra_args);
+    // Only a proxy's requests have tokens.
+    let run = |call: &mut Call<'_>| match call.session.token_request.take() {
+        None => verb.run(call, extra_args),
+        Some(request) => run_or_replay(call, &request, |call| verb.run(call, extra_args)),
+    };
     if session.flags.intersects(SessionFlags::SLOW_PATH) {
         if let Err(error) = check_extra_permissions(core, session, reply, verb, invocation.args, extra_args) {
             reject::reject(
@@ -165,6 +185,13 @@ fn check_extra_permissions(
 ) -> Result<(), CommandError> {
     verb.extra_permissions(extra_args)
         .try_for_each(|entry| core.server.authorize(AclRequest { session, reply, entry, args }))
+}
+
+/// Returns the key of a single-key or meta request, or `None` if its base64 encoding is invalid.
+#[inline]
+pub fn request_key<'a>(args: Args<'a>, verb: &Verb) -> Option<Cow<'a, [u8]>> {
+    let is_encoded = verb.kind == Kind::Meta && has_base64_key(args, verb);
+    if is_encoded { decoded_key(args).map(Cow::Owned) } else { Some(Cow::Borrowed(args.get(1))) }
 }
 
 /// Decodes a request's base64 key.
@@ -245,8 +272,7 @@ pub(super) fn reject_oversized(
     verb: &'static Verb,
 ) -> Outcome {
     let mark = reply.mark();
-    let is_encoded = verb.kind == Kind::Meta && has_base64_key(args, verb);
-    let key = if is_encoded { decoded_key(args) } else { Some(args.get(1).to_vec()) };
+    let key = request_key(args, verb).map(Cow::into_owned);
     if let (b"set" | b"ms", Some(key)) = (args.get(0), key)
         && is_replaceable(core, session.db, &key)
     {

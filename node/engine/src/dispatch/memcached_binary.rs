@@ -1,7 +1,7 @@
 //! Dispatches memcached binary requests, which pass the same checks as their text equivalents.
 
 use super::memcached::{build_invocation, reject_oversized, run};
-use super::memcached_login::authenticate;
+use super::memcached_login::{authenticate, parse_sasl_plain};
 use super::prepared::PreparedRequest;
 use super::{ReplyStart, finish};
 use crate::clients::{Session, SessionFlags};
@@ -54,25 +54,39 @@ pub fn run_memcached_binary(
     let needs_login = core.server.access.is_unauthenticated(session);
     let outcome = if !has_body(args) || (needs_login && !is_allowed_before_login(&header)) {
         disconnect(core, session, reply, &header, needs_login)
-    } else if let (Some(command), Some(entry)) = (header.operation.and_then(command), prepared.entry) {
-        let (verb, named) = (&command.verb, args.with_name(&command.name));
-        let named = args.with_args(&named);
-        if prepared.is_truncated {
-            reject_oversized(core, session, reply, named, verb)
-        } else {
-            let invocation = build_invocation(verb, entry, named.first_n(verb.args_len), prepared.first_key);
-            run(core, session, reply, verb, invocation, args)
-        }
-    } else if header.operation.is_some() {
+    } else if header.operation.is_some() && prepared.entry.is_none() {
         log_in(core, session, reply, &header, args)
     } else {
-        reject(core, reply, Status::UnknownCommand)
+        run_operation(core, session, reply, &header, args, prepared)
     };
     finish(core, session, reply, start, outcome, prepared);
     outcome
 }
 
-fn is_allowed_before_login(header: &Header) -> bool {
+/// Runs a well-formed request other than a login.
+#[inline(always)]
+pub(super) fn run_operation(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    header: &Header,
+    args: Args<'_>,
+    prepared: &PreparedRequest,
+) -> Outcome {
+    let (Some(command), Some(entry)) = (header.operation.and_then(command), prepared.entry) else {
+        return reject(core, reply, Status::UnknownCommand);
+    };
+    let (verb, named) = (&command.verb, args.with_name(&command.name));
+    let named = args.with_args(&named);
+    if prepared.is_truncated {
+        return reject_oversized(core, session, reply, named, verb);
+    }
+    let invocation = build_invocation(verb, entry, named.first_n(verb.args_len), prepared.first_key);
+    run(core, session, reply, verb, invocation, args)
+}
+
+/// Returns whether an unauthenticated client may send this request.
+pub fn is_allowed_before_login(header: &Header) -> bool {
     use Operation::{SaslAuth, SaslListMechanisms, SaslStep, Version};
     matches!(header.operation, Some(SaslListMechanisms | SaslAuth | SaslStep | Version))
 }
@@ -87,18 +101,15 @@ fn log_in(
     header: &Header,
     args: Args<'_>,
 ) -> Outcome {
-    let mut fields = args.get(2).splitn(3, |byte| *byte == 0).skip(1);
-    match (args.get(1), fields.next(), fields.next()) {
-        (b"PLAIN", Some(name), Some(password)) => {
-            authenticate(core, session, reply, (name, password), |reply| {
-                Response::with_value(b"Authenticated").write(reply);
-            })
-        }
-        (b"PLAIN", ..) if args.get(2).is_empty() && header.operation == Some(Operation::SaslAuth) => {
+    match parse_sasl_plain(header, args) {
+        Ok(credentials) => authenticate(core, session, reply, credentials, |reply| {
+            Response::with_value(b"Authenticated").write(reply);
+        }),
+        Err(Status::AuthContinue) => {
             Response::from_status(Status::AuthContinue).write(reply);
             Outcome::Done
         }
-        _ => reject(core, reply, Status::AuthFailure),
+        Err(status) => reject(core, reply, status),
     }
 }
 
@@ -112,13 +123,18 @@ fn disconnect(
     needs_login: bool,
 ) -> Outcome {
     session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    rejection_status(header, needs_login).map_or(Outcome::Done, |status| reject(core, reply, status))
+}
+
+/// Returns the response to a malformed or unauthenticated request, if it gets one.
+pub fn rejection_status(header: &Header, needs_login: bool) -> Option<Status> {
     match header.validation_error() {
-        Some(HeaderError::Magic) => Outcome::Done,
-        Some(HeaderError::Lengths) => reject(core, reply, Status::UnknownCommand),
+        Some(HeaderError::Magic) => None,
+        Some(HeaderError::Lengths) => Some(Status::UnknownCommand),
         Some(HeaderError::Arguments) if !needs_login || is_allowed_before_login(header) => {
-            reject(core, reply, Status::InvalidArguments)
+            Some(Status::InvalidArguments)
         }
-        Some(HeaderError::Arguments) | None => reject(core, reply, Status::AuthFailure),
+        Some(HeaderError::Arguments) | None => Some(Status::AuthFailure),
     }
 }
 

@@ -8,7 +8,7 @@ use twox_hash::XxHash3_64;
 use super::prepared::PreparedRequest;
 use super::reject::{reject, reject_oversized, reject_unresolved};
 use super::resolve::resolve;
-use super::{Invocation, check, run_invocation};
+use super::{Invocation, check, proxy_link, run_invocation};
 use crate::clients::{Session, SessionFlags, TokenRequest};
 use crate::command_table::{CommandError, Entry, FirstKey, Flags, Group, for_each_key};
 use crate::commands::call::Call;
@@ -48,6 +48,9 @@ pub(super) fn run_with_token(
             return reject_oversized(core, session, reply, args, entry, inner.first_key);
         }
         Ok(entry) => entry,
+        Err(_) if proxy_link::is_memcached_request(session, args) => {
+            return run_memcached_with_token(core, session, reply, wrapped, args, inner.is_truncated);
+        }
         Err(error) => {
             reject_unresolved(core, session, reply, args, inner.entry, error);
             return Outcome::Done;
@@ -74,6 +77,26 @@ pub(super) fn run_with_token(
     reject(core, session, reply, "", Some(once_entry(core).id), error);
     end_blocking(core, session);
     Outcome::Done
+}
+
+/// Runs a memcached request from a proxy that has a token. The handler's wrapper records or replays the reply.
+fn run_memcached_with_token(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    wrapped: Args<'_>,
+    args: Args<'_>,
+    is_truncated: bool,
+) -> Outcome {
+    let fingerprint = args.iter_from(1).fold(session.db as u64, XxHash3_64::oneshot_with_seed) as u32;
+    let request = parse_token(session, wrapped, fingerprint, None);
+    match request.and_then(|request| is_executed(core, session, &request).map(|_| request)) {
+        Ok(request) => proxy_link::run_memcached(core, session, reply, args, Some(request), is_truncated),
+        Err(error) => {
+            reject(core, session, reply, "", Some(once_entry(core).id), error);
+            Outcome::Done
+        }
+    }
 }
 
 /// Returns the table entry of ONCE itself, under which replays and rejected tokens are counted.
@@ -108,16 +131,23 @@ fn parse_request(
     {
         return Err(CommandError::READ_ONLY);
     }
+    let slot = core.server.identity.cluster.then(|| slot_of(session, invocation)).flatten();
+    parse_token(session, wrapped, fingerprint(session, reply, invocation), slot)
+}
+
+/// Parses the arguments of ONCE that precede the wrapped command.
+#[inline]
+fn parse_token(
+    session: &Session,
+    wrapped: Args<'_>,
+    fingerprint: u32,
+    slot: Option<SlotIndex>,
+) -> Result<TokenRequest, CommandError> {
     let key = SessionKey::parse(wrapped.get(1), session.user.name()).ok_or(INVALID_SESSION)?;
     let number = |index| parse_i64(wrapped.get(index)).and_then(|number| u64::try_from(number).ok());
     let (sequence, acknowledged) =
         number(2).zip(number(3)).filter(|(sequence, below)| below <= sequence).ok_or(INVALID_NUMBERS)?;
-    Ok(TokenRequest {
-        token: Token { session: key, sequence },
-        acknowledged,
-        fingerprint: fingerprint(session, reply, invocation),
-        slot: core.server.identity.cluster.then(|| slot_of(session, invocation)).flatten(),
-    })
+    Ok(TokenRequest { token: Token { session: key, sequence }, acknowledged, fingerprint, slot })
 }
 
 /// Returns a queued command that changes the connection's state, which a replayed reply would not do.

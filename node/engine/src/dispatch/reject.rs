@@ -1,5 +1,6 @@
 //! Rejects requests with an error before they run.
 
+use super::proxy_link;
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::{Outcome, resolve_subcommand};
@@ -19,7 +20,8 @@ pub(super) fn reject(
     id: Option<usize>,
     mut error: CommandError,
 ) {
-    if name == "exec" {
+    let halts = proxy_link::halts_link(session, name, id, &error);
+    if name == "exec" && !halts {
         core.server.discard_transaction(session);
         error = error.into_execabort();
     } else if session.flags.contains(SessionFlags::MULTI) {
@@ -35,7 +37,7 @@ pub(super) fn reject(
     if let Some(id) = id {
         core.server.monitoring.stats.command(id).rejected += 1;
     }
-    reply.error_bytes(error.as_bytes());
+    if halts { proxy_link::halt_link(session, reply, &error) } else { reply.error_bytes(error.as_bytes()) }
 }
 
 /// Rejects a request that could not be resolved to a command. HTTP requests are disconnected instead, to
@@ -49,8 +51,7 @@ pub(super) fn reject_unresolved(
     entry: Option<Entry>,
     error: CommandError,
 ) {
-    let is_http = [&b"POST"[..], b"Host:"].iter().any(|arg| args.get(0).eq_ignore_ascii_case(arg));
-    if is_http {
+    if is_http_request(args) {
         session.flags.insert(SessionFlags::KILLED);
         reply.queue.clear();
     } else {
@@ -60,6 +61,11 @@ pub(super) fn reject_unresolved(
         let counted = entry.and_then(|entry| resolve_subcommand(entry, args));
         reject(core, session, reply, name, counted.map(|entry| entry.id), error);
     }
+}
+
+/// Returns whether an unresolved request is a line of an HTTP request.
+pub fn is_http_request(args: Args<'_>) -> bool {
+    [&b"POST"[..], b"Host:"].iter().any(|arg| args.get(0).eq_ignore_ascii_case(arg))
 }
 
 /// Rejects a request that was too large to buffer, with the redirect or OOM error that the request would have

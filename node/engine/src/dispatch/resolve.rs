@@ -27,8 +27,11 @@ pub(super) fn resolve(
 }
 
 /// Resolves the subcommand, if any, and checks the number of arguments.
+///
+/// # Errors
+/// The command or subcommand is unknown, or has the wrong number of arguments.
 #[inline(always)]
-pub(super) fn resolve_and_check_arity(entry: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
+pub fn resolve_and_check_arity(entry: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
     let Some(first) = entry else {
         return Err(unknown_command_error(args));
     };

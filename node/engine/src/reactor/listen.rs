@@ -7,16 +7,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustix::io::Errno;
-use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 
 use super::Reactor;
 use super::poll::Source;
 use super::socket_file::{SocketFile, SocketPermissions};
 use crate::clients::{Client, ClientKey, Session, SessionFlags};
 use crate::descriptors::raise_descriptor_limit;
-use crate::resp::memcached_binary::{Header, REQUEST_MAGIC};
-use crate::resp::{Protocol, Reply};
+use crate::resp::Protocol;
 use crate::server::Core;
+use crate::sockets::{
+    MAX_CLIENTS_ERROR, PROTECTED_MODE_ERROR, format_address, is_from_this_machine, is_local, send_rejection,
+    set_tcp_options, unknown_address,
+};
 use crate::tls::{PlaintextPolicy, Transport};
 
 /// Maximum number of connections accepted before other clients are served again.
@@ -24,11 +27,6 @@ const ACCEPTS_PER_EVENT_MAX: usize = 128;
 /// The size to which a TCP send buffer grows automatically. A Unix socket's send buffer does not grow. A
 /// replica still receives the data in this buffer if this process is killed.
 const UNIX_SEND_BUFFER_BYTES: usize = 4 << 20;
-
-const MAX_CLIENTS_ERROR: &str = "ERR max number of clients reached";
-const PROTECTED_MODE_ERROR: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. Set a \
-     password (requirepass), or turn protected mode off (protected-mode no) if all clients that can \
-     connect are trusted.";
 
 /// A listening socket.
 #[derive(Debug)]
@@ -205,41 +203,11 @@ fn initial_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
     Transport::Unknown { acceptor: Arc::clone(acceptor), plaintext: text }
 }
 
-/// Enables TCP_NODELAY and keepalive. Errors are ignored, because they only increase latency or delay the
-/// detection of a dead peer.
-fn set_tcp_options(socket: &OwnedFd, keepalive_s: i64) {
-    let _ = sockopt::set_tcp_nodelay(socket, true);
-    if keepalive_s > 0 {
-        let idle = std::time::Duration::from_secs(keepalive_s as u64);
-        let _ = sockopt::set_socket_keepalive(socket, true);
-        let _ = sockopt::set_tcp_keepidle(socket, idle);
-        let _ = sockopt::set_tcp_keepintvl(socket, (idle / 3).max(std::time::Duration::from_secs(1)));
-        let _ = sockopt::set_tcp_keepcnt(socket, 3);
-    }
-}
-
 /// Rejects a connection with an error reply. `protocol` is `None` for a TLS client, which gets no reply.
 fn reject_connection(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Protocol>) {
     core.server.monitoring.stats.connections_received += 1;
     core.server.monitoring.stats.connections_rejected += 1;
-    // Read pending input first. Closing with unread input resets the connection, which could discard the
-    // error reply.
-    let mut sent = [0u8; 1024];
-    let sent_bytes = net::recv(socket, &mut sent, RecvFlags::DONTWAIT).map_or(0, |(count, _)| count);
-    if let Some(protocol) = protocol {
-        // A binary client can be recognised only if its first request has arrived.
-        let mut reply = match Header::read(&sent[..sent_bytes]) {
-            Some(header) if protocol.is_memcached() && sent[0] == REQUEST_MAGIC => {
-                Reply::for_request(Protocol::MemcachedBinary, header.id)
-            }
-            _ => Reply::new(protocol),
-        };
-        reply.error(reason);
-        // Best effort: the connection is closed anyway.
-        let _ = net::send(socket, &reply.take_all(), SendFlags::NOSIGNAL);
-    }
-    // A request may have arrived in the meantime.
-    let _ = net::recv(socket, &mut sent, RecvFlags::DONTWAIT);
+    send_rejection(socket, reason, protocol);
 }
 
 fn bind(address: SocketAddr, backlog: i32) -> io::Result<(OwnedFd, SocketAddr)> {
@@ -254,57 +222,4 @@ fn bind(address: SocketAddr, backlog: i32) -> io::Result<(OwnedFd, SocketAddr)> 
     net::listen(&socket, backlog)?;
     let local = SocketAddr::try_from(net::getsockname(&socket)?)?;
     Ok((socket, local))
-}
-
-/// Returns whether the client connected from a loopback address or through a Unix socket.
-fn is_local(socket: &OwnedFd) -> bool {
-    net::getpeername(socket).ok().flatten().is_some_and(is_local_address)
-}
-
-/// Returns whether both ends of a connection are on this machine, even if it does not use a loopback address.
-fn is_from_this_machine(socket: &OwnedFd) -> bool {
-    let ip = |address: net::SocketAddrAny| Some(SocketAddr::try_from(address).ok()?.ip().to_canonical());
-    let local = net::getsockname(socket).ok().and_then(ip);
-    is_local(socket) || (local.is_some() && local == net::getpeername(socket).ok().flatten().and_then(ip))
-}
-
-fn is_local_address(peer: net::SocketAddrAny) -> bool {
-    peer.address_family() == AddressFamily::UNIX
-        || SocketAddr::try_from(peer).is_ok_and(|peer| peer.ip().to_canonical().is_loopback())
-}
-
-fn unknown_address() -> String {
-    "?:0".to_owned()
-}
-
-/// Formats an address as `host:port`. A Unix socket is formatted as `path:0`.
-fn format_address(address: net::SocketAddrAny) -> String {
-    if let Ok(unix) = net::SocketAddrUnix::try_from(address.clone()) {
-        return unix
-            .path_bytes()
-            .map_or_else(unknown_address, |path| format!("{}:0", String::from_utf8_lossy(path)));
-    }
-    SocketAddr::try_from(address).map_or_else(|_| unknown_address(), |address| address.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn loopback_addresses_and_unix_sockets_are_local() {
-        for (address, expected) in [
-            ("127.0.0.1:1", true),
-            ("127.8.9.1:1", true),
-            ("[::1]:1", true),
-            ("[::ffff:127.0.0.1]:1", true),
-            ("10.0.0.1:1", false),
-            ("[::ffff:10.0.0.1]:1", false),
-            ("[fe80::1]:1", false),
-        ] {
-            let address: SocketAddr = address.parse().unwrap();
-            assert_eq!(is_local_address(address.into()), expected, "{address}");
-        }
-        assert!(is_local_address(net::SocketAddrUnix::new("/tmp/a.sock").unwrap().into()));
-    }
 }

@@ -40,10 +40,15 @@ pub struct TlsSetup {
 }
 
 impl TlsSetup {
+    /// Returns whether it is time to check the files for changes.
+    pub fn is_reload_due(&self, settings: &TlsSettings, now_us: u64) -> bool {
+        let interval_us = settings.auto_reload_interval as u64 * 1_000_000;
+        interval_us > 0 && now_us.saturating_sub(self.checked_us) >= interval_us
+    }
+
     /// Reloads the certificates if the check interval has elapsed and a file has changed.
     pub fn reload_if_changed(&mut self, settings: &TlsSettings, now_us: u64) {
-        let interval_us = settings.auto_reload_interval as u64 * 1_000_000;
-        if interval_us == 0 || now_us.saturating_sub(self.checked_us) < interval_us {
+        if !self.is_reload_due(settings, now_us) {
             return;
         }
         self.checked_us = now_us;

@@ -3,7 +3,7 @@
 use crate::clients::SessionFlags;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::resp::truncate_at_nul;
+use crate::resp::{Args, truncate_at_nul};
 
 /// Returns whether `text` is safe to print in CLIENT LIST: printable ASCII without spaces.
 fn is_printable(text: &[u8]) -> bool {
@@ -14,7 +14,7 @@ fn is_printable(text: &[u8]) -> bool {
 ///
 /// # Errors
 /// The name contains spaces or special characters.
-pub(in crate::commands) fn validate_name(name: &[u8]) -> Result<&[u8], CommandError> {
+pub fn validate_name(name: &[u8]) -> Result<&[u8], CommandError> {
     if is_printable(name) {
         return Ok(name);
     }
@@ -45,20 +45,30 @@ pub(super) fn setname(call: &mut Call<'_>) -> CommandResult {
 
 /// CLIENT SETINFO (LIB-NAME name | LIB-VER version)
 pub(super) fn setinfo(call: &mut Call<'_>) -> CommandResult {
-    let (option, value) = (call.args.get(2), call.args.get(3));
+    validate_library_info(call.args)?;
     let field = if call.is_keyword(2, "LIB-NAME") {
         &mut call.session.lib_name
-    } else if call.is_keyword(2, "LIB-VER") {
-        &mut call.session.lib_version
     } else {
-        return Err(CommandError::with_quoted_input("ERR Unrecognized option '", option, "'"));
+        &mut call.session.lib_version
     };
-    if !is_printable(value) {
+    *field = call.args.get(3).to_vec();
+    call.reply.ok();
+    Ok(())
+}
+
+/// Validates the arguments of CLIENT SETINFO.
+///
+/// # Errors
+/// The option is unknown, or its value contains spaces or special characters.
+pub fn validate_library_info(args: Args<'_>) -> CommandResult {
+    let option = args.get(2);
+    if !option.eq_ignore_ascii_case(b"LIB-NAME") && !option.eq_ignore_ascii_case(b"LIB-VER") {
+        return Err(CommandError::with_quoted_input("ERR Unrecognized option '", option, "'"));
+    }
+    if !is_printable(args.get(3)) {
         let reason = " cannot contain spaces, newlines or special characters.";
         return Err(CommandError::with_quoted_input("ERR ", option, reason));
     }
-    *field = value.to_vec();
-    call.reply.ok();
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::generic::scan::reply_scan_batch;
 use crate::commands::scan_options::{ScanOptions, ScanTarget};
 use crate::resp::Args;
-use crate::slot::{SLOT_COUNT, SlotIndex, key_slot, pattern_slot};
+use crate::slot::{SlotIndex, key_slot, pattern_slot};
 
 /// The cursor that starts and ends a scan.
 const ZERO_CURSOR: &[u8] = b"0";
@@ -43,15 +43,15 @@ fn clusterscan(call: &mut Call<'_>) -> CommandResult {
     let last = single_slot.unwrap_or_else(|| last_contiguous_slot(call, cursor.slot));
     let own_fingerprint = fingerprint(call);
     let position = if cursor.fingerprint == own_fingerprint.as_bytes() { cursor.position } else { 0 };
-    let start = if slot_of(position) >= cursor.slot && slot_of(position) <= last {
+    let start = if SlotIndex::of_cursor(position) >= cursor.slot && SlotIndex::of_cursor(position) <= last {
         position
     } else {
         first_position(cursor.slot)
     };
     call.reply.array(2);
-    reply_scan_batch(call, &options, start, None, Some(last), |next| {
+    reply_scan_batch(call, &options, start, None, Some(last), 0, |next| {
         if next != 0 {
-            return format!("{own_fingerprint}-{{{}}}-{next}", slot_tag(slot_of(next)));
+            return format!("{own_fingerprint}-{{{}}}-{next}", slot_tag(SlotIndex::of_cursor(next)));
         }
         slot_start_cursor(SlotIndex::new(last.get() + 1).filter(|_| single_slot.is_none()))
     });
@@ -72,11 +72,6 @@ impl<'a> Cursor<'a> {
         let position = std::str::from_utf8(position).ok()?.parse().ok()?;
         parts.next().is_none().then(|| Self { fingerprint, slot: key_slot(text), position })
     }
-}
-
-/// Returns the slot that a scan position is in.
-fn slot_of(position: u64) -> SlotIndex {
-    SlotIndex::new((position % u64::from(SLOT_COUNT)) as u16).unwrap_or(SlotIndex::LAST)
 }
 
 fn first_position(slot: SlotIndex) -> u64 {

@@ -43,6 +43,9 @@ fn auth(call: &mut Call<'_>) -> CommandResult {
         5 | 6 if call.args.get(1) == INTERNAL_USER && call.server.ownership.is_member => {
             return auth_relay(call);
         }
+        7 | 9 if call.args.get(1) == INTERNAL_USER && call.args.get(2) == b"PROXY" => {
+            return auth_proxy(call);
+        }
         _ => return Err(CommandError::SYNTAX),
     };
     authenticate(call, user, password)?;
@@ -115,6 +118,41 @@ fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
     if let Some((_, db)) = memcached {
         session.use_memcached(reply, *db);
     }
+    Ok(())
+}
+
+/// `AUTH "internal connection" PROXY token certificate-users database options [user password]`: the handshake of a proxy's link. Replies with the name of the link's user.
+///
+/// The proxy sends requests without waiting for the reply, so a failure closes the connection.
+fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
+    call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    let (token, certificate_users, options) = (call.args.get(3), call.args.get(4), call.args.get(6));
+    if !call.server.access.verify_proxy_token(&call.server.identity.run_id, certificate_users, token) {
+        return Err(CommandError::from_static("TRYAGAIN the proxy's token is not valid for this node"));
+    }
+    let names = String::from_utf8_lossy(certificate_users);
+    call.session.certificate_users = names.split_terminator(' ').map(str::to_owned).collect();
+    if call.args.len() == 9 {
+        authenticate(call, call.args.get(7), call.args.get(8))?;
+    } else if !call.server.access.authenticate_new_client(call.session) {
+        // New clients join this link for as long as it is open, so a password that is set later must apply to it.
+        call.session.flags.insert(SessionFlags::UNAUTHENTICATED);
+    }
+    let database = usize::try_from(call.parse_integer(5)?).ok();
+    call.session.db = database
+        .filter(|database| *database < call.server.config.databases as usize)
+        .ok_or(CommandError::DB_INDEX_OUT_OF_RANGE)?;
+    call.session.lib_name = b"pycluster-proxy".to_vec();
+    call.session.flags.remove(SessionFlags::CLOSE_AFTER_REPLY);
+    call.session.flags.insert(SessionFlags::PROXY_LINK);
+    for option in options.split(|byte| *byte == b' ') {
+        match option {
+            b"resp3" => call.reply.protocol = Protocol::Resp3,
+            b"shared" => call.session.flags.insert(SessionFlags::SHARED_LINK),
+            _ => {}
+        }
+    }
+    call.reply.bulk(call.session.user.name());
     Ok(())
 }
 

@@ -7,6 +7,7 @@ mod exists;
 pub(super) mod expire;
 mod migrate;
 mod object;
+mod proxy_scan;
 mod rename;
 mod restore;
 pub(super) mod scan;

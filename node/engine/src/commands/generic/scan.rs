@@ -1,5 +1,7 @@
 //! SCAN, KEYS, DBSIZE and RANDOMKEY.
 
+use super::proxy_scan::scan_for_proxy;
+use crate::clients::SessionFlags;
 use crate::command_table::{Category, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -16,47 +18,58 @@ const SCAN_STEPS_MAX: usize = 16;
 fn scan(call: &mut Call<'_>) -> CommandResult {
     let cursor = parse_cursor_arg(call, 1)?;
     let options = ScanOptions::parse(call.args, 2, ScanTarget::Keys)?;
+    if call.session.flags.contains(SessionFlags::PROXY_LINK) {
+        return scan_for_proxy(call, &options, cursor);
+    }
     let slot = options.pattern.and_then(|pattern| single_slot_for_pattern(call, pattern));
     call.reply.array(2);
-    reply_scan_batch(call, &options, cursor, slot, None, |cursor| itoa::Buffer::new().format(cursor).into());
+    reply_scan_batch(call, &options, cursor, slot, None, 0, |cursor| {
+        itoa::Buffer::new().format(cursor).into()
+    });
     Ok(())
 }
 
 /// Scans from `cursor`, then writes the next cursor (formatted by `format_cursor`) and the matching keys.
-/// Covers only `slot` if it is given, otherwise all slots up to `last`.
+/// Covers only `slot` if it is given, otherwise all slots up to `last`. A page does not end within a slot of fewer than `small_slot_keys` keys.
 pub fn reply_scan_batch(
     call: &mut Call<'_>,
     options: &ScanOptions<'_>,
     mut cursor: u64,
     slot: Option<SlotIndex>,
     last: Option<SlotIndex>,
+    small_slot_keys: usize,
     format_cursor: impl FnOnce(u64) -> String,
 ) {
     let now_ms = call.keys.expiry_now_ms();
     let database = call.keys.database();
+    let last = last.unwrap_or(SlotIndex::LAST);
     let mut found: Vec<&[u8]> = Vec::new();
     let mut expired: Vec<Vec<u8>> = Vec::new();
+    let mut collect = |entry| {
+        if !matches_filters(entry, options) {
+            return;
+        }
+        if entry.is_expired(now_ms) { expired.push(entry.key().to_vec()) } else { found.push(entry.key()) }
+    };
     let mut seen = 0;
     for _ in 0..SCAN_STEPS_MAX {
         let remaining = options.count.saturating_sub(seen).max(1);
         let visit = |entry| {
             seen += 1;
-            if !matches_filters(entry, options) {
-                return;
-            }
-            if entry.is_expired(now_ms) {
-                expired.push(entry.key().to_vec())
-            } else {
-                found.push(entry.key())
-            }
+            collect(entry);
         };
         cursor = match slot {
             Some(slot) => database.scan_slot(slot, cursor, remaining, visit),
-            None => database.scan_until(last.unwrap_or(SlotIndex::LAST), cursor, remaining, visit),
+            None => database.scan_until(last, cursor, remaining, visit),
         };
         if cursor == 0 || seen >= options.count {
             break;
         }
+    }
+    let current = SlotIndex::of_cursor(cursor);
+    if cursor != u64::from(current.get()) && database.slot_len(current) < small_slot_keys {
+        database.scan_until(current, cursor, usize::MAX, collect);
+        cursor = if current == last { 0 } else { u64::from(current.get()) + 1 };
     }
     call.reply.bulk(format_cursor(cursor).as_bytes());
     call.reply.array(found.len());

@@ -35,7 +35,7 @@ type VerbHandler = fn(&mut Call<'_>, Args<'_>) -> CommandResult;
 
 /// A memcached command.
 pub struct Verb {
-    name: &'static str,
+    pub name: &'static str,
     /// The equivalent Redis command.
     equivalent: Entry,
     /// Overrides `equivalent` if a meta flag starts with one of these letters.

@@ -100,7 +100,7 @@ fn is_write_or_ping(flags: Flags, spec: &CommandSpec) -> bool {
 
 /// Returns whether a RESP2 client may run this command while subscribed. Such a client could not distinguish
 /// the replies to other commands from pub/sub messages.
-fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
+pub fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
     const ALLOWED_COMMANDS: [&str; 9] = [
         "ping",
         "subscribe",
@@ -116,7 +116,7 @@ fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
 }
 
 /// Returns the error for a command that is not allowed while subscribed.
-fn subscribed_mode_error(spec: &CommandSpec) -> CommandError {
+pub fn subscribed_mode_error(spec: &CommandSpec) -> CommandError {
     CommandError::new(format!(
         "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
         spec.name

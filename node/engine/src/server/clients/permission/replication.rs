@@ -44,7 +44,10 @@ pub(super) fn check_replication_state(
         }
         return Ok(());
     };
-    if writes && settings.read_only {
+    // A proxy's clients expect a primary, so the proxy must retry there.
+    let needs_primary =
+        session.flags.contains(SessionFlags::PROXY_LINK) && flags.intersects(Flags::USES_DATA);
+    if (writes && settings.read_only) || needs_primary {
         return Err(CommandError::READ_ONLY);
     }
     if flags.intersects(Flags::USES_DATA) && server.has_unconfirmed_changes() {

@@ -1,0 +1,133 @@
+//! The node's side of a proxy's link (`proxy/`). A link is a RESP connection with three extensions:
+//!
+//! - A request that the proxy should retry is answered with `?error`, and the node closes the link without
+//!   executing the requests behind it. A retry therefore cannot be overtaken by a later command of its client.
+//! - On a shared link, a read whose reply is large is answered with `?LARGE`. The proxy repeats the read on a
+//!   link of its own, where the reply delays no other client.
+//! - `MEMCACHED kind arg...` runs a memcached request that the proxy has parsed, and returns the response as a
+//!   bulk string.
+
+use super::memcached::{prepare_memcached, run_verb};
+use super::memcached_binary::{is_allowed_before_login, prepare_memcached_binary, run_operation};
+use super::memcached_login::is_login;
+use super::prepared::PreparedRequest;
+use crate::clients::{Session, SessionFlags, TokenRequest};
+use crate::command_table::{CommandError, Flags};
+use crate::commands::Outcome;
+use crate::commands::memcached::find;
+use crate::resp::memcached_binary::Header;
+use crate::resp::{Args, Mark, Protocol, Reply};
+use crate::server::Core;
+
+/// The size of the largest request, and of the largest reply to a read, that a shared link carries.
+pub const SHARED_BYTES_MAX: usize = 256 << 10;
+/// The type byte of a rejection that closes the link.
+pub const HALT_BYTE: u8 = b'?';
+/// The reply that replaces a large reply. It does not close the link.
+pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
+
+/// The name of the command that wraps a memcached request.
+pub const MEMCACHED_COMMAND: &[u8] = b"MEMCACHED";
+/// The kinds of wrapped request. The proxy has discarded the value of an oversized request.
+pub const TEXT: &[u8] = b"text";
+pub const OVERSIZED_TEXT: &[u8] = b"text-oversized";
+pub const BINARY: &[u8] = b"binary";
+pub const OVERSIZED_BINARY: &[u8] = b"binary-oversized";
+/// Returns 1 if the text request would be a login as the first request of a connection, without running it.
+pub const IS_LOGIN: &[u8] = b"is-login";
+
+/// Returns whether a rejection with this error code may succeed later or on another node.
+pub fn is_transient(code: &[u8]) -> bool {
+    matches!(
+        code,
+        b"MOVED"
+            | b"ASK"
+            | b"TRYAGAIN"
+            | b"CLUSTERDOWN"
+            | b"LOADING"
+            | b"READONLY"
+            | b"MASTERDOWN"
+            | b"TOKENEXPIRED"
+    )
+}
+
+/// Returns whether the rejection of a command must close the session's link. `id` is `None` for an unknown
+/// command.
+pub(super) fn halts_link(session: &Session, name: &str, id: Option<usize>, error: &CommandError) -> bool {
+    // Without MULTI, the commands of a transaction would run one by one. Without EXEC, which can be disabled,
+    // the commands of other clients would be queued.
+    let breaks_transaction = name == "multi" || (id.is_none() && session.flags.contains(SessionFlags::MULTI));
+    session.flags.contains(SessionFlags::PROXY_LINK) && (is_transient(error.code()) || breaks_transaction)
+}
+
+/// Rejects a request and closes the link.
+pub(super) fn halt_link(session: &mut Session, reply: &mut Reply, error: &CommandError) {
+    session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    let mut line = Reply::default();
+    line.error_bytes(error.as_bytes());
+    reply.raw(&[HALT_BYTE]);
+    reply.raw(&line.take_all()[1..]);
+}
+
+/// Replaces a large reply on a shared link, if the proxy can safely repeat the request.
+#[cold]
+pub(super) fn withhold_large_reply(
+    session: &Session,
+    reply: &mut Reply,
+    start: Mark,
+    prepared: &PreparedRequest,
+) {
+    // A wrapped memcached request has no entry, and has a token unless it is a read.
+    let is_read = prepared.entry.is_none_or(|entry| entry.spec.flags.contains(Flags::READONLY));
+    if session.flags.contains(SessionFlags::SHARED_LINK) && is_read && !prepared.has_token {
+        reply.truncate(start);
+        reply.raw(LARGE_REPLY);
+    }
+}
+
+/// Returns whether a request that is not in the command table wraps a memcached request.
+pub(super) fn is_memcached_request(session: &Session, args: Args<'_>) -> bool {
+    session.flags.contains(SessionFlags::PROXY_LINK) && args.get(0) == MEMCACHED_COMMAND && args.len() > 2
+}
+
+/// Runs a wrapped memcached request. The proxy handles logins, `quit` and `noreply`.
+pub(super) fn run_memcached(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    wrapped: Args<'_>,
+    token: Option<TokenRequest>,
+    is_truncated: bool,
+) -> Outcome {
+    let (kind, args) = (wrapped.get(1), wrapped.skip(2));
+    let needs_login = core.server.access.is_unauthenticated(session);
+    if kind == IS_LOGIN {
+        reply.integer(i64::from(needs_login || is_login(core, args)));
+        return Outcome::Done;
+    }
+    let header = kind.starts_with(BINARY).then(|| Header::read(args.get(0)).unwrap_or_default());
+    if needs_login && !header.as_ref().is_some_and(is_allowed_before_login) {
+        reply.error_bytes(CommandError::NO_AUTH.as_bytes());
+        return Outcome::Done;
+    }
+    let is_truncated = is_truncated || kind == OVERSIZED_TEXT || kind == OVERSIZED_BINARY;
+    session.token_request = token.filter(|_| !is_truncated).map(Box::new);
+    let (link_protocol, start, queued_bytes) = (reply.protocol, reply.mark(), reply.queue.len());
+    let outcome = if let Some(header) = header {
+        (reply.protocol, reply.request) = (Protocol::MemcachedBinary, header.id);
+        let prepared = prepare_memcached_binary(core, session, args).with_truncated(is_truncated);
+        run_operation(core, session, reply, &header, args, &prepared)
+    } else {
+        reply.protocol = Protocol::Memcached;
+        let prepared = prepare_memcached(core, session, args).with_truncated(is_truncated);
+        run_verb(core, session, reply, find(args.get(0)), args, &prepared)
+    };
+    reply.protocol = link_protocol;
+    session.token_request = None;
+    if outcome == Outcome::Done && !session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY) {
+        let length = reply.queue.len() - queued_bytes;
+        reply.queue.insert(start, format!("${length}\r\n").into_bytes());
+        reply.raw(b"\r\n");
+    }
+    outcome
+}

@@ -1,0 +1,130 @@
+//! Routes the commands that have no keys. A command that is not listed here and has no request policy is
+//! refused, because it might change the state of a shared link.
+
+use std::ops::Range;
+
+use super::keyed::track_script;
+use super::merge::{self, Merge};
+use super::{Completion, blocking, pubsub, session, transaction, unsupported};
+use crate::command_table::{CommandError, CommandSpec, Flags, Group};
+use crate::commands::parse_cursor;
+use crate::proxy::backend::{Backend, Lane, ScriptCache};
+use crate::proxy::client::{Client, Kind, Operation};
+use crate::proxy::frames::error_text;
+use crate::proxy::routes::Route;
+use crate::proxy::shared::lock;
+use crate::resp::Args;
+use crate::slot::{SlotIndex, key_slot};
+
+const CLUSTER_DISABLED_ERROR: CommandError =
+    CommandError::from_static("ERR This instance has cluster support disabled");
+
+/// Adds the operations of a command that has no keys, or answers it locally.
+pub(super) fn push(
+    client: &mut Client,
+    backend: &mut Backend,
+    spec: &'static CommandSpec,
+    args: Args<'_>,
+) -> Result<(), CommandError> {
+    if is_stateless(spec) {
+        client.batch.push_request(Operation::new(Route::Any, Kind::Read), args);
+        return Ok(());
+    }
+    match spec.name {
+        "publish" => client.batch.push_request(Operation::new(Route::Home, Kind::Publish), args),
+        "spublish" => {
+            client.batch.push_request(Operation::new(Route::Slot(key_slot(args.get(1))), Kind::Publish), args)
+        }
+        "scan" => {
+            let cursor = parse_cursor(args.get(1)).ok_or(CommandError::INVALID_CURSOR)?;
+            push_to(client, &[Route::Slot(SlotIndex::of_cursor(cursor))], spec, args, Merge::AllSucceeded);
+        }
+        "pubsub|channels" | "pubsub|numpat" | "pubsub|numsub" | "swapdb" => {
+            push_to(client, &[Route::Home], spec, args, Merge::AllSucceeded)
+        }
+        "pubsub|shardchannels" => {
+            push_to(client, &backend.routes.all_shards(), spec, args, Merge::Concatenate)
+        }
+        "pubsub|shardnumsub" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::SumPairs),
+        "randomkey" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::Random),
+        "info" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::for_info(args)),
+        "wait" | "waitaof" => blocking::push_wait(client, backend, args)?,
+        "readonly" | "readwrite" => client.respond(|reply| reply.ok()),
+        _ => match spec.group {
+            Group::Cluster => return Err(CLUSTER_DISABLED_ERROR),
+            Group::Connection => session::push(client, backend, spec, args)?,
+            Group::Transactions => transaction::push(client, backend, spec, args)?,
+            Group::PubSub => pubsub::push(client, backend, spec, args)?,
+            _ => push_by_policy(client, backend, spec, args)?,
+        },
+    }
+    Ok(())
+}
+
+/// Returns whether any node can answer a command, and the command changes nothing.
+pub(super) fn is_stateless(spec: &CommandSpec) -> bool {
+    let (container, name) = spec.name.split_once('|').unwrap_or((spec.name, ""));
+    match container {
+        "ping" | "echo" | "time" | "lastsave" | "lolwut" | "role" | "command" | "module" => true,
+        "cluster" => false,
+        _ if name == "help" => true,
+        "acl" => matches!(name, "cat" | "dryrun" | "genpass" | "getuser" | "list" | "users" | "whoami"),
+        _ => matches!(spec.name, "config|get" | "function|dump" | "function|list" | "script|show"),
+    }
+}
+
+/// Returns whether a command's request policy sends it to all shards or to all nodes.
+pub(super) fn covers_all_shards(spec: &CommandSpec) -> bool {
+    spec.tips.iter().any(|tip| matches!(*tip, "request_policy:all_shards" | "request_policy:all_nodes"))
+}
+
+pub(super) fn complete_script_flush(client: &mut Client, backend: &mut Backend, operations: Range<usize>) {
+    if operations.clone().all(|index| error_text(client.batch.reply(index)).is_none()) {
+        *lock(&backend.shared.scripts) = ScriptCache::default();
+        backend.links.values_mut().for_each(|link| link.scripts.clear());
+    }
+    merge::complete(client, backend, operations, &Merge::AllSucceeded);
+}
+
+fn push_by_policy(
+    client: &mut Client,
+    backend: &Backend,
+    spec: &CommandSpec,
+    args: Args<'_>,
+) -> Result<(), CommandError> {
+    if !covers_all_shards(spec) {
+        return Err(unsupported(spec.name));
+    }
+    let is_special = spec.tips.contains(&"response_policy:special");
+    if is_special && backend.options.is_sharded {
+        return Err(unsupported(spec.name));
+    }
+    // A report that cannot be merged describes the primary.
+    let covers_replicas = spec.tips.contains(&"request_policy:all_nodes") && !is_special;
+    let routes = if covers_replicas { backend.routes.all_nodes() } else { backend.routes.all_shards() };
+    let merge =
+        if is_special { Merge::AllSucceeded } else { Merge::from_policy(spec).unwrap_or(Merge::Concatenate) };
+    track_script(backend, spec, args, &mut Operation::new(Route::Any, Kind::Read));
+    push_to(client, &routes, spec, args, merge);
+    Ok(())
+}
+
+/// Sends a command to each route, after the client's earlier commands and before its later ones.
+fn push_to(client: &mut Client, routes: &[Route], spec: &CommandSpec, args: Args<'_>, merge: Merge) {
+    let kind = if spec.flags.contains(Flags::WRITE) { Kind::Write } else { Kind::Idempotent };
+    // KILL must not wait behind the script that it ends, and FLUSHALL may wait for the disk.
+    let lane = if spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall" {
+        Lane::Private
+    } else {
+        Lane::Shared
+    };
+    let batch = &mut client.batch;
+    let (first, start) = (batch.operations.len(), batch.position());
+    batch.copy_args(args);
+    for route in routes {
+        batch.push(Operation { lane, ..Operation::new(*route, kind) }, start, args.len());
+    }
+    let completion =
+        if spec.name == "script|flush" { Completion::ScriptsFlushed } else { Completion::Merge(merge) };
+    batch.barrier_from(first, completion.into());
+}

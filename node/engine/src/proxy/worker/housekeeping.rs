@@ -1,0 +1,151 @@
+//! A worker's reactions to new routes, and its periodic tasks.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::links::LinkFailure;
+use super::{Worker, enqueue};
+use crate::proxy::acceptor::TICK_US;
+use crate::proxy::backend::Lane;
+use crate::proxy::client::Client;
+use crate::proxy::routes::{Destination, Route, Routes};
+
+/// The interval between scans of all clients.
+const SWEEP_US: u64 = 1_000_000;
+/// A link that nobody has used for this long is closed.
+const LINK_IDLE_US: u64 = 10_000_000;
+const TLS_HANDSHAKE_TIMEOUT_US: u64 = 10_000_000;
+/// A draining proxy waits this long for the next request of an active client, because closing the connection
+/// after a response cannot cross a request.
+const DRAIN_QUIET_US: u64 = 100_000;
+
+impl Worker {
+    /// Switches to new routes, and lets all waiting clients retry at once.
+    pub(super) fn change_routes(&mut self, routes: Arc<Routes>) {
+        for key in self.backend.set_routes(routes) {
+            self.close_link(key, &LinkFailure::Lost("its primary has been replaced".to_owned()));
+        }
+        self.reroute_clients();
+    }
+
+    pub(super) fn run_timers(&mut self) {
+        let now_us = self.backend.now_us();
+        self.next_timer_us = u64::MAX;
+        self.paused.retain(|key| {
+            let Some(client) = self.clients.get_mut(*key) else { return false };
+            client.has_timer = client.schedule.paused_until_us > now_us;
+            if client.has_timer {
+                self.next_timer_us = self.next_timer_us.min(client.schedule.paused_until_us);
+            } else {
+                enqueue(&mut self.queued, client);
+            }
+            client.has_timer
+        });
+        if now_us < self.next_tick_us {
+            return;
+        }
+        self.next_tick_us = now_us + TICK_US / 2;
+        if self.home != self.current_home() {
+            self.reroute_clients();
+        }
+        self.close_stalled_links();
+        self.maintain_pools();
+        if now_us >= self.next_sweep_us || self.is_draining {
+            self.next_sweep_us = now_us + SWEEP_US;
+            self.sweep_clients();
+        }
+    }
+
+    fn current_home(&self) -> Option<u64> {
+        let routes = &self.backend.routes;
+        routes.home(self.backend.now_us()).map(|index| routes.nodes[index].id)
+    }
+
+    fn reroute_clients(&mut self) {
+        self.home = self.current_home();
+        for client in self.clients.values_mut() {
+            let has_subscriptions =
+                client.subscriptions_mut().map(|subscriptions| subscriptions.needs_restore = true).is_some();
+            if std::mem::take(&mut client.schedule.paused_until_us) > 0 || has_subscriptions {
+                enqueue(&mut self.queued, client);
+            }
+        }
+    }
+
+    /// Closes the links whose node does not reply, and the private links that are no longer used.
+    fn close_stalled_links(&mut self) {
+        let (now_us, timeout_us) = (self.backend.now_us(), self.backend.options.timeout_us);
+        let mut stalled = Vec::new();
+        for link in self.backend.links.values_mut() {
+            let silent_us = now_us.saturating_sub(link.active_us.max(link.blocked_until_us));
+            let is_watching = || {
+                let state = self.clients.get(link.owner).and_then(|client| client.state.as_ref());
+                state.is_some_and(|state| state.watch.is_some())
+            };
+            let is_stalled = if link.pending.is_empty() && !link.awaits_handshake {
+                link.lane == Lane::Private && silent_us > LINK_IDLE_US && !is_watching()
+            } else {
+                silent_us > timeout_us
+            };
+            if is_stalled {
+                stalled.push(link.key);
+            }
+        }
+        stalled.into_iter().for_each(|key| self.close_link(key, &LinkFailure::Stalled));
+    }
+
+    /// Drops the pools without clients, and keeps a link open for each remaining user. A node closes that link
+    /// when the user is revoked, and the failure of the next handshake disconnects even idle clients.
+    fn maintain_pools(&mut self) {
+        let backend = &mut self.backend;
+        let now_us = backend.now_us();
+        for pool in std::mem::take(&mut backend.pools).into_values() {
+            let links: Vec<_> =
+                pool.links.borrow().iter().filter_map(|key| backend.links.get(*key)).collect();
+            let has_clients = Rc::strong_count(&pool) > 1 + links.len();
+            if !has_clients
+                && links.iter().all(|link| link.pending.is_empty() && now_us > link.active_us + LINK_IDLE_US)
+            {
+                pool.links.take().into_iter().for_each(|key| drop(backend.links.remove(key)));
+                continue;
+            }
+            if links.is_empty()
+                && pool.profile.is_authenticated()
+                && let Destination::Node(node) = backend.routes.resolve(Route::Any, now_us)
+            {
+                // If the node cannot be reached, the next tick tries again.
+                let _ = backend.shared_link(&pool, node);
+            }
+            backend.pools.insert(pool.profile.clone(), pool);
+        }
+    }
+
+    /// Applies the idle and handshake timeouts, and frees the buffers of idle clients.
+    fn sweep_clients(&mut self) {
+        let (now_us, timeout_us) =
+            (self.backend.now_us(), self.backend.settings.config.timeout as u64 * 1_000_000);
+        for client in self.clients.values_mut() {
+            let idle_us = now_us.saturating_sub(client.active_us);
+            if idle_us > SWEEP_US {
+                client.shrink();
+            }
+            let is_waiting = client.subscriptions_mut().is_some()
+                || (!client.batch.is_empty() && !client.is_output_blocked());
+            let has_stalled_handshake = client.connection.transport.requires_handshake()
+                && now_us > client.created_us + TLS_HANDSHAKE_TIMEOUT_US;
+            client.is_aborted |=
+                has_stalled_handshake || (timeout_us > 0 && idle_us > timeout_us && !is_waiting);
+            if client.is_aborted || self.is_draining {
+                enqueue(&mut self.queued, client);
+            }
+        }
+    }
+}
+
+/// Returns whether a draining proxy can close a client without losing a request.
+pub(super) fn can_drain(client: &Client, now_us: u64) -> bool {
+    let is_in_transaction =
+        client.state.as_ref().is_some_and(|state| state.transaction.is_some() || state.watch.is_some());
+    let is_between_requests = !client.output.queue.is_empty() || now_us > client.active_us + DRAIN_QUIET_US;
+    client.is_blocked() || (client.is_idle() && !is_in_transaction && is_between_requests)
+}
