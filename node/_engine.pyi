@@ -187,8 +187,8 @@ class Engine:
 
     Args:
         config: Settings by their Redis names (``maxmemory``, ``maxclients``, ...), as strings.
-        cluster: True for cluster mode: one database, with slots checked against the topology. False for a
-            standalone server with 16 databases.
+        cluster: True for cluster mode: slots are checked against the topology, and ``cluster-databases``
+            sets the number of databases. False for a standalone server.
         member: Whether a cluster map controls the node even though ``cluster`` is False, as behind a plain
             port.
         node_id: Forty hexadecimal digits.
@@ -704,7 +704,7 @@ class Engine:
         """Return the number of keys in all databases."""
 
     def count_keys_in_slot(self, slot: int) -> int:
-        """Return the number of keys in a slot of database 0. Raises `EngineError` unless ``slot`` is below
+        """Return the number of keys of a slot in all databases. Raises `EngineError` unless ``slot`` is below
         16384.
         """
 

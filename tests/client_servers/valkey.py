@@ -110,7 +110,8 @@ def _lists_replica(server: Server) -> bool:
 class ValkeyCluster:
     """Three primaries with a third of the slots each, and one replica of the first."""
 
-    def __init__(self) -> None:
+    def __init__(self, databases: int = 1) -> None:
+        self._databases = databases
         self._directory = Path(tempfile.mkdtemp(prefix="client-valkey-"))
         self.servers: list[Server] = []
         try:
@@ -122,6 +123,7 @@ class ValkeyCluster:
     def _start(self) -> None:
         settings = {
             "cluster-enabled": "yes",
+            "cluster-databases": str(self._databases),
             "cluster-node-timeout": "15000",
             # Otherwise a full sync waits five seconds for more replicas to come.
             "repl-diskless-sync-delay": "0",

@@ -20,7 +20,8 @@ class Engines:
     Initially every engine serves all slots.
     """
 
-    def __init__(self, count: int) -> None:
+    def __init__(self, count: int, settings: Mapping[str, str] | None = None) -> None:
+        self._settings = dict(settings or {})
         self.ports: list[int] = []
         self._calls: SimpleQueue[tuple[Callable[[list[Engine]], Any], Future[Any]]] = SimpleQueue()
         self._stopping = False
@@ -72,7 +73,8 @@ class Engines:
 
     def _serve(self, count: int) -> None:
         engines = [
-            Engine(cluster=True, node_id=f"{index:040x}", run_id=f"{index:040x}") for index in range(count)
+            Engine(config=self._settings, cluster=True, node_id=f"{index:040x}", run_id=f"{index:040x}")
+            for index in range(count)
         ]
         while not self._stopping:
             readable, _, _ = select.select([engine.fileno() for engine in engines], [], [], CALL_DELAY_S)

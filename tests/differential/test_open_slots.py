@@ -61,6 +61,13 @@ REQUESTS = """
     MOVE +here 1
     MULTI|MOVE +here 1|EXEC
     COPY +here +nowhere DB 1
+    SELECT 1|GET +here
+    SELECT 1|CLUSTER COUNTKEYSINSLOT @
+    MULTI|SELECT 1|GET +here|EXEC
+    MULTI|SELECT 2|GET +here|EXEC
+    MULTI|GET +here|SELECT 1|GET +here|EXEC
+    SELECT 1|MULTI|SELECT 0|GET +here|EXEC
+    MULTI|SELECT 1|COPY +here +here DB 0|EXEC
     RESTORE-ASKING +nowhere 0 nothing
     NOTHING +here|GET +here
     GET +here|GET +here
@@ -119,7 +126,7 @@ def is_cluster_ok(address: tuple[str, int]) -> bool:
 @pytest.fixture
 def valkey_ports() -> Iterator[list[int]]:
     """Start a Valkey cluster with both migrations in progress and yield its ports."""
-    cluster = ValkeyCluster()
+    cluster = ValkeyCluster(databases=2)
     try:
         first, second, _, replica = cluster.servers
         for server in cluster.servers:
@@ -139,7 +146,7 @@ def valkey_ports() -> Iterator[list[int]]:
 @pytest.fixture
 def ports() -> Iterator[list[int]]:
     """Start pycluster engines with the same topology and keys, and yield their ports."""
-    with Engines(3) as engines:
+    with Engines(3, {"cluster-databases": "2"}) as engines:
         for port, suffix in zip(engines.ports, ("here", "there", "here"), strict=True):
             store(port, "{b}" + suffix, "{c}" + suffix)
         owners = {range(5_461): 0, range(5_461, 16_384): 1}

@@ -63,7 +63,7 @@ impl Engine {
         }
         config.tls.is_member = identity.cluster;
         if identity.cluster {
-            config.databases = 1;
+            config.databases = config.cluster_databases;
         }
         let databases = usize::try_from(config.databases).unwrap_or(1);
         let reactor = Reactor::new(config.hz)?;

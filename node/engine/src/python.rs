@@ -255,7 +255,7 @@ impl Engine {
     fn count_keys_in_slot(&mut self, slot: u16) -> PyResult<usize> {
         let slot =
             SlotIndex::new(slot).ok_or_else(|| EngineError::new_err(format!("no such slot: {slot}")))?;
-        Ok(self.core().core_mut().keyspace.database(0).slot_len(slot))
+        Ok(self.core().core_mut().keyspace.slot_len(slot))
     }
 
     #[pyo3(signature = (

@@ -1,6 +1,6 @@
 //! A client's transaction state: its queued commands and watched keys.
 
-use crate::command_table::{Entry, FirstKey, Flags};
+use crate::command_table::{Entry, FirstKey, Flags, selected_database};
 use crate::keyspace::HashedKey;
 use crate::resp::{ArgStore, Args, StoredArgs};
 use crate::segmented::{Hashed, KeyName, SegmentedTable};
@@ -87,6 +87,19 @@ impl Transaction {
     /// Returns the queued commands in order.
     pub fn commands(&self) -> &[QueuedCommand] {
         &self.commands
+    }
+
+    /// Returns the queued commands in order, each with the database in which it will run if EXEC starts in
+    /// `db`.
+    pub fn commands_with_databases(
+        &self,
+        mut db: usize,
+        db_count: usize,
+    ) -> impl Iterator<Item = (&QueuedCommand, usize)> {
+        self.commands.iter().map(move |command| {
+            db = selected_database(command.entry.spec, self.args(command), db_count).unwrap_or(db);
+            (command, db)
+        })
     }
 
     /// Returns the arguments of a queued command.

@@ -3,6 +3,7 @@
 //! This module does not depend on command execution, so the code that queues, counts or authorizes commands
 //! can use it. The handlers are in `commands/`, each next to its command's metadata.
 
+mod databases;
 mod error;
 mod flags;
 mod key_spec;
@@ -12,6 +13,7 @@ mod renamed;
 mod spec;
 mod unsupported;
 
+pub use databases::{destination_database, selected_database};
 pub use error::{CommandError, error_code};
 pub use flags::{CATEGORY_NAMES, Category, FLAG_NAMES, Flags};
 pub use key_spec::{BeginSearch, FindKeys, KEY_FLAG_NAMES, KeyFinder, KeyFlags, KeySpec};

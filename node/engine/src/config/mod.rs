@@ -91,7 +91,9 @@ pub struct Config {
     startup_dir: String,
     /// Timer ticks per second.
     pub hz: i64,
+    /// The number of databases. In cluster mode, the engine replaces it with `cluster_databases`.
     pub databases: i64,
+    pub cluster_databases: i64,
     /// Maximum number of bytes that a client may send without completing a command.
     pub client_query_buffer_limit: u64,
     /// Backpressure: a client's next command waits while at least this many reply bytes are unsent.
@@ -238,6 +240,7 @@ impl Default for Config {
             startup_dir: current_dir(),
             hz: 10,
             databases: 16,
+            cluster_databases: 1,
             client_query_buffer_limit: 1 << 30,
             client_output_pause_bytes: 1 << 20,
             client_stall_timeout: 30,

@@ -3,7 +3,7 @@
 //! During a slot migration, the keys that a command uses are sent ahead of the command.
 
 use crate::clients::Session;
-use crate::command_table::{CommandSpec, FirstKey, Flags, KeyFlags, for_each_key};
+use crate::command_table::{CommandSpec, FirstKey, Flags, KeyFlags, destination_database, for_each_key};
 use crate::keyspace::HashedKey;
 use crate::resp::Args;
 use crate::server::Core;
@@ -22,9 +22,10 @@ pub(super) fn writes_held_keys(
     if spec.name == "exec"
         && let Some(transaction) = &session.transaction
     {
-        for command in transaction.commands() {
+        let db_count = core.keyspace.database_count();
+        for (command, db) in transaction.commands_with_databases(session.db, db_count) {
             let args = transaction.args(command);
-            held |= has_held_key(core, session.db, command.entry.spec, args, command.first_key);
+            held |= has_held_key(core, db, command.entry.spec, args, command.first_key);
         }
     }
     if held {
@@ -44,8 +45,9 @@ fn has_held_key(
         return false;
     }
     let Core { keyspace, server, .. } = core;
+    let destination = destination_database(spec, args, keyspace.database_count());
     let mut held = false;
-    let found = for_each_key(spec, args, |flags, index| {
+    let mut check_key = |db: usize, flags: KeyFlags, index: usize| {
         let is_slot_partly_exported =
             server.ownership.migrations.is_slot_partially_sent() && !flags.contains(KeyFlags::NOT_KEY);
         if flags.contains(KeyFlags::RO) && !is_slot_partly_exported {
@@ -57,7 +59,7 @@ fn has_held_key(
             None => keyspace.hash_key(bytes),
         };
         if is_slot_partly_exported {
-            held |= !server.export_key_early(keyspace, &key, flags.contains(KeyFlags::RM), false);
+            held |= !server.export_key_early(keyspace, db, &key, flags.contains(KeyFlags::RM), false);
         }
         if flags.contains(KeyFlags::RO) {
             return;
@@ -67,7 +69,11 @@ fn has_held_key(
         if keyspace.has_snapshot() && !flags.intersects(KeyFlags::OW | KeyFlags::RM) {
             held |= keyspace.conflicts_with_snapshot(db, &key);
         }
-    });
+    };
+    let found = for_each_key(spec, args, |flags, index| check_key(db, flags, index));
+    if let Some((db, index)) = destination {
+        check_key(db, KeyFlags::OW, index);
+    }
     // A command whose keys cannot be extracted changes nothing.
     found.is_ok() && held
 }

@@ -303,6 +303,12 @@ impl LinkThread {
                 self.shared.acked_mark.store(mark, Ordering::Release);
             } else if line.starts_with("-NOACK") {
                 self.shared.is_unconfirmed.store(true, Ordering::Release);
+            } else if line.starts_with("-ERR DB index is out of range") {
+                return Err(
+                    "the slots have keys in a database that the target lacks: start every host with the \
+                            same cluster-databases"
+                        .to_owned(),
+                );
             } else {
                 let text = line.strip_prefix('-').unwrap_or(&line);
                 return Err(format!("the target replied with an error: {text}"));

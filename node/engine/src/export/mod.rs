@@ -69,8 +69,7 @@ impl Export {
     /// Creates an export of `slots`. Idle times or access frequencies are sent too if the eviction `policy`
     /// uses them.
     pub fn new(slots: SlotSet, keyspace: &Keyspace, policy: Policy) -> Self {
-        let database = keyspace.database(0);
-        let keys_total = slots.iter().map(|slot| database.slot_len(slot) as u64).sum();
+        let keys_total = slots.iter().map(|slot| keyspace.slot_len(slot) as u64).sum();
         Self {
             walk: Some(ExportWalk::new(slots.clone(), policy)),
             slots,

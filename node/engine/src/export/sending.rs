@@ -44,12 +44,13 @@ impl Export {
         &mut self,
         keyspace: &Keyspace,
         tap: &mut Tap,
+        db: usize,
         key: &HashedKey<'_>,
         is_removed: bool,
         cannot_wait: bool,
     ) -> bool {
         let walk = self.walk.as_mut();
-        walk.is_none_or(|walk| walk.send_key_early(keyspace, tap, key, is_removed, cannot_wait))
+        walk.is_none_or(|walk| walk.send_key_early(keyspace, tap, db, key, is_removed, cannot_wait))
     }
 
     /// Returns true if the send queue is short enough for the walk to continue. Otherwise the data thread is

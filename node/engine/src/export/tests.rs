@@ -4,10 +4,12 @@ use super::{Export, ExportState, Link};
 use crate::clients::SessionFlags;
 use crate::config::Consistency;
 use crate::evict::Policy;
+use crate::keyspace::Keyspace;
+use crate::observe::Digest;
 use crate::ownership::Topology;
 use crate::server::Core;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet, key_slot};
-use crate::testing::{TestClient, TestServer};
+use crate::testing::{Node, TestClient, TestServer};
 
 /// Two nodes. The source owns the lower half of the slots and migrates the slot of `{moved}` to the target.
 pub struct NodePair {
@@ -32,7 +34,13 @@ fn topology(own_shard: usize, is_moved: bool, is_importing: bool) -> Topology {
 
 impl NodePair {
     pub fn new() -> Self {
+        Self::with_databases(1, 1)
+    }
+
+    fn with_databases(source_count: usize, target_count: usize) -> Self {
         let (mut source, mut target) = (TestServer::cluster_member(0), TestServer::cluster_member(0));
+        source.core.keyspace = Keyspace::new([1, 2, 3, 4], source_count);
+        target.core.keyspace = Keyspace::new([1, 2, 3, 4], target_count);
         source.set_topology(topology(0, false, false));
         target.set_topology(topology(1, false, true));
         target.core.server.access.internal_secret = b"secret".to_vec();
@@ -128,6 +136,68 @@ fn slot_migrates_under_concurrent_writes() {
         .target
         .run(&mut target_client, "DBSIZE\nLRANGE {moved}0 0 -1\nPERSIST {moved}s1000\nGET {moved}s0");
     assert_eq!(arrived, ":3500\r\n*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n:1\r\n$-1\r\n");
+}
+
+#[test]
+fn partially_sent_slot_tracks_writes_across_databases() {
+    const KEY_COUNT: usize = 200;
+    let mut pair = NodePair::with_databases(100, 100);
+    let mut client = pair.source.connect();
+    for db in [0, 3, 70] {
+        pair.source.run(&mut client, &format!("SELECT {db}"));
+        for index in 0..KEY_COUNT {
+            pair.source
+                .run(&mut client, &format!("RPUSH {{moved}}{db}:{index} a\nRPUSH {{moved}}{index} {db}"));
+        }
+    }
+    pair.begin_export();
+    // Run the writes without the event loop, which would finish the walk at once.
+    let mut source = Node::cluster_member();
+    std::mem::swap(&mut source.core, &mut pair.source.core);
+    let Core { keyspace, server, .. } = &mut source.core;
+    server.write_exported_keys(keyspace, 1);
+    // Each write must first send the keys that it reads, because the target executes it again.
+    for index in 0..KEY_COUNT {
+        let lines = match index % 5 {
+            0 => format!("SELECT 70;MOVE {{moved}}70:{index} 0;MOVE {{moved}}70:{} 5", index + 1),
+            1 => format!("SELECT 3;COPY {{moved}}{index} {{moved}}{index} REPLACE DB 70"),
+            2 => format!("SELECT 0;MULTI;SELECT 70;RENAME {{moved}}{index} {{moved}}new{index};EXEC"),
+            3 => format!(
+                "SELECT 0;EVAL server.call('select',70)server.call('move',KEYS[1],0) 1 {{moved}}70:{index}"
+            ),
+            _ => format!("SELECT 3;RPUSH {{moved}}{index} b;SELECT 9;SET {{moved}}{index} b"),
+        };
+        for line in lines.split(';') {
+            assert!(!source.run(line).starts_with('-'), "{line}");
+        }
+        let Core { keyspace, server, .. } = &mut source.core;
+        assert!(server.ownership.migrations.is_slot_partially_sent());
+        if index % 5 == 0 {
+            server.write_exported_keys(keyspace, 1);
+        }
+    }
+    std::mem::swap(&mut source.core, &mut pair.source.core);
+    pair.pause_slots();
+    assert_eq!(pair.run_until(|state| state.is_caught_up || state.error.is_some()).error, None);
+    assert_eq!(pair.target.core.keyspace.total_len(), 0);
+    let expected = Digest::of_keyspace(&pair.source.core.keyspace);
+    pair.transfer_ownership();
+    assert_eq!(Digest::of_keyspace(&pair.target.core.keyspace), expected);
+    pair.end_export();
+    while pair.source.core.remove_foreign_keys_step() {}
+    assert_eq!(pair.source.core.keyspace.slot_len(moved_slot()), 0);
+}
+
+#[test]
+fn target_with_fewer_databases_fails_the_migration_only_if_the_slot_needs_more() {
+    let mut pair = NodePair::with_databases(16, 1);
+    let mut client = pair.source.connect();
+    pair.source.run(&mut client, "SET {moved} 1");
+    pair.begin_export();
+    pair.source.run(&mut client, "SELECT 1\nSET {stays} 1");
+    assert_eq!(pair.run_until(|state| state.keys_sent == 1 && state.bytes_behind == 0).error, None);
+    pair.source.run(&mut client, "SET {moved} 2");
+    assert!(pair.run_until(|state| state.error.is_some()).error.unwrap().contains("cluster-databases"));
 }
 
 #[test]

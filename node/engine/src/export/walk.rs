@@ -3,14 +3,14 @@
 //! This is not a point-in-time snapshot. Once the walk reaches a slot, changes to that slot's keys are
 //! forwarded too, and a key that a command is about to use is sent first ([`ExportWalk::send_key_early`]).
 //! The target therefore always holds each key as it was on the source at the last forwarded command. Slots
-//! that the walk has not reached add no overhead.
+//! that the walk has not reached add no overhead. A slot is sent in all databases before the next one starts.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::access_stats::AccessStats;
 use crate::aof::{KeyWriter, write_memcached_metadata};
 use crate::evict::Policy;
-use crate::keyspace::{Database, EntryRef, HashedKey, Keyspace, Value, ValueType};
+use crate::keyspace::{EntryRef, HashedKey, Keyspace, Value, ValueType};
 use crate::replication::{Tap, write_array_header, write_bulk};
 use crate::segmented::KeyTable;
 use crate::slot::{SlotIndex, SlotSet};
@@ -44,13 +44,13 @@ pub struct WalkProgress {
 #[derive(Debug)]
 struct CurrentSlot {
     slot: SlotIndex,
-    /// The scan cursor: keys before it have been sent, except those in `large`. `None` once the scan is
-    /// complete.
-    cursor: Option<u64>,
+    /// The scan cursor of each database that is not completely scanned. Keys before it have been sent, except
+    /// those in `large`. A database without keys at the start needs no scan, as all its changes are forwarded.
+    cursors: BTreeMap<usize, u64>,
     /// Keys ahead of the cursor that were either sent early or created on the target by forwarded commands.
     sent_early: KeyTable<()>,
-    /// Large values to send next. The first one may be partially sent.
-    large: VecDeque<Box<[u8]>>,
+    /// The databases and keys of the large values to send next. The first one may be partially sent.
+    large: VecDeque<(usize, Box<[u8]>)>,
     is_first_started: bool,
     /// True if a write command has touched the slot since its scan began. If the table grows, the scan may
     /// visit some keys twice.
@@ -58,29 +58,36 @@ struct CurrentSlot {
 }
 
 impl CurrentSlot {
-    fn new(slot: SlotIndex) -> Self {
-        Self {
+    /// Starts sending `slot`. Returns `None` if it has no keys.
+    fn new(keyspace: &Keyspace, slot: SlotIndex) -> Option<Self> {
+        let cursors: BTreeMap<usize, u64> = keyspace.databases_with_slot(slot).map(|db| (db, 0)).collect();
+        (!cursors.is_empty()).then(|| Self {
             slot,
-            cursor: Some(0),
+            cursors,
             sent_early: KeyTable::default(),
             large: VecDeque::new(),
             is_first_started: false,
             is_modified: false,
-        }
+        })
     }
 
-    fn is_sent(&self, database: &Database, key: &HashedKey<'_>) -> bool {
-        let is_passed = self.cursor.is_none_or(|cursor| database.has_scan_passed(cursor, key));
-        (is_passed && !self.large.iter().any(|large| **large == *key.bytes))
-            || self.sent_early.get(0, key).is_some()
+    fn is_sent(&self, keyspace: &Keyspace, db: usize, key: &HashedKey<'_>) -> bool {
+        let cursor = self.cursors.get(&db);
+        let is_passed = cursor.is_none_or(|cursor| keyspace.database(db).has_scan_passed(*cursor, key));
+        (is_passed && self.large_value_position(db, key).is_none()) || self.sent_early.get(db, key).is_some()
+    }
+
+    /// Returns the position of a key in the queue of large values.
+    fn large_value_position(&self, db: usize, key: &HashedKey<'_>) -> Option<usize> {
+        self.large.iter().position(|(large_db, large)| *large_db == db && **large == *key.bytes)
     }
 
     /// Removes a key from the queue of large values.
-    fn dequeue_large_value(&mut self, key: &[u8]) {
-        if self.large.front().is_some_and(|first| **first == *key) {
+    fn dequeue_large_value(&mut self, db: usize, key: &HashedKey<'_>) {
+        if self.large_value_position(db, key) == Some(0) {
             self.is_first_started = false;
         }
-        self.large.retain(|large| **large != *key);
+        self.large.retain(|(large_db, large)| *large_db != db || **large != *key.bytes);
     }
 }
 
@@ -105,7 +112,6 @@ impl ExportWalk {
 
     /// Serializes roughly `bytes_max` more bytes.
     pub fn step(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> WalkProgress {
-        let database = keyspace.database(0);
         let end = tap.total_bytes() + bytes_max as u64;
         let mut unblocks_clients = false;
         while tap.total_bytes() < end {
@@ -115,13 +121,13 @@ impl ExportWalk {
                 };
                 self.remaining_slots.remove(slot);
                 tap.slots.insert(slot);
-                self.current = (database.slot_len(slot) > 0).then(|| CurrentSlot::new(slot));
+                self.current = CurrentSlot::new(keyspace, slot);
                 continue;
             };
             if !current.large.is_empty() {
                 let bytes_left = end.saturating_sub(tap.total_bytes());
                 unblocks_clients |= self.write_large_value(keyspace, tap, bytes_left as usize);
-            } else if current.cursor.is_some() {
+            } else if !current.cursors.is_empty() {
                 self.write_batch(keyspace, tap);
             } else {
                 self.current = None;
@@ -133,24 +139,27 @@ impl ExportWalk {
     /// Serializes the next batch of keys of the current slot.
     fn write_batch(&mut self, keyspace: &Keyspace, tap: &mut Tap) {
         let Some(current) = &mut self.current else { return };
-        let database = keyspace.database(0);
+        let Some((db, cursor)) = current.cursors.pop_first() else { return };
+        let database = keyspace.database(db);
         let mut found: Vec<EntryRef<'_>> = Vec::with_capacity(BATCH_ENTRIES);
-        let next =
-            database.scan_slot(current.slot, current.cursor.unwrap_or_default(), BATCH_ENTRIES, |entry| {
-                entry.prefetch();
-                found.push(entry);
-            });
-        current.cursor = (next != 0).then_some(next);
+        let next = database.scan_slot(current.slot, cursor, BATCH_ENTRIES, |entry| {
+            entry.prefetch();
+            found.push(entry);
+        });
+        if next != 0 {
+            current.cursors.insert(db, next);
+        }
         for entry in found {
             let was_sent_early = !current.sent_early.is_empty()
-                && current.sent_early.get(0, &keyspace.hash_key(entry.key())).is_some();
+                && current.sent_early.get(db, &keyspace.hash_key(entry.key())).is_some();
             if was_sent_early {
                 continue;
             }
             if entry.is_large() {
-                current.large.push_back(entry.key().into());
+                current.large.push_back((db, entry.key().into()));
                 continue;
             }
+            tap.select(db);
             write_key(&mut self.writer, tap, entry, current.is_modified);
             self.access_stats.record(entry, &keyspace.access_clock);
             self.keys_sent += 1;
@@ -161,10 +170,11 @@ impl ExportWalk {
     /// Serializes more of the first large value. Returns true when it is complete.
     fn write_large_value(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> bool {
         let Some(current) = &mut self.current else { return false };
-        let Some(first) = current.large.front() else { return false };
+        let Some(&(db, ref first)) = current.large.front() else { return false };
         let key = keyspace.hash_key(first);
         // The key may have expired or been evicted. In that case its deletion has been forwarded.
-        if let Some(entry) = keyspace.database(0).find(&key) {
+        if let Some(entry) = keyspace.database(db).find(&key) {
+            tap.select(db);
             if !std::mem::replace(&mut current.is_first_started, true) {
                 self.writer.reset();
                 if current.is_modified {
@@ -178,7 +188,7 @@ impl ExportWalk {
             self.access_stats.write(tap);
             self.keys_sent += 1;
             // The key may have been sent early, in which case the scan must skip it later.
-            current.sent_early.get_or_insert(0, &key, || ());
+            current.sent_early.get_or_insert(db, &key, || ());
         }
         current.large.pop_front();
         current.is_first_started = false;
@@ -194,24 +204,25 @@ impl ExportWalk {
         &mut self,
         keyspace: &Keyspace,
         tap: &mut Tap,
+        db: usize,
         key: &HashedKey<'_>,
         is_removed: bool,
         cannot_wait: bool,
     ) -> bool {
-        let database = keyspace.database(0);
         let Some(current) = self.current.as_mut().filter(|current| current.slot == key.slot) else {
             return true;
         };
         current.is_modified = true;
-        if current.is_sent(database, key) {
+        if current.is_sent(keyspace, db, key) {
             return true;
         }
-        if let Some(entry) = database.find(key).filter(|_| !is_removed) {
+        if let Some(entry) = keyspace.database(db).find(key).filter(|_| !is_removed) {
+            tap.select(db);
             if !entry.is_large() {
                 // Use a new writer, because `self.writer` may be in the middle of a large value.
                 write_key(&mut KeyWriter::for_import(), tap, entry, true);
             } else if cannot_wait {
-                if current.large.front().is_none_or(|first| **first != *key.bytes) {
+                if current.large_value_position(db, key) != Some(0) {
                     tap.write(&[b"UNLINK", key.bytes]);
                     KeyWriter::for_import().write(&mut tap.current, entry);
                 } else {
@@ -219,18 +230,18 @@ impl ExportWalk {
                     return true;
                 }
             } else {
-                let is_next = current.large.iter().take(2).any(|large| **large == *key.bytes);
+                let is_next = current.large_value_position(db, key).is_some_and(|position| position < 2);
                 if !is_next {
-                    current.dequeue_large_value(key.bytes);
+                    current.dequeue_large_value(db, key);
                     let insert_at = usize::from(current.is_first_started);
-                    current.large.insert(insert_at, key.bytes.into());
+                    current.large.insert(insert_at, (db, key.bytes.into()));
                 }
                 return false;
             }
             self.keys_sent += 1;
         }
-        current.dequeue_large_value(key.bytes);
-        current.sent_early.get_or_insert(0, key, || ());
+        current.dequeue_large_value(db, key);
+        current.sent_early.get_or_insert(db, key, || ());
         true
     }
 }

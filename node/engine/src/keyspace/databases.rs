@@ -113,11 +113,11 @@ impl IndexMut<usize> for Databases {
 
 /// Describes the database limit and how to raise it, for errors about an out-of-range database.
 pub fn describe_database_limit(count: usize) -> String {
-    match count {
-        1 => "only one database is available (more require the databases setting and non-cluster mode)"
-            .to_owned(),
-        _ => format!("only {count} databases are configured (see the databases setting)"),
-    }
+    let limit = match count {
+        1 => "only one database is configured".to_owned(),
+        _ => format!("only {count} databases are configured"),
+    };
+    format!("{limit} (see the databases setting, or cluster-databases in cluster mode)")
 }
 
 #[cfg(test)]
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_node_has_a_single_database() {
+    fn count_of_one_allocates_a_single_database() {
         let databases = Databases::new(1);
         assert_eq!(
             (databases.count(), databases.allocated_numbers().count(), databases.next_allocated_number(0)),

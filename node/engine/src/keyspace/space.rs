@@ -19,7 +19,7 @@ use super::value::{HashedKey, NewValue};
 use crate::collections::{Object, ObjectMut};
 use crate::evict::AccessClock;
 use crate::once::OnceTable;
-use crate::slot::SlotSet;
+use crate::slot::{SlotIndex, SlotSet};
 
 /// Counters since startup or the last CONFIG RESETSTAT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -231,6 +231,16 @@ impl Keyspace {
     /// Returns the number of keys in all databases.
     pub fn total_len(&self) -> u64 {
         self.databases.iter().map(Database::len).sum()
+    }
+
+    /// Returns the number of keys of `slot` in all databases, including hidden keys.
+    pub fn slot_len(&self, slot: SlotIndex) -> usize {
+        self.databases.iter().map(|database| database.slot_len(slot)).sum()
+    }
+
+    /// Returns the numbers of the databases that have keys in `slot`, in ascending order.
+    pub fn databases_with_slot(&self, slot: SlotIndex) -> impl Iterator<Item = usize> + '_ {
+        self.database_numbers().filter(move |db| self.databases[*db].slot_len(slot) > 0)
     }
 
     /// Returns the number of keys with a TTL in all databases.

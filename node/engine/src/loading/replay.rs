@@ -226,7 +226,7 @@ mod tests {
             ("*1\r\n$6\r\nNOSUCH\r\n", "NOSUCH can't be run: there is no such command here"),
             (
                 "*2\r\n$6\r\nSELECT\r\n$2\r\n16\r\n",
-                "SELECT can't be run: only 16 databases are configured (see the databases setting)",
+                "SELECT can't be run: only 16 databases are configured (see the databases setting, or cluster-databases in cluster mode)",
             ),
         ] {
             let start = encode_aof(&["SET k v"]);

@@ -81,9 +81,8 @@ impl Imports {
             self.remove(other);
             clients.kill(other);
         }
-        let database = keyspace.database(0);
         let mut is_ready = true;
-        for slot in slots.iter().filter(|slot| database.slot_len(*slot) > 0) {
+        for slot in slots.iter().filter(|slot| keyspace.slot_len(*slot) > 0) {
             self.slots_to_purge.insert(slot);
             is_ready = false;
         }
@@ -100,11 +99,10 @@ impl Imports {
     pub fn apply_topology(&mut self, clients: &mut Clients, topology: &Topology, keyspace: &mut Keyspace) {
         let foreign = topology.foreign_slots();
         keyspace.hide_slots(foreign.as_ref());
-        let database = keyspace.database(0);
         let needs_purge = |slot: &SlotIndex| {
             // Leftovers of an earlier import are deleted even if the slot is being imported again.
             let is_kept = topology.is_importing_slot(*slot) && !self.slots_to_purge.contains(*slot);
-            !is_kept && database.slot_len(*slot) > 0
+            !is_kept && keyspace.slot_len(*slot) > 0
         };
         self.slots_to_purge = foreign.iter().flat_map(SlotSet::iter).filter(needs_purge).collect();
         let is_ended = |link: &&ImportLink| !topology.is_importing(&link.slots);

@@ -5,9 +5,9 @@ use super::Topology;
 use super::topology::OpenSlot;
 use crate::clients::{Session, SessionFlags, Transaction};
 use crate::clock::Now;
-use crate::command_table::{CommandError, CommandSpec, Flags, KeyFlags, for_each_key};
+use crate::command_table::{CommandError, CommandSpec, Flags, KeyFlags, destination_database, for_each_key};
 use crate::keyspace::Keyspace;
-use crate::resp::{Args, parse_i64};
+use crate::resp::Args;
 use crate::slot::SlotIndex;
 
 /// A single command or a queued transaction.
@@ -93,15 +93,15 @@ impl OpenSlotRequest<'_> {
         // Channels are not migrated.
         let checks_presence = !is_queued && !self.flags.contains(Flags::PUBSUB);
         let mut found = KeyPresence::default();
-        let mut check_keys = |spec: &CommandSpec, args| {
-            if changes_database(spec, args, session.db) {
+        let mut check_keys = |spec: &CommandSpec, args, db| {
+            if changes_database(spec, args, db) {
                 return Err(CommandError::TRY_AGAIN);
             }
             // If the keys can't be extracted, the command's handler reports the error.
             let _ = for_each_key(spec, args, |flags, index| {
                 if checks_presence && !flags.contains(KeyFlags::NOT_KEY) {
                     let key = keyspace.hasher().hash_key_in_slot(args.get(index), slot);
-                    let is_present = keyspace.find_unexpired(session.db, &key, now_ms).is_some();
+                    let is_present = keyspace.find_unexpired(db, &key, now_ms).is_some();
                     found.some_present |= is_present;
                     found.some_missing |= !is_present;
                     found.has_multiple_keys |= *found.first.get_or_insert(key.bytes) != key.bytes;
@@ -110,10 +110,12 @@ impl OpenSlotRequest<'_> {
             Ok(())
         };
         match self.commands {
-            Commands::One(spec, args) => check_keys(spec, args)?,
+            Commands::One(spec, args) => check_keys(spec, args, session.db)?,
             Commands::Queued(transaction) => {
-                for command in transaction.commands() {
-                    check_keys(command.entry.spec, transaction.args(command))?;
+                for (command, db) in
+                    transaction.commands_with_databases(session.db, keyspace.database_count())
+                {
+                    check_keys(command.entry.spec, transaction.args(command), db)?;
                 }
             }
         }
@@ -123,13 +125,7 @@ impl OpenSlotRequest<'_> {
 
 /// Returns whether the command moves or copies a key to another database.
 fn changes_database(spec: &CommandSpec, args: Args<'_>, db: usize) -> bool {
-    match spec.name {
-        "move" => true,
-        "copy" if args.len() > 4 && args.get(3).eq_ignore_ascii_case(b"DB") => {
-            parse_i64(args.get(4)).and_then(|other| usize::try_from(other).ok()) != Some(db)
-        }
-        _ => false,
-    }
+    spec.name == "move" || destination_database(spec, args, usize::MAX).is_some_and(|(other, _)| other != db)
 }
 
 #[cfg(test)]

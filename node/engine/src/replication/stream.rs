@@ -124,7 +124,7 @@ impl Stream {
         if is_extended {
             self.extended_ranges.push(start..self.buffer.len());
         }
-        self.on_command_buffered(start);
+        self.on_command_buffered(db, start);
     }
 
     /// Adds an ECHO whose argument `encode` writes. It carries state that other servers must ignore.
@@ -137,14 +137,14 @@ impl Stream {
         write_bulk(&mut self.buffer, &self.message);
         self.message.clear();
         self.message.shrink_to(BUFFER_RETAINED_BYTES_MAX);
-        self.on_command_buffered(start);
+        self.on_command_buffered(db, start);
     }
 
     /// Counts the command buffered at `start` and passes it to the tap.
-    fn on_command_buffered(&mut self, start: usize) {
+    fn on_command_buffered(&mut self, db: usize, start: usize) {
         self.buffered_count += 1;
         if let Some(tap) = &mut self.tap {
-            tap.capture(&self.buffer[start..]);
+            tap.capture(db, &self.buffer[start..]);
         }
     }
 
@@ -168,7 +168,7 @@ impl Stream {
         self.select(db);
         let start = self.buffer.len();
         write_args(&mut self.buffer, args);
-        self.on_command_buffered(start);
+        self.on_command_buffered(db, start);
         self.end_command();
     }
 

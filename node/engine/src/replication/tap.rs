@@ -34,6 +34,8 @@ pub struct Tap {
     commands: &'static Registry,
     /// The slots whose changes are captured.
     pub slots: SlotSet,
+    /// The database that the output has selected on the target.
+    db: usize,
     /// Completed chunks of output, which precede `current`.
     chunks: Vec<Chunk>,
     /// The chunk that is being written.
@@ -52,6 +54,7 @@ impl Tap {
         Self {
             commands,
             slots: SlotSet::default(),
+            db: 0,
             chunks: Vec::new(),
             current: Vec::new(),
             finished_bytes: 0,
@@ -73,6 +76,14 @@ impl Tap {
     /// Appends a command.
     pub fn write(&mut self, args: &[&[u8]]) {
         write_command(&mut self.current, args.iter().copied());
+    }
+
+    /// Makes the following commands apply to database `db`. A connection starts in database 0, so a target
+    /// with a single database gets no SELECT unless the slots have keys elsewhere.
+    pub fn select(&mut self, db: usize) {
+        if std::mem::replace(&mut self.db, db) != db {
+            self.write(&[b"SELECT", itoa::Buffer::new().format(db).as_bytes()]);
+        }
     }
 
     /// Appends shared bytes without copying them.
@@ -102,8 +113,8 @@ impl Tap {
         std::mem::take(&mut self.chunks)
     }
 
-    /// Captures a stream command if its key is in one of the slots.
-    pub(super) fn capture(&mut self, command: &[u8]) {
+    /// Captures a stream command for database `db` if its key is in one of the slots.
+    pub(super) fn capture(&mut self, db: usize, command: &[u8]) {
         let mut args = RespArgs(command);
         let Some(name) = args.next() else { return };
         let Some(entry) = self.commands.find(name) else { return };
@@ -111,9 +122,10 @@ impl Tap {
             // An ECHO may carry the memcached metadata of a key, or the record of an idempotency token.
             let message = args.next().unwrap_or_default();
             let key = Item::decode_record(message).map(|(_, key)| key);
-            if key.is_some_and(|key| self.slots.contains(key_slot(key)))
-                || is_update_for(message, &self.slots)
-            {
+            if key.is_some_and(|key| self.slots.contains(key_slot(key))) {
+                self.select(db);
+                self.current.extend_from_slice(command);
+            } else if is_update_for(message, &self.slots) {
                 self.current.extend_from_slice(command);
             }
             return;
@@ -132,6 +144,7 @@ impl Tap {
             return;
         };
         if self.slots.contains(key_slot(key)) {
+            self.select(db);
             self.current.extend_from_slice(command);
         }
     }

@@ -3,9 +3,11 @@
 use super::{Core, Server};
 use crate::clients::WritePause;
 use crate::clock::monotonic_us;
+use crate::command_table::{CommandSpec, destination_database, for_each_key};
 use crate::export::{Export, ExportState};
 use crate::keyspace::{HashedKey, Keyspace};
 use crate::replication::{ReplicationEvent, Tap};
+use crate::resp::Args;
 
 /// Bytes written between clock checks.
 const BYTES_PER_CLOCK_CHECK: usize = 16 << 10;
@@ -122,13 +124,35 @@ impl Server {
     pub fn export_key_early(
         &mut self,
         keyspace: &Keyspace,
+        db: usize,
         key: &HashedKey<'_>,
         is_removed: bool,
         cannot_wait: bool,
     ) -> bool {
         match (self.ownership.export.as_deref_mut(), self.stream.tap_mut()) {
-            (Some(export), Some(tap)) => export.send_key_early(keyspace, tap, key, is_removed, cannot_wait),
+            (Some(export), Some(tap)) => {
+                export.send_key_early(keyspace, tap, db, key, is_removed, cannot_wait)
+            }
             _ => true,
+        }
+    }
+
+    /// Sends the keys of a write command that cannot wait, such as a script's, to the target.
+    #[cold]
+    pub fn export_command_keys_now(
+        &mut self,
+        keyspace: &Keyspace,
+        db: usize,
+        spec: &CommandSpec,
+        args: Args<'_>,
+    ) {
+        let mut export_key = |db: usize, index: usize| {
+            self.export_key_early(keyspace, db, &keyspace.hash_key(args.get(index)), false, true);
+        };
+        // A command whose keys cannot be determined changes nothing.
+        let _ = for_each_key(spec, args, |_, index| export_key(db, index));
+        if let Some((db, index)) = destination_database(spec, args, keyspace.database_count()) {
+            export_key(db, index);
         }
     }
 

@@ -51,21 +51,22 @@ impl Core {
     /// as in Valkey, WATCH is triggered but no keyspace event is published.
     fn remove_batch(&mut self, slot: SlotIndex) -> bool {
         let Self { keyspace, server, .. } = self;
+        let Some(db) = keyspace.databases_with_slot(slot).next() else { return true };
         let mut keys: Vec<Box<[u8]>> = Vec::new();
-        keyspace.database(0).keys_in_slot(slot, REMOVE_BATCH_KEYS, |entry| keys.push(entry.key().into()));
+        keyspace.database(db).keys_in_slot(slot, REMOVE_BATCH_KEYS, |entry| keys.push(entry.key().into()));
         if server.stream.is_enabled() && !keys.is_empty() {
             let args: Vec<&[u8]> =
                 std::iter::once(b"UNLINK".as_slice()).chain(keys.iter().map(|key| &**key)).collect();
             server.stream.begin_command();
-            server.stream.add(0, args.into_iter());
+            server.stream.add(db, args.into_iter());
             server.stream.end_command();
         }
         for key in &keys {
             let key = keyspace.hash_key(key);
-            keyspace.database_mut(0).remove(&key);
-            server.transactions.watches.touch(0, &key);
+            keyspace.database_mut(db).remove(&key);
+            server.transactions.watches.touch(db, &key);
         }
         keyspace.stats.dirty += keys.len() as u64;
-        keyspace.database(0).slot_len(slot) == 0
+        keyspace.slot_len(slot) == 0
     }
 }

@@ -263,7 +263,7 @@ fn load_errors_include_the_offset() {
         (header().opcode(99).finish(), "unknown type or opcode 99 at offset 10"),
         (
             header().opcode(opcode::OP_SELECT_DB).length(2).finish(),
-            "only 2 databases are configured (see the databases setting), but the data has keys in database 2 at offset 11",
+            "only 2 databases are configured (see the databases setting, or cluster-databases in cluster mode), but the data has keys in database 2 at offset 11",
         ),
         (
             header().opcode(opcode::TYPE_MODULE).string("key").length(0x45e2_5238_df91_2c03).finish(),

@@ -13,8 +13,8 @@ const FLAGS: Flags = Flags::WRITE.union(Flags::ADMIN).union(Flags::NO_ASYNC_LOAD
 /// Maximum number of keys in each replicated DEL. CLUSTER FLUSHSLOT is replicated as DEL commands.
 const BATCH_KEYS: usize = 1_000;
 
-/// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]. Both modes behave the same, because freeing a value never blocks
-/// for long.
+/// CLUSTER FLUSHSLOT slot [ASYNC | SYNC] empties the slot in all databases. Both modes behave the same,
+/// because freeing a value never blocks for long.
 fn flushslot(call: &mut Call<'_>) -> CommandResult {
     require_cluster_mode(call)?;
     let slot = parse_slot(call, 2)?;
@@ -23,31 +23,34 @@ fn flushslot(call: &mut Call<'_>) -> CommandResult {
         4 if call.is_keyword(3, "ASYNC") || call.is_keyword(3, "SYNC") => {}
         _ => return Err(CommandError::SYNTAX),
     }
-    // A slot that is still being imported is hidden: this node does not own its keys yet.
-    if !call.keys.database().is_hidden(slot) {
-        while remove_batch(call, slot) {}
+    for db in call.keys.keyspace.databases_with_slot(slot).collect::<Vec<_>>() {
+        // A slot that is still being imported is hidden: this node does not own its keys yet.
+        if !call.keys.keyspace.database(db).is_hidden(slot) {
+            while remove_batch(call, db, slot) {}
+        }
     }
     call.reply.ok();
     Ok(())
 }
 
-/// Removes one batch of a slot's keys. Returns false if no key could be removed.
-fn remove_batch(call: &mut Call<'_>, slot: SlotIndex) -> bool {
-    let before = call.keys.database().slot_len(slot);
+/// Removes one batch of a slot's keys from database `db`. Returns false if no key could be removed.
+fn remove_batch(call: &mut Call<'_>, db: usize, slot: SlotIndex) -> bool {
+    let database = call.keys.keyspace.database(db);
+    let before = database.slot_len(slot);
     if before == 0 {
         return false;
     }
     let mut names = Vec::new();
-    call.keys.database().keys_in_slot(slot, BATCH_KEYS, |entry| names.push(entry.key().to_vec()));
+    database.keys_in_slot(slot, BATCH_KEYS, |entry| names.push(entry.key().to_vec()));
     for name in &names {
         let key = call.keys.keyspace.hash_key(name);
-        if call.keys.remove(&key) {
-            call.record_change(EventClass::GENERIC, "del", &key);
+        if call.keys.in_database(db).remove(&key) {
+            call.record_change_in_db(db, EventClass::GENERIC, "del", &key);
         }
     }
     let args: Vec<_> = std::iter::once(&b"DEL"[..]).chain(names.iter().map(Vec::as_slice)).collect();
-    call.replicate(&args);
-    call.keys.database().slot_len(slot) < before
+    call.replicate_in_db(db, &args);
+    call.keys.keyspace.database(db).slot_len(slot) < before
 }
 
 /// The command table entry, included in CLUSTER's subcommands.

@@ -35,12 +35,12 @@ pub(super) fn slot_stats(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Returns this shard's slots with their key counts.
+/// Returns this shard's slots with their key counts, summed over all databases.
 fn owned_slot_key_counts(call: &Call<'_>) -> impl Iterator<Item = (SlotIndex, usize)> {
-    let (topology, database) = (&call.server.ownership.topology, call.keys.database());
+    let (topology, keyspace) = (&call.server.ownership.topology, &*call.keys.keyspace);
     SlotIndex::all()
         .filter(|slot| topology.is_owned_by_shard(*slot))
-        .map(|slot| (slot, database.slot_len(slot)))
+        .map(|slot| (slot, keyspace.slot_len(slot)))
 }
 
 fn stats_in_range(call: &Call<'_>) -> Result<Vec<(SlotIndex, usize)>, CommandError> {

@@ -64,8 +64,8 @@ fn flush_keys_before_write(call: &mut Call<'_>, db: usize, entry: Entry, args: A
     let _ = for_each_key(entry.spec, args, |_, index| {
         let key = keyspace.hash_key(args.get(index));
         keyspace.write_to_snapshot_now(db, &key);
-        server.export_key_early(keyspace, &key, false, true);
     });
+    server.export_command_keys_now(keyspace, db, entry.spec, args);
 }
 
 /// Handles `server.acl_check_cmd()`: reports whether the client's user may run a command.

@@ -100,6 +100,12 @@ fn run_queued(
                 call.reply.error_bytes(error.as_bytes());
                 continue;
             }
+            // After a denied SELECT, the command runs in another database than the dispatcher expected.
+            if call.server.ownership.migrations.is_slot_partially_sent()
+                && entry.spec.flags.contains(Flags::WRITE)
+            {
+                call.server.export_command_keys_now(call.keys.keyspace, call.session.db, entry.spec, args);
+            }
         }
         nested.run(call, args, entry, slot, first_key);
         match call.session.waiting {

@@ -34,12 +34,7 @@ pub(super) const TABLE: &[Setting] = &[
     noop_setting("cluster-blacklist-ttl", "60", AllowedValues::Range(-INT_MAX - 1, INT_MAX)).with_unit("s"),
     noop_setting("cluster-config-file", "nodes.conf", AllowedValues::Any).startup_only(),
     noop_setting("cluster-config-save-behavior", "sync", AllowedValues::Keywords(&["sync", "best-effort"])),
-    noop_setting(
-        "cluster-databases",
-        "1",
-        AllowedValues::DefaultOnly("cluster mode supports only one database"),
-    )
-    .startup_only(),
+    integer!("cluster-databases", cluster_databases, 1, INT_MAX).startup_only(),
     memory!("cluster-link-sendbuf-limit", cluster_link_sendbuf_limit, 0, SIZE_MAX),
     noop_setting("cluster-manual-failover-timeout", "5000", AllowedValues::Range(1, INT_MAX)).with_unit("ms"),
     noop_setting("cluster-migration-barrier", "1", AllowedValues::Range(0, INT_MAX)).read_elsewhere(),
