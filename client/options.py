@@ -79,7 +79,7 @@ class ClientOptions:
     Attributes:
         username: The ACL user. If None and a password is set, the ``default`` user is used.
         password: The password, or None to skip authentication.
-        database: The database number. A cluster has only database 0; a standalone server may have more.
+        database: The database number. In cluster mode it must be below the ``cluster-databases`` setting.
         client_name: The connection name shown by CLIENT LIST.
         protocol: The RESP version, 2 or 3. Version 3 falls back to RESP2 if the server lacks RESP3.
         timeout_s: The timeout for a command, a pipeline or the wait for a connection, including redirects and

@@ -16,7 +16,7 @@ EARLY_TOUCHED_KEYS_MAX = 100_000
 
 @attrs.define
 class ChangeTracker:
-    """The modified keys, shared by all sources of an import.
+    """The modified keys of one database, shared by all sources of an import.
 
     Attributes:
         dirty: Keys that cannot be kept in sync by replaying commands, and are copied from the source instead.

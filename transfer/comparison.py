@@ -48,9 +48,16 @@ class VerificationResult:
     compared_values: int
     recopied_keys: int
 
+    def __add__(self, other: "VerificationResult") -> "VerificationResult":
+        return VerificationResult(
+            keys=self.keys + other.keys,
+            compared_values=self.compared_values + other.compared_values,
+            recopied_keys=self.recopied_keys + other.recopied_keys,
+        )
+
 
 class Comparison:
-    """Compares the source and the target of an import.
+    """Compares one database of the source and the target of an import.
 
     Args:
         source, target: Clients for both sides.

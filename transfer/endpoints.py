@@ -37,10 +37,7 @@ def endpoint_from_url(text: str, password: str | None) -> Endpoint:
     if settings.get("password") is None and password is not None:
         settings["password"] = password
     if parsed.settings.get("database"):
-        raise UsageError(
-            "the URL must not select a database: all databases of a server are copied, and a cluster "
-            "has only one"
-        )
+        raise UsageError("the URL must not select a database: all databases are copied")
     return list(parsed.seeds), settings
 
 
@@ -143,8 +140,11 @@ def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
         )
     reasons = "; ".join(str(cause) for _address, cause in error.causes)
     if "DB index is out of range" in reasons or "SELECT is not allowed" in reasons:
-        database = settings.get("database")
-        return f"the {side} has no database {database} ({reasons}); sharded nodes have only database 0"
+        database = settings.get("database", 0)
+        return (
+            f"the {side} has no database {database}: start it with --cluster-databases {database + 1} or "
+            "more (--databases for a plain port or standalone server)"
+        )
     if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
         reasons += f"; pass the CA certificate with {TLS_URL_EXAMPLE} (after `up --tls`, it is tls/ca.crt)"
     return f"the {side} cannot be reached: {reasons}"
@@ -171,8 +171,9 @@ def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> It
     from pycluster.client.errors import NoNodeReachableError
 
     ((host, port), *others), settings = endpoint
+    settings = {**settings, **extra_settings}
     with translate_tls_file_errors(side):
-        client = Cluster(host, port, seeds=others, **{**settings, **extra_settings})
+        client = Cluster(host, port, seeds=others, **settings)
     # Use `closing`: the client's own context manager would connect before the error can be translated.
     with closing(client):
         try:

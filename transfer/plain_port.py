@@ -14,11 +14,10 @@ import hiredis
 from pycluster.client import Address, ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.runtime.member_login import INTERNAL_USER
-from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
-from pycluster.transfer.replies import keys_by_database
 
 POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 5.0

@@ -1,27 +1,28 @@
 """Preflight checks of the source and the target before an import."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 import attrs
 import trio
 
 from pycluster.client import Address, AsyncCluster
-from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
-from pycluster.transfer.replies import as_target_error, keys_by_database, raise_first_error
+from pycluster.transfer.replies import as_target_error, raise_first_error
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, format_slot_bitmap
-from pycluster.transfer.translation.translate import nonzero_database_message
 
 
 @attrs.frozen(kw_only=True)
 class PreflightResult:
-    """The preflight result: the source's primaries, both sides' key counts, and the target's eviction
-    count.
+    """The preflight result: the source's primaries and non-empty databases, both sides' key counts, and the
+    target's eviction count.
     """
 
     primaries: tuple[Address, ...]
     has_slots: bool
+    databases: tuple[int, ...]
     source_keys: int
     target_keys: int
     target_evicted: int
@@ -38,7 +39,7 @@ async def run_preflight(
         replace: Whether the target may already have data.
 
     Raises:
-        SourceError: the source's data cannot be stored in a cluster, or the source is not a current primary.
+        SourceError: the source is not a current primary, or its slots are migrating.
         TargetError: the target already has data, or is the source itself.
     """
     primaries = source.primaries
@@ -49,18 +50,16 @@ async def run_preflight(
         if fields.get("role") == "slave":
             upstream = f"{fields.get('master_host')}:{fields.get('master_port')}"
             raise SourceError(f"{primary} is a replica: import from its primary, {upstream}")
-        if others := keys_by_database(fields).keys() - {0}:
-            raise SourceError(nonzero_database_message(min(others)))
         run_ids.add(fields.get("run_id"))
         has_slots = fields.get("cluster_enabled") == "1"
     await trio.to_thread.run_sync(verify_primaries, source.options, primaries, abandon_on_cancel=True)
     if has_slots:
         await check_all_primaries_replicated(source, primaries)
-    source_keys = await count_keys(source)
+    source_keys = await _count_keys_by_database(source)
     with as_target_error("cannot query the cluster"):
         target_ids = {(await info(target, node)).get("run_id") for node in target.primaries}
         target_evicted = await _count_evicted(target)
-        target_keys = await count_keys(target)
+        target_keys = (await _count_keys_by_database(target)).total()
     if run_ids & target_ids:
         raise TargetError("source and target are the same servers")
     if target_keys and not replace:
@@ -71,7 +70,8 @@ async def run_preflight(
     return PreflightResult(
         primaries=primaries,
         has_slots=has_slots,
-        source_keys=source_keys,
+        databases=tuple(sorted(source_keys)),
+        source_keys=source_keys.total(),
         target_keys=target_keys,
         target_evicted=target_evicted,
     )
@@ -124,6 +124,13 @@ async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "defa
     return parse_info_fields(reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply)
 
 
+async def _count_keys_by_database(cluster: AsyncCluster[bytes]) -> Counter[int]:
+    counts: Counter[int] = Counter()
+    for primary in cluster.primaries:
+        counts.update(keys_by_database(await info(cluster, primary, "keyspace")))
+    return counts
+
+
 async def count_keys(cluster: AsyncCluster[bytes]) -> int:
-    """Return the total key count of all primaries. Raises ClusterError."""
+    """Return the key count of the client's database on all primaries. Raises ClusterError."""
     return sum(raise_first_error(await cluster.execute_all("DBSIZE")))

@@ -18,15 +18,6 @@ def decode(value: bytes | str) -> str:
     return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
 
 
-def keys_by_database(fields: Mapping[str, str]) -> dict[int, int]:
-    """Return the key count of each non-empty database, from INFO keyspace."""
-    return {
-        int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
-        for name, text in fields.items()
-        if name.startswith("db") and name[2:].isdecimal()
-    }
-
-
 def raise_first_error(replies: Mapping[Any, Any]) -> list[Any]:
     """Return the replies of `execute_all`, or raise the error of the first node that failed."""
     for reply in replies.values():

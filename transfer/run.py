@@ -1,6 +1,7 @@
 """Orchestrates an import: preflight checks, copy, replicate and compare, cut over, verify."""
 
 from collections.abc import Mapping
+from contextlib import AsyncExitStack
 from functools import partial
 
 import attrs
@@ -11,6 +12,7 @@ from pycluster.node._engine import Engine
 from pycluster.runtime import clock
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.comparison import PENDING_CHANGES_MAX, Comparison, VerificationResult
+from pycluster.transfer.databases import connect_database
 from pycluster.transfer.errors import SourceError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, verify, verify_primaries
 from pycluster.transfer.functions import copy_functions
@@ -25,6 +27,8 @@ from pycluster.transfer.progress import PlainProgress, ProgressState
 from pycluster.transfer.sink import Sink
 from pycluster.transfer.source import Batch, Source
 from pycluster.transfer.translation.command_catalog import CommandCatalog
+from pycluster.transfer.translation.commands import CommandTable
+from pycluster.transfer.translation.databases import DatabaseSplitter
 from pycluster.transfer.translation.stream import StreamCommand
 from pycluster.transfer.translation.translate import Translator
 
@@ -59,6 +63,15 @@ class ImportPlan:
     pause_ms: int = 10_000
 
 
+@attrs.frozen
+class _DatabaseImport:
+    """The state of importing one database, shared by all sources."""
+
+    sink: Sink
+    changes: ChangeTracker
+    comparison: Comparison
+
+
 class Import:
     """A single import operation.
 
@@ -72,7 +85,7 @@ class Import:
     # Set by `run`, after the preflight checks.
     _preflight: PreflightResult
     _lag: LagTracker
-    _comparison: Comparison
+    _table: CommandTable
 
     def __init__(
         self,
@@ -88,8 +101,9 @@ class Import:
         self._progress = progress
         self._stop_requested = stop_requested
         self._catalog = CommandCatalog(source)
-        self._sink = Sink(target, self._catalog)
-        self._changes = ChangeTracker()
+        self._databases: dict[int, _DatabaseImport] = {}
+        self._opening_lock = trio.Lock()
+        self._clients = AsyncExitStack()
 
     async def run(self) -> VerificationResult:
         """Run the import and return the verification result.
@@ -99,7 +113,7 @@ class Import:
             ClusterError: the source is not responding.
         """
         self._preflight = await run_preflight(self._source, self._target, replace=self._plan.replace)
-        table = await self._sink.command_table()
+        self._table = await Sink(self._target, self._catalog).command_table()
         plan, engine = self._plan, None
         if plan.tls:
             engine = Engine()
@@ -109,17 +123,12 @@ class Import:
             for address in self._preflight.primaries
         ]
         self._lag = LagTracker(self._source, sources)
-        self._comparison = Comparison(
-            self._source,
-            self._target,
-            self._changes,
-            self._lag.catch_up,
-            target_was_empty=not self._preflight.target_keys,
-        )
-        async with trio.open_nursery() as tasks:
+        async with self._clients, trio.open_nursery() as tasks:
+            # Fail before anything is copied if the target lacks a database.
+            for number in (0, *self._preflight.databases):
+                await self._open_database(number)
             for source in sources:
-                translator = Translator(table, self._catalog, self._changes, may_flush=len(sources) == 1)
-                tasks.start_soon(source.run, partial(self._apply_batch, translator))
+                tasks.start_soon(source.run, partial(self._apply_batch, DatabaseSplitter(self._catalog), {}))
             tasks.start_soon(self._show_progress)
             await self._sync_and_compare()
             if self._plan.follow:
@@ -134,10 +143,50 @@ class Import:
             tasks.cancel_scope.cancel()
         return result
 
-    async def _apply_batch(self, translator: Translator, batch: Batch) -> None:
+    async def _open_database(self, number: int) -> _DatabaseImport:
+        """Return a database's state, connecting to it on first use. Raises TransferError."""
+        if number in self._databases:
+            return self._databases[number]
+        async with self._opening_lock:
+            if number not in self._databases:
+                source = await self._connect("source", self._source, number)
+                target = await self._connect("cluster", self._target, number)
+                changes, was_empty = ChangeTracker(), not self._preflight.target_keys
+                comparison = Comparison(
+                    source, target, changes, self._lag.catch_up, target_was_empty=was_empty
+                )
+                self._databases[number] = _DatabaseImport(Sink(target, self._catalog), changes, comparison)
+        return self._databases[number]
+
+    async def _connect(self, side: str, client: AsyncCluster[bytes], number: int) -> AsyncCluster[bytes]:
+        if number == 0:
+            return client
+        other = await connect_database(side, client, number)
+        self._clients.push_async_callback(other.aclose)
+        return other
+
+    async def _apply_batch(
+        self, splitter: DatabaseSplitter, translators: dict[int, Translator], batch: Batch
+    ) -> None:
+        """Apply a batch of one source. `translators` holds that source's translator for each database."""
         await self._catalog.prefetch(item.args for item in batch.items if isinstance(item, StreamCommand))
-        actions = [action for item in batch.items for action in translator.translate(item)]
-        await self._sink.apply(actions, translator)
+        for number, items in splitter.split(batch.items).items():
+            database = await self._open_database(number)
+            if number not in translators:
+                may_flush = len(self._lag.sources) == 1
+                translators[number] = Translator(self._table, self._catalog, database.changes, may_flush)
+            translator = translators[number]
+            actions = [action for item in items for action in translator.translate(item)]
+            await database.sink.apply(actions, translator)
+
+    @property
+    def _comparisons(self) -> list[Comparison]:
+        """The comparisons of the databases so far. The source may start using more databases at any time."""
+        return [database.comparison for database in self._databases.values()]
+
+    def _needs_full_comparison(self) -> bool:
+        gaps = self._stream_gap_count()
+        return any(comparison.needs_full_comparison(gaps) for comparison in self._comparisons)
 
     async def _sync_and_compare(self) -> None:
         """Wait until the target has nearly caught up and its data has been verified."""
@@ -147,24 +196,26 @@ class Import:
             await self._wait_for_low_lag()
             await check_evictions(self._target, self._preflight)
             gaps = self._stream_gap_count()
-            if self._comparison.needs_full_comparison(gaps):
-                if gaps and self._preflight.target_keys:
-                    raise SourceError(
-                        "deletions on the source were missed, because a replication link was down "
-                        "for too long or slots were flushed, and the deleted keys cannot be "
-                        "distinguished from the cluster's existing keys: run the import again"
-                    )
-                await self._comparison.compare_all(gaps)
-            await self._comparison.converge()
+            if gaps and self._preflight.target_keys:
+                raise SourceError(
+                    "deletions on the source were missed, because a replication link was down "
+                    "for too long or slots were flushed, and the deleted keys cannot be "
+                    "distinguished from the cluster's existing keys: run the import again"
+                )
+            for comparison in self._comparisons:
+                if comparison.needs_full_comparison(gaps):
+                    await comparison.compare_all(gaps)
+            for comparison in self._comparisons:
+                await comparison.converge()
             await self._wait_for_low_lag()
-            if gaps == self._stream_gap_count():
+            if not self._needs_full_comparison():
                 return
 
     def _stream_gap_count(self) -> int:
         """Return how many times the source may have deleted keys without naming the keys in the replication
         stream.
         """
-        return self._lag.resync_count + self._changes.slot_flushes
+        return self._lag.resync_count + self._databases[0].changes.slot_flushes
 
     async def _wait_for_low_lag(self) -> None:
         """Wait until the replication lag is at most `LOW_LAG_BYTES_MAX`."""
@@ -180,12 +231,12 @@ class Import:
         while not self._stop_requested.is_set():
             with trio.move_on_after(POLL_INTERVAL_S):
                 await self._stop_requested.wait()
-            if len(self._changes) > PENDING_CHANGES_MAX or self._comparison.needs_full_comparison(
-                self._stream_gap_count()
-            ):
+            pending = sum(len(database.changes) for database in self._databases.values())
+            if pending > PENDING_CHANGES_MAX or self._needs_full_comparison():
                 await self._sync_and_compare()
         # Compare everything again: other clients may have written to the target, or it may have lost keys.
-        self._comparison.reset()
+        for comparison in self._comparisons:
+            comparison.reset()
         await self._sync_and_compare()
 
     async def _cut_over(self) -> VerificationResult | None:
@@ -206,17 +257,17 @@ class Import:
                     raise VerificationError(
                         "the cluster did not catch up during the write pause: try again with a longer --pause"
                     )
-                if self._comparison.needs_full_comparison(self._stream_gap_count()):
+                if self._needs_full_comparison():
                     return None
                 if self._preflight.has_slots:
                     await check_all_primaries_replicated(self._source, self._preflight.primaries)
                 changes = self._lag.applied_command_count
                 if await copy_functions(self._source, self._target):
                     self._progress.report("function libraries were copied")
-                result = await self._comparison.finish()
+                first, *others = [await comparison.finish() for comparison in self._comparisons]
                 # Some servers may have executed a write despite the pause.
                 await self._lag.catch_up()
-                if self._comparison.needs_full_comparison(self._stream_gap_count()):
+                if self._needs_full_comparison():
                     return None
                 if self._lag.applied_command_count != changes:
                     raise VerificationError("the source accepted a write during the write pause: try again")
@@ -234,7 +285,7 @@ class Import:
         for source in self._lag.sources:
             self._progress.report(f"{source.address}: both are at offset {source.applied_offset}")
         self._progress.report(f"verified {paused_ms} ms into the pause")
-        return result
+        return sum(others, first)
 
     def _check_primaries_current(self) -> None:
         """Check that the comparison ran between the current primaries of both sides. Blocking."""
@@ -271,8 +322,8 @@ class Import:
             keys=sum(source.keys for source in sources),
             keys_total=self._preflight.source_keys,
             bytes_copied=sum(source.snapshot_bytes for source in sources),
-            compared=self._comparison.keys_done,
+            compared=sum(comparison.keys_done for comparison in self._comparisons),
             commands=sum(source.commands for source in sources),
             lag_bytes=0 if copying else self._lag.lag_bytes,
-            dirty_keys=len(self._changes.dirty),
+            dirty_keys=sum(len(database.changes.dirty) for database in self._databases.values()),
         )

@@ -39,7 +39,7 @@ _COMMAND_ERROR_CODES = frozenset({"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "C
 
 
 class Sink:
-    """Writes to the target for all sources of an import. Each source waits for its own batches.
+    """Writes to one database of the target for all sources. Each source waits for its own batches.
 
     Args:
         cluster: The target.
@@ -142,7 +142,7 @@ class Sink:
 
     async def _flush_target(self) -> None:
         with as_target_error("cannot flush the cluster"):
-            raise_first_error(await self._cluster.execute_all("FLUSHALL"))
+            raise_first_error(await self._cluster.execute_all("FLUSHDB"))
 
 
 def _action_size_bytes(action: SendCommand | Transaction) -> int:

@@ -15,6 +15,7 @@ from pycluster.cli.slots.slot_costs import MemoryUsage, key_count
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ShardId
+from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.runtime.redis_conf import split_args
 from pycluster.supervisor.connections.probe import reply_to_dict
@@ -94,29 +95,39 @@ def _unevictable_fraction(
     shard: Shard, slots: Sequence[SlotRange], keys: Sequence[int], is_unevictable: Callable[[str, bool], bool]
 ) -> float:
     """Estimate the non-evictable fraction, from 0 to 1, of the memory of these slots."""
-    commands = [
-        ("CLUSTER", "GETKEYSINSLOT", str(slot), str(count))
-        for slot, count in _sample_counts(slots, keys).items()
-    ]
-    names = [
-        str(name) for reply in query_primary(shard, commands) if isinstance(reply, list) for name in reply
-    ]
-    # A binary name was altered by decoding, and may now hash to another slot.
-    names = [name for name in names if "\ufffd" not in name and name.isprintable()]
-    replies = query_primary(
-        shard, [each for name in names for each in (("MEMORY", "USAGE", name), ("PTTL", name))]
-    )
+    [keyspace] = query_primary(shard, [("INFO", "keyspace")])
+    databases = keys_by_database(parse_info_fields(str(keyspace)))
+    keys_total = max(sum(databases.values()), 1)
     sizes: Counter[bool] = Counter()
-    for name, size, ttl_ms in zip(names, replies[::2], replies[1::2], strict=True):
-        if isinstance(size, int):
-            sizes[is_unevictable(name, ttl_ms != -1)] += size
+    for database, keys_count in databases.items():
+        if counts := _sample_counts(slots, keys, SAMPLE_KEYS * keys_count // keys_total):
+            for name, size, expires in _sample_keys(shard, database, counts):
+                sizes[is_unevictable(name, expires)] += size
     return sizes[True] / max(sizes.total(), 1)
 
 
-def _sample_counts(slots: Sequence[SlotRange], keys: Sequence[int]) -> dict[int, int]:
+def _sample_keys(shard: Shard, database: int, counts: Mapping[int, int]) -> list[tuple[str, int, bool]]:
+    """Return `(name, size, expires)` for up to `counts[slot]` keys of each slot in a database."""
+    select = ("SELECT", str(database))
+    commands = [("CLUSTER", "GETKEYSINSLOT", str(slot), str(count)) for slot, count in counts.items()]
+    replies = query_primary(shard, [select, *commands])
+    names = [str(name) for reply in replies if isinstance(reply, list) for name in reply]
+    # A binary name was altered by decoding, and may now hash to another slot.
+    names = [name for name in names if "\ufffd" not in name and name.isprintable()]
+    _selected, *replies = query_primary(
+        shard, [select, *(each for name in names for each in (("MEMORY", "USAGE", name), ("PTTL", name)))]
+    )
+    return [
+        (name, size, ttl_ms != -1)
+        for name, size, ttl_ms in zip(names, replies[::2], replies[1::2], strict=True)
+        if isinstance(size, int)
+    ]
+
+
+def _sample_counts(slots: Sequence[SlotRange], keys: Sequence[int], sample_size: int) -> dict[int, int]:
     """Return how many keys to sample from each slot, in proportion to its key count."""
     each_slot, total = [slot for each in slots for slot in each], max(key_count(slots, keys), 1)
-    ends = [0, *(count * SAMPLE_KEYS // total for count in accumulate(keys[slot] for slot in each_slot))]
+    ends = [0, *(count * sample_size // total for count in accumulate(keys[slot] for slot in each_slot))]
     return {
         slot: end - start for slot, start, end in zip(each_slot, ends, ends[1:], strict=False) if end > start
     }

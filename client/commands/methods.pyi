@@ -1910,7 +1910,7 @@ class _BlockingServerCommands(Generic[V]):
         :meth:`flush_all`.
         """
     def flushdb(self, asynchronous: bool = False) -> bool:
-        """Delete all keys in the selected database and return True. A cluster has only one database."""
+        """Delete all keys in the selected database and return True."""
     def publish(self, channel: Argument, message: Argument) -> int:
         """Publish a message to all subscribers of a channel.
 
@@ -1955,7 +1955,7 @@ class _AsyncServerCommands(Generic[V]):
         :meth:`flush_all`.
         """
     async def flushdb(self, asynchronous: bool = False) -> bool:
-        """Delete all keys in the selected database and return True. A cluster has only one database."""
+        """Delete all keys in the selected database and return True."""
     async def publish(self, channel: Argument, message: Argument) -> int:
         """Publish a message to all subscribers of a channel.
 
@@ -2000,7 +2000,7 @@ class _QueuedServerCommands(Generic[V]):
         :meth:`flush_all`.
         """
     def flushdb(self, asynchronous: bool = False) -> Queued[bool]:
-        """Delete all keys in the selected database and return True. A cluster has only one database."""
+        """Delete all keys in the selected database and return True."""
     def publish(self, channel: Argument, message: Argument) -> Queued[int]:
         """Publish a message to all subscribers of a channel.
 

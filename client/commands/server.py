@@ -66,7 +66,7 @@ class ServerCommands(CommandSet[V]):
 
     @command
     def flushdb(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
-        """Delete all keys in the selected database and return True. A cluster has only one database."""
+        """Delete all keys in the selected database and return True."""
         command_args = ("FLUSHDB", "ASYNC" if asynchronous else "SYNC")
         return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded)
 

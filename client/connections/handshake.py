@@ -16,6 +16,7 @@ HandshakeSteps: TypeAlias = Generator[list[tuple[str | int, ...]], list[Any], in
 """A generator that yields batches of commands, receives their replies, and returns the protocol version."""
 
 LIBRARY_NAME = "pycluster"
+_DATABASE_HINT = "; select a lower database, or raise cluster-databases (databases on a standalone server)"
 
 
 def handshake_steps(options: ClientOptions, address: Address, own_address: str = "") -> HandshakeSteps:
@@ -87,4 +88,5 @@ def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]]
 def _handshake_error(error: ResponseError, address: Address) -> Exception:
     if isinstance(error, (AuthenticationError, LoadingError)):
         return error
-    return ConnectionFailedError(address, f"refused: {error.message}")
+    hint = _DATABASE_HINT if error.message.endswith("DB index is out of range") else ""
+    return ConnectionFailedError(address, f"refused: {error.message}{hint}")

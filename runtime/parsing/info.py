@@ -1,6 +1,7 @@
 """Parses INFO replies. No I/O."""
 
 import re
+from collections.abc import Mapping
 
 from pycluster.runtime.parsing.text import split_lines
 
@@ -17,6 +18,15 @@ def parse_info_fields(info: str) -> dict[str, str]:
     """Parse INFO into a dict, dropping any fields that a replica injected through its announced address."""
     lines = _drop_injected_lines(split_lines(info))
     return dict(line.partition(":")[::2] for line in lines if ":" in line and not line.startswith("#"))
+
+
+def keys_by_database(fields: Mapping[str, str]) -> dict[int, int]:
+    """Return the key count of each non-empty database, from the fields of INFO keyspace."""
+    return {
+        int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
+        for name, text in fields.items()
+        if name.startswith("db") and name[2:].isdecimal()
+    }
 
 
 def _drop_injected_lines(lines: list[str]) -> list[str]:

@@ -7,10 +7,11 @@ import attrs
 
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import NodeId
+from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.supervisor.connections.exchange import Query, Replies
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
-from pycluster.supervisor.diagnostics.shards import REPLY_TIMEOUT_S
+from pycluster.supervisor.diagnostics.shards import REPLY_TIMEOUT_S, SLOT_STATS_COMMAND
 from pycluster.supervisor.state.collector import BUS_TIMEOUT_S, query_nodes
 from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.state.queries import STATUS_QUERY
@@ -37,15 +38,16 @@ def inspect_cluster(host: HostState, cluster: CheckContext) -> CheckContext:
     users = follow_up(replies, Query([("ACL", "LIST")], _parse_users))
     # Replicas mirror their primary and are skipped.
     primaries = [key for key, each in replies.items() if each.cluster and each.roles[key].role == "primary"]
-    totals = [("DBSIZE",), ("CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", str(SLOT_COUNT - 1))]
-    suspects = [
-        key for key, found in follow_up(primaries, Query(totals, _may_have_stray_keys)).items() if found
-    ]
+    totals = Query([("INFO", "keyspace"), SLOT_STATS_COMMAND], _databases_to_search)
+    suspects = {key: found for key, found in follow_up(primaries, totals).items() if found}
     counts = [("CLUSTER", "COUNTKEYSINSLOT", str(slot)) for slot in range(SLOT_COUNT if suspects else 0)]
-    stray = {
-        key: used.difference(*(range(start, end + 1) for start, end in replies[key].roles[key].slots))
-        for key, used in follow_up(suspects, Query(counts, _used_slots)).items()
-    }
+    stray: dict[NodeId, frozenset[int]] = {}
+    for database in sorted({database for found in suspects.values() for database in found}):
+        searched = [key for key, found in suspects.items() if database in found and key in replies]
+        query = Query([("SELECT", str(database)), *counts], _used_slots)
+        for key, used in follow_up(searched, query).items():
+            owned = (range(start, end + 1) for start, end in replies[key].roles[key].slots)
+            stray[key] = stray.get(key, frozenset()) | used.difference(*owned)
     users = {key: each for key, each in users.items() if key in replies}
     return attrs.evolve(cluster, bus=bus, replies=replies, users=users, stray_slots=stray)
 
@@ -55,13 +57,17 @@ def _parse_users(replies: Replies) -> Users | None:
     return frozenset(map(str, users)) if isinstance(users, list) else None
 
 
-def _may_have_stray_keys(replies: Replies) -> bool:
-    """Return False if all keys of a primary are in its own slots. Otherwise each slot must be counted."""
-    keys_count, slots = replies.values()
-    if not isinstance(slots, list):
-        return True
-    return keys_count != sum(int(str(reply_to_dict(stats)["key-count"])) for _slot, stats in slots)
+def _databases_to_search(replies: Replies) -> list[int]:
+    """Return the databases to search for stray keys: none if all keys of a primary are in its own slots."""
+    keyspace, slots = replies.values()
+    keys = keys_by_database(parse_info_fields(str(keyspace)))
+    if isinstance(slots, list):
+        owned_count = sum(int(str(reply_to_dict(stats)["key-count"])) for _slot, stats in slots)
+        if owned_count == sum(keys.values()):
+            return []
+    return list(keys)
 
 
 def _used_slots(replies: Replies) -> frozenset[int]:
-    return frozenset(slot for slot, count in enumerate(replies.values()) if isinstance(count, int) and count)
+    _selected, *counts = replies.values()
+    return frozenset(slot for slot, count in enumerate(counts) if isinstance(count, int) and count)

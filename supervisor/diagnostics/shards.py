@@ -8,13 +8,14 @@ import hiredis
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import join_truncated
 
 REPLY_TIMEOUT_S = 10.0
 """Generous, because a busy node may take a while to count its keys."""
+SLOT_STATS_COMMAND = ("CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", str(SLOT_COUNT - 1))
 
 
 @attrs.frozen(kw_only=True)
@@ -101,15 +102,14 @@ def shard_of(name: str, shards: Sequence[Shard]) -> Shard:
 
 
 def count_keys(shards: Sequence[Shard]) -> list[int]:
-    """Return the key count of every slot, with 0 for unassigned slots. Blocks; raises `SupervisorError` on
-    failure.
+    """Return the key count of every slot in all databases, with 0 for unassigned slots. Blocks; raises
+    `SupervisorError` on failure.
     """
     counts = [0] * SLOT_COUNT
     for shard in shards:
-        slots = [slot for each in shard.slots for slot in each]
-        commands = [("CLUSTER", "COUNTKEYSINSLOT", str(slot)) for slot in slots]
-        for slot, reply in zip(slots, query_primary(shard, commands), strict=True):
-            counts[slot] = int(str(reply))
+        [reply] = query_primary(shard, [SLOT_STATS_COMMAND])
+        for slot, stats in reply if isinstance(reply, list) else ():
+            counts[slot] = int(str(reply_to_dict(stats)["key-count"]))
     return counts
 
 

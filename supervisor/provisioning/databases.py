@@ -1,6 +1,6 @@
-"""Checks that `databases` can be lowered, which requires the removed databases to be empty."""
+"""Checks that `databases` or `cluster-databases` can be lowered: the removed databases must be empty."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pycluster.supervisor.directory import adoption
@@ -22,17 +22,21 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
     Raises:
         InputError: a node has such keys, or cannot be checked.
     """
-    count = databases_count(after.settings)
-    if count >= databases_count(before.settings):
-        return
-    # Sharded nodes only have database 0.
-    plans = [plan for plan in before.nodes if plan.plain_port]
+    if (count := databases_count(after.settings)) < databases_count(before.settings):
+        _check_nodes(directory, before, [plan for plan in before.nodes if plan.plain_port], count)
+    if (count := cluster_databases_count(after.settings)) < cluster_databases_count(before.settings):
+        _check_nodes(directory, before, [plan for plan in before.nodes if not plan.plain_port], count)
+
+
+def _check_nodes(
+    directory: ClusterDirectory, before: ClusterConfig, plans: Sequence[NodePlan], count: int
+) -> None:
     alive = adoption.running_nodes(directory, before) if plans else {}
     running_plans = [plan for plan in plans if plan.node_id in alive]
     for plan, reply in zip(running_plans, probe_nodes(before, running_plans), strict=True):
         if reply is None or reply.is_loading:
             raise InputError(
-                f"--databases {count}: cannot check which databases node {plan.name} uses, because it "
+                f"{_option(plan)} {count}: cannot check which databases node {plan.name} uses, because it "
                 "is loading or not responding; try again later"
             )
         _check_keys_in_range(
@@ -45,8 +49,17 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
 
 
 def databases_count(settings: Mapping[str, str]) -> int:
-    """Return the number of databases under these settings."""
+    """Return the number of databases of a plain port under these settings."""
     return int(settings.get("databases", DATABASES_DEFAULT))
+
+
+def cluster_databases_count(settings: Mapping[str, str]) -> int:
+    """Return the number of databases of the sharded nodes under these settings."""
+    return int(settings.get("cluster-databases", 1))
+
+
+def _option(plan: NodePlan) -> str:
+    return "--databases" if plan.plain_port else "--cluster-databases"
 
 
 def _rdb_keys_by_database(dump: Path) -> dict[int, int]:
@@ -62,6 +75,6 @@ def _check_keys_in_range(plan: NodePlan, count: int, keys: Mapping[int, int]) ->
     highest = max((number for number, keys_count in keys.items() if keys_count), default=0)
     if highest >= count:
         raise InputError(
-            f"--databases {count} is too low: node {plan.name} has keys in database {highest}; use "
-            f"at least --databases {highest + 1}"
+            f"{_option(plan)} {count} is too low: node {plan.name} has keys in database {highest}; use "
+            f"at least {_option(plan)} {highest + 1}"
         )

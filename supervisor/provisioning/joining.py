@@ -31,8 +31,9 @@ UNIFORM_SETTINGS = {
     "cluster-node-timeout": str(NODE_TIMEOUT_MS),
     "appendonly": "no",
     "appendfsync": "everysec",
+    "cluster-databases": "1",
 }
-"""Settings that must match on all hosts because the coordinator relies on them, with their defaults."""
+"""Settings that must match on all hosts because failover relies on them, with their defaults."""
 PER_HOST_SETTINGS = ("aclfile", "unixsocket", "dir", *tls_settings.PER_HOST_SETTINGS)
 """Settings that name local files, and so are not copied from other hosts."""
 

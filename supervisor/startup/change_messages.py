@@ -12,6 +12,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, Cluster
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
 from pycluster.supervisor.hints import format_command, memcached_address, plain_port_url, program_name
+from pycluster.supervisor.provisioning.databases import cluster_databases_count
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.connection_help import Credentials
@@ -83,9 +84,11 @@ def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after:
     """Return a warning if this change can make this host's failover settings differ from those of the other
     hosts.
     """
-    if spec_fields_from_settings(before.settings) == spec_fields_from_settings(
-        after.settings
-    ) or not has_other_hosts(directory):
+    old, new = (
+        (spec_fields_from_settings(each.settings), cluster_databases_count(each.settings))
+        for each in (before, after)
+    )
+    if old == new or not has_other_hosts(directory):
         return []
     return [
         "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "

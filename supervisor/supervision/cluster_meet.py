@@ -55,12 +55,17 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
             "this cluster already has other hosts; run CLUSTER MEET from the other cluster instead"
         )
     for plan in config.nodes:
-        (count,) = execute(Target.for_local_node(config, plan), [("DBSIZE",)])
-        if count != 0:
+        (keyspace,) = execute(Target.for_local_node(config, plan), [("INFO", "keyspace")])
+        if not isinstance(keyspace, str) or "keys=" in keyspace:
             raise InputError(
                 f"node {plan.name} has keys, which it would lose by joining; run CLUSTER MEET from the "
                 "other cluster instead"
             )
+    databases = joiner.cluster.settings.get("cluster-databases", "1")
+    if int(databases) != int(config.settings.get("cluster-databases", "1")):
+        raise InputError(
+            f"cluster-databases must be the same on all hosts, and the other cluster uses {databases}"
+        )
     with_secret = attrs.evolve(config, secret=joiner.cluster.secret or config.secret)
     cluster_map, joined = joiner.join(with_secret, _owned_slots(own_map))
     return JoinResult(cluster_map, joiner.identity.host_id, joined)

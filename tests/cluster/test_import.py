@@ -4,7 +4,6 @@ import signal
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,8 @@ from replication.proxy import Proxy
 from support.certificates import Authority
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.every_type import assert_equal, fill
-from support.forked_commands import ForkedCommand, run_command
+from support.following_import import following_import
+from support.forked_commands import run_command
 from support.ports import free_port
 from support.processes import running
 from support.programs import require_program
@@ -67,21 +67,6 @@ def write_until_done(port: int, done: threading.Event) -> None:
 def run_import(source: str, cluster: LocalCluster, *args: str) -> subprocess.CompletedProcess[str]:
     host, port = cluster.address
     return run_command(["import", source, "--to", f"{host}:{port}", *args], timeout_s=COMMAND_TIMEOUT_S)
-
-
-@contextmanager
-def following_import(source: str, cluster: LocalCluster, output: Path) -> Iterator[None]:
-    """Run `import --follow` during the block. Then cut over with SIGINT, and assert that it succeeds."""
-    host, port = cluster.address
-    args = ["import", source, "--to", f"{host}:{port}", "--follow"]
-    command = ForkedCommand(args, (output, output), cwd=output.parent)
-    try:
-        wait_until(lambda: "replicating from the source" in output.read_text(), "the initial copy")
-        yield
-        command.send_signal(signal.SIGINT)
-        assert command.wait(COMMAND_TIMEOUT_S) == 0, output.read_text()
-    finally:
-        command.kill()
 
 
 async def import_in_process(
@@ -282,7 +267,9 @@ def test_import_rejects_nonempty_target_and_extra_databases_before_copying(
         assert target.get("mine") == b"1"
         source.execute_command("SELECT", 3)
         source.set("key", "value")
-        _assert_refused(run_import(url, cluster, "--replace"), "database 3")
+        _assert_refused(
+            run_import(url, cluster, "--replace"), "no database 3: start it with --cluster-databases 4"
+        )
 
 
 def test_connection_and_auth_failures_give_a_one_line_error(

@@ -128,7 +128,7 @@ class KeyRestorer:
         """
         # Use a new event: a failure of an earlier data set may have set the old event.
         self._cancelled = threading.Event()
-        owner_keys: set[bytes] = set()
+        owner_keys: set[tuple[int, bytes]] = set()
         for are_supplements in (False, True):
             workers = [
                 _PartWorker(
@@ -163,8 +163,8 @@ class _PartWorker:
     _backup: Backup
     _part: Part
     _lost_slots: int
-    _owner_keys: set[bytes]
-    """The keys of migrating slots that were found in the owners' snapshots. Shared by all workers."""
+    _owner_keys: set[tuple[int, bytes]]
+    """The databases and keys of migrating slots in the owners' snapshots. Shared by all workers."""
     _endpoint: Endpoint
     _options: RestoreOptions
     _cancelled: threading.Event
@@ -177,16 +177,16 @@ class _PartWorker:
     def run(self) -> None:
         with ExitStack() as clients:
             self._clients = clients
-            database, client = -1, None
+            # A snapshot taken under writes may switch between its databases many times.
+            by_database: dict[int, Cluster[bytes]] = {}
             for batch in self._batches():
                 if self._cancelled.is_set():
                     return
-                if client is None or batch[0][0] != database:
-                    database = batch[0][0]
-                    client = clients.enter_context(
+                if (database := batch[0][0]) not in by_database:
+                    by_database[database] = clients.enter_context(
                         connect_endpoint("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
                     )
-                self._send(client, batch)
+                self._send(by_database[database], batch)
 
     def _batches(self) -> Iterator[list[Record]]:
         """Yield the selected keys in batches. Each batch belongs to a single database."""
@@ -207,7 +207,7 @@ class _PartWorker:
         slots = _slots_to_restore(self._part, self._lost_slots)
         open_slots = self._part.migrating_slots
         for record in self._backup.records(self._part):
-            _database, key, expiry_ms, _value = record
+            database, key, expiry_ms, _value = record
             if matches is not None and not matches(key):
                 self.counts.unmatched += 1
                 continue
@@ -216,8 +216,8 @@ class _PartWorker:
                     # The key was migrating to or from another shard. Another RDB file covers its slot.
                     continue
                 if slot in open_slots:
-                    self._owner_keys.add(key)
-                elif self._part.is_supplement and key in self._owner_keys:
+                    self._owner_keys.add((database, key))
+                elif self._part.is_supplement and (database, key) in self._owner_keys:
                     continue
             if expiry_ms is not None and expiry_ms <= now_ms:
                 self.counts.expired += 1

@@ -261,7 +261,7 @@ class RestoreRun:
         if plan.dry_run:
             # A primary without a lease rejects writes, but a dry run only reads, so check explicitly.
             verify_primaries(client.options, client.primaries)
-        check_databases(data, state)
+        check_databases(data, endpoint)
         if state.keys and not (plan.replace or plan.missing):
             where = f" on port {data.plain_port}" if data.plain_port and plan.path is not None else ""
             reason = f"the target already has data{where} (keys: {state.keys})"

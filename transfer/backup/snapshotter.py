@@ -11,6 +11,7 @@ import attrs
 from pycluster.client import Address, Cluster, ClusterError
 from pycluster.client.errors import NoPermissionError
 from pycluster.runtime import clock
+from pycluster.runtime.parsing.info import keys_by_database
 from pycluster.transfer.backup.coverage import MigratingSlots, Snapshot, covered_slots, open_slots
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
@@ -25,7 +26,6 @@ from pycluster.transfer.backup.sources import (
 from pycluster.transfer.backup.writer import BackupWriter
 from pycluster.transfer.errors import SourceError, StaleDataError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
-from pycluster.transfer.replies import keys_by_database
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, format_slot_bitmap
 
 T = TypeVar("T")
@@ -261,8 +261,8 @@ class Snapshotter:
         self._names.add(stem)
         part = Part(
             file=name,
-            # In a cluster, database 0 is counted later, per slot.
-            keys=sum(count for database, count in databases.items() if database or not origin.has_slots),
+            # In a cluster, keys are counted later, per slot.
+            keys=0 if origin.has_slots else sum(databases.values()),
             databases=tuple(databases),
             memory_bytes=memory_bytes,
             size_bytes=file.bytes_count,

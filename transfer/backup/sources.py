@@ -11,9 +11,10 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Topology
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
 from pycluster.runtime import clock
-from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
+from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, online_replicas
 from pycluster.transfer.replies import decode, reply_to_dict
@@ -104,8 +105,12 @@ class BackupSource:
         return f"slots-{ranges[0].start}-{ranges[-1].end}"
 
     def _lacks_keys(self, owner: Address, other: Address, slot: int) -> bool:
-        keys = self.client.execute("CLUSTER", "GETKEYSINSLOT", slot, KEYS_COMPARED_MAX, node=other)
-        return bool(keys) and int(self.client.execute("EXISTS", *keys, node=owner)) < len(keys)
+        for database in keys_by_database(info(self.client, other, "keyspace")):
+            with database_client(self.client, database) as client:
+                keys = client.execute("CLUSTER", "GETKEYSINSLOT", slot, KEYS_COMPARED_MAX, node=other)
+                if keys and int(client.execute("EXISTS", *keys, node=owner)) < len(keys):
+                    return True
+        return False
 
     def _ownership(self, primary: Address) -> SlotOwnership:
         """Query the primary itself: it is the first to know that it lost a slot, and only it reports its open
@@ -181,9 +186,15 @@ class _CountKeysInSlots(Operation[list[int]]):
 
 
 def keys_by_slot(client: Cluster[bytes], primary: Address, slots: int) -> dict[int, int]:
-    """Return a primary's key count for each slot in the bitmap `slots`. Raises ClusterError."""
+    """Count a primary's keys in all databases for each slot in the bitmap `slots`. Raises ClusterError."""
     slot_numbers = [slot for slot in range(SLOT_COUNT) if slots >> slot & 1]
-    return dict(zip(slot_numbers, client.run(_CountKeysInSlots(primary, slot_numbers)), strict=True))
+    totals = dict.fromkeys(slot_numbers, 0)
+    for database in {0, *keys_by_database(info(client, primary, "keyspace"))}:
+        with database_client(client, database) as selected:
+            counts = selected.run(_CountKeysInSlots(primary, slot_numbers))
+        for slot, count in zip(slot_numbers, counts, strict=True):
+            totals[slot] += count
+    return totals
 
 
 def fetch_functions(client: Cluster[bytes]) -> dict[str, str]:

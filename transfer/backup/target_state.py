@@ -7,10 +7,12 @@ import attrs
 
 from pycluster.client import Cluster
 from pycluster.runtime import clock
+from pycluster.runtime.parsing.info import keys_by_database
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.sources import ALL_SLOTS, info, slot_owners
-from pycluster.transfer.errors import TargetError, TargetFullError
-from pycluster.transfer.replies import keys_by_database
+from pycluster.transfer.endpoints import Endpoint, connect_endpoint
+from pycluster.transfer.errors import TargetFullError
+from pycluster.transfer.replies import as_target_error, raise_first_error
 
 TABLE_BYTES_PER_KEY = 8
 """The minimum size of a key's entry in the hash table, which `used_memory_dataset` does not include."""
@@ -42,7 +44,6 @@ class TargetState:
     """The target's state at one point in time.
 
     Attributes:
-        is_cluster: whether it has slots, and therefore only one database.
         keys: the key count across all databases.
         free_bytes: the memory left below `maxmemory`, or None if there is no limit.
         backlog_bytes: how much its replication backlogs can still grow with writes.
@@ -50,7 +51,6 @@ class TargetState:
         policies: the eviction policies of its primaries.
     """
 
-    is_cluster: bool
     keys: int
     free_bytes: int | None
     backlog_bytes: int = 0
@@ -83,7 +83,6 @@ def fetch_target_state(client: Cluster[bytes]) -> TargetState:
     free_bytes = [int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) for each in fields.values()]
     is_limited = all(int(each.get("maxmemory", 0)) for each in fields.values())
     return TargetState(
-        is_cluster=is_cluster,
         keys=sum(sum(keys_by_database(each).values()) for each in fields.values()),
         free_bytes=sum(free_bytes) if is_limited else None,
         backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
@@ -106,14 +105,15 @@ def _backlog_headroom_bytes(fields: Mapping[str, str]) -> int:
     return max(int(fields.get("repl_backlog_size", 0)) - int(fields.get("mem_replication_backlog", 0)), 0)
 
 
-def check_databases(data: DataSet, state: TargetState) -> None:
-    """Raise TargetError if the data uses databases that the target does not have."""
-    databases = {database for part in data.parts for database in part.databases}
-    if state.is_cluster and (other_databases := sorted(databases - {0})):
-        raise TargetError(
-            f"the backup has keys in database {other_databases[0]}, but a cluster only has database 0: use "
-            "--plain-port or --to to choose a target with multiple databases"
-        )
+def check_databases(data: DataSet, endpoint: Endpoint) -> None:
+    """Raise TransferError if the data uses a database that a primary of the target does not have."""
+    highest = max((database for part in data.parts for database in part.databases), default=0)
+    if highest:
+        with (
+            connect_endpoint("target", endpoint, database=highest) as client,
+            as_target_error("cannot use the target"),
+        ):
+            raise_first_error(client.execute_all("DBSIZE"))
 
 
 def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callable[[float], float]) -> str:

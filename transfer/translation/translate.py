@@ -21,6 +21,18 @@ _IGNORED_COMMANDS = frozenset(
 )
 _FLUSH_COMMANDS = frozenset((b"FLUSHALL", b"FLUSHDB"))
 _SLOT_FLUSH_COMMANDS = frozenset((b"SFLUSH", b"TRIMSLOTS"))
+SERVER_COMMANDS = _IGNORED_COMMANDS | _SLOT_FLUSH_COMMANDS | {b"ECHO"}
+"""The replicated commands that do not depend on the selected database."""
+
+
+@attrs.frozen
+class CrossDatabaseWrite:
+    """A key that MOVE or COPY has changed across databases. It must be copied from the source."""
+
+    key: bytes
+
+
+StreamItem = KeyRecord | StreamCommand | CrossDatabaseWrite
 
 
 @attrs.frozen
@@ -45,7 +57,7 @@ class Transaction:
 
 @attrs.frozen
 class Flush:
-    """Delete all keys in the target."""
+    """Delete all keys in the target's database."""
 
 
 @attrs.frozen
@@ -69,7 +81,7 @@ Action = SendCommand | Transaction | Flush | ResolveKeys
 
 @attrs.define
 class Translator:
-    """Translates one source's stream into actions, and records the keys that must be copied again.
+    """Translates one database of a source's stream into actions, and records the keys to copy again.
 
     A cluster cannot execute a cross-slot command. If such a command cannot be split, its keys become *dirty*:
     later commands on them are ignored, and they are copied from the source instead. The same applies to the
@@ -86,28 +98,28 @@ class Translator:
     source_commands: CommandLookup
     changes: ChangeTracker
     may_flush: bool
-    _db: int = 0
     _transaction: list[Action] | None = None
 
-    def translate(self, item: KeyRecord | StreamCommand) -> list[Action]:
+    def translate(self, item: StreamItem) -> list[Action]:
         """Return the actions for a snapshot key or a replicated command.
 
         Raises:
             SourceError: the item cannot be applied to a cluster.
         """
         if isinstance(item, KeyRecord):
-            # A full resync has started. An open transaction is either in the new snapshot or was never
-            # executed.
-            self._transaction = None
-            if item.db:
-                raise SourceError(nonzero_database_message(item.db))
             return [
                 SendCommand(
                     (b"RESTORE", item.key, item.expiry_ms or 0, item.payload, b"REPLACE", b"ABSTTL"),
                     (item.key,),
                 )
             ]
+        if isinstance(item, CrossDatabaseWrite):
+            self.changes.mark_dirty((item.key,))
+            return []
         name = item.args[0].upper()
+        if name == b"DISCARD":
+            self._transaction = None
+            return []
         if name == b"MULTI":
             self._transaction = []
             return []
@@ -121,9 +133,6 @@ class Translator:
         return []
 
     def _actions(self, name: bytes, item: StreamCommand) -> list[Action]:
-        if name == b"SELECT":
-            self._db = int(item.args[1])
-            return []
         source_info = self.source_commands.find(item.args)
         args = item.args
         if source_info is not None:
@@ -133,15 +142,13 @@ class Translator:
         if name in _SLOT_FLUSH_COMMANDS or (name == b"CLUSTER" and args[1].upper() == b"FLUSHSLOT"):
             self.changes.slot_flushes += 1
             return []
-        if name == b"RESTORE-ASKING" and not self._db:
+        if name == b"RESTORE-ASKING":
             # The key migrated from another source primary, whose DEL may reach the target before or after
             # this command.
             self.changes.mark_dirty(args[1:2])
             return []
         if name in _IGNORED_COMMANDS:
             return []
-        if self._db or name in (b"SWAPDB", b"MOVE"):
-            raise SourceError(nonzero_database_message(self._db or 1))
         if name in _FLUSH_COMMANDS:
             if not self.may_flush:
                 raise SourceError(
@@ -194,11 +201,3 @@ def _as_transaction(actions: list[Action]) -> list[Action]:
     if len(sends) < len(actions) or not 1 < len(sends) <= TRANSACTION_COMMANDS_MAX or len(slots) > 1:
         return actions
     return [Transaction(sends)]
-
-
-def nonzero_database_message(db: int) -> str:
-    """Return the error message for data outside database 0."""
-    return (
-        f"the source has data in database {db}, but a cluster only has database 0: move or delete that "
-        "data first"
-    )

@@ -18,7 +18,6 @@ def state(
 ) -> TargetState:
     free_bytes = None if free is None else free * MIB
     return TargetState(
-        is_cluster=True,
         keys=keys,
         free_bytes=free_bytes,
         backlog_bytes=backlog * MIB,

@@ -8,8 +8,16 @@ import pytest
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.translation.commands import CommandInfo, CommandTable
+from pycluster.transfer.translation.databases import DatabaseSplitter
 from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
-from pycluster.transfer.translation.translate import Flush, ResolveKeys, SendCommand, Transaction, Translator
+from pycluster.transfer.translation.translate import (
+    CrossDatabaseWrite,
+    Flush,
+    ResolveKeys,
+    SendCommand,
+    Transaction,
+    Translator,
+)
 
 
 def entry(
@@ -85,7 +93,6 @@ def test_snapshot_key_becomes_restore_with_replace(translator: Translator) -> No
         ("DEL a b", ["DEL a", "DEL b"]),
         ("MSETNX a 1 b 2", ["MSET a 1", "MSET b 2"]),
         ("PING", []),
-        ("SELECT 0", []),
         ("MULTI", []),
         ("PUBLISH c m", []),
         ("LASTSAVE", []),
@@ -185,15 +192,45 @@ def test_flushall_on_the_sole_source_flushes_the_target(translator: Translator) 
     assert not translator.changes.dirty
 
 
-def test_nonzero_database_or_disallowed_flush_aborts_import(translator: Translator) -> None:
-    with pytest.raises(SourceError, match="database 3"):
-        translator.translate(KeyRecord(3, b"k", None, b""))
+def test_flush_on_one_of_several_sources_aborts_import() -> None:
     with pytest.raises(SourceError, match="executed FLUSHDB"):
         Translator(TABLE, FakeCatalog(), ChangeTracker(), may_flush=False).translate(command("FLUSHDB"))
-    translator.translate(command("SELECT 2"))
-    assert translator.translate(command("PING")) == []
-    with pytest.raises(SourceError, match="database 2"):
-        translator.translate(command("SET k v"))
+
+
+def commands(text: str) -> list[StreamCommand]:
+    return [command(line) for line in text.split("|")]
+
+
+def test_stream_is_split_by_database_with_one_transaction_each() -> None:
+    splitter = DatabaseSplitter(FakeCatalog())
+    assert splitter.split(commands("SELECT 2|PING|MULTI|SET a 1")) == {
+        0: commands("PING"),
+        2: commands("MULTI|SET a 1"),
+    }
+    assert splitter.split(commands("SELECT 3|SET b 1|EXEC|SELECT 9|FLUSHDB|FLUSHALL")) == {
+        0: commands("FLUSHALL"),
+        2: commands("EXEC|FLUSHALL"),
+        3: commands("MULTI|SET b 1|EXEC|FLUSHALL"),
+    }
+    with pytest.raises(SourceError, match="executed SWAPDB"):
+        splitter.split(commands("SWAPDB 0 1"))
+
+
+def test_full_resync_discards_an_open_transaction() -> None:
+    record = KeyRecord(0, b"a", None, b"payload")
+    streams = DatabaseSplitter(FakeCatalog()).split([*commands("SELECT 1|MULTI|SET a v"), record])
+    assert streams == {0: [record], 1: commands("MULTI|SET a v|DISCARD")}
+
+
+def test_keys_written_across_databases_are_copied_again(translator: Translator) -> None:
+    streams = DatabaseSplitter(FakeCatalog()).split(commands("MOVE a 1|COPY b c REPLACE DB 2|COPY b d DB 0"))
+    assert streams == {
+        0: [CrossDatabaseWrite(b"a"), command("COPY b d DB 0")],
+        1: [CrossDatabaseWrite(b"a")],
+        2: [CrossDatabaseWrite(b"c")],
+    }
+    assert translator.translate(CrossDatabaseWrite(b"a")) == []
+    assert translator.changes.take_stale() == [b"a"]
 
 
 def test_malformed_command_table_reply_is_rejected() -> None:
@@ -210,10 +247,7 @@ def test_transaction_stays_atomic_if_its_keys_share_a_slot(translator: Translato
     assert (sent(transaction.sends), transaction.keys) == (["SET {a}1 v", "DEL {a}2"], [b"{a}1", b"{a}2"])
     assert sent(run("MULTI", "SET a v", "SET b v", "EXEC")) == ["SET a v", "SET b v"]
     assert sent(run("MULTI", "SET a v", "EXEC")) == ["SET a v"]
-    # The link is lost mid-transaction, and a full resync follows.
-    assert run("MULTI", "SET a v") == []
-    assert len(translator.translate(KeyRecord(0, b"a", None, b"payload"))) == 1
-    assert sent(run("SET a w")) == ["SET a w"]
+    assert sent(run("MULTI", "SET a v", "DISCARD", "SET a w")) == ["SET a w"]
 
 
 def test_key_migrating_between_source_primaries_is_copied_again(
