@@ -39,7 +39,7 @@ from pycluster.supervisor.diagnostics.remedies import (
 )
 from pycluster.supervisor.diagnostics.replication_checks import check_replication
 from pycluster.supervisor.diagnostics.resource_checks import check_resources
-from pycluster.supervisor.diagnostics.setting_checks import check_setting_drift
+from pycluster.supervisor.diagnostics.setting_checks import check_database_counts, check_setting_drift
 from pycluster.supervisor.diagnostics.versions import incompatible_nodes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import state_file_problem
@@ -175,8 +175,8 @@ def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[F
 
 
 def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
-    """Report nodes that differ from a cluster-wide setting. Nodes behind plain ports may override
-    settings.
+    """Report nodes that differ from a cluster-wide setting or in their number of databases. Nodes behind
+    plain ports may override settings.
     """
     if host.saved is None:
         return []
@@ -184,6 +184,8 @@ def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Findi
     names = [
         each.name for each in cluster_map.settings.entries if not each.name.startswith(USER_SETTING_PREFIX)
     ]
+    if len(cluster_map.hosts) > 1:
+        names.append("cluster-databases")
     if not names:
         return []
     observed, _unreachable = query_settings(config, cluster_map, names)
@@ -192,13 +194,14 @@ def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Findi
         for member in cluster_map.members
         if cluster_map.shards_by_id[member.shard_id].plain_port
     ]
+    findings = list(check_database_counts(observed))
     if not any(each.is_common and each.others for each in observed):
-        return []
+        return findings
     hosts = trio.run(hosts_rejecting_settings, host.directory, cluster_map)
     refusing = [
         member_display_name(member, config) for member in cluster_map.members if member.host_id in hosts
     ]
-    return list(check_setting_drift(observed, plain, refusing, format_cmd))
+    return [*findings, *check_setting_drift(observed, plain, refusing, format_cmd)]
 
 
 def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: str) -> Users:

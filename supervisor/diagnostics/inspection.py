@@ -38,13 +38,13 @@ def inspect_cluster(host: HostState, cluster: CheckContext) -> CheckContext:
     users = follow_up(replies, Query([("ACL", "LIST")], _parse_users))
     # Replicas mirror their primary and are skipped.
     primaries = [key for key, each in replies.items() if each.cluster and each.roles[key].role == "primary"]
-    totals = Query([("INFO", "keyspace"), SLOT_STATS_COMMAND], _databases_to_search)
+    totals: Query[list[int] | None] = Query([("INFO", "keyspace"), SLOT_STATS_COMMAND], _databases_to_search)
     suspects = {key: found for key, found in follow_up(primaries, totals).items() if found}
     counts = [("CLUSTER", "COUNTKEYSINSLOT", str(slot)) for slot in range(SLOT_COUNT if suspects else 0)]
     stray: dict[NodeId, frozenset[int]] = {}
     for database in sorted({database for found in suspects.values() for database in found}):
         searched = [key for key, found in suspects.items() if database in found and key in replies]
-        query = Query([("SELECT", str(database)), *counts], _used_slots)
+        query: Query[frozenset[int] | None] = Query([("SELECT", str(database)), *counts], _used_slots)
         for key, used in follow_up(searched, query).items():
             owned = (range(start, end + 1) for start, end in replies[key].roles[key].slots)
             stray[key] = stray.get(key, frozenset()) | used.difference(*owned)

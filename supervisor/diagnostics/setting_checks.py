@@ -1,4 +1,4 @@
-"""Finds nodes that differ from a cluster-wide setting, for `doctor`. No I/O."""
+"""Finds nodes whose settings differ from the rest of the cluster, for `doctor`. No I/O."""
 
 import shlex
 from collections.abc import Collection, Iterable, Iterator
@@ -38,3 +38,17 @@ def check_setting_drift(
                     remedy=Remedy(action, command, needs_supervisor=True),
                     is_note=node not in rejecting,
                 )
+
+
+def check_database_counts(observed: Iterable[ObservedSetting]) -> Iterator[Finding]:
+    """Find hosts that disagree on `cluster-databases`, so that some nodes cannot hold all keys of a slot."""
+    for each in observed:
+        if each.name == "cluster-databases" and each.others:
+            highest = max(int(value) for value in (each.value, *each.others.values()) if value)
+            differing = ", ".join(f"{value} on {node}" for node, value in sorted(each.others.items()))
+            yield Finding(
+                kind="settings",
+                where="all hosts",
+                problem=f"cluster-databases is {differing}, but {each.value} on the remaining nodes",
+                remedy=Remedy(f"run `pycluster up --cluster-databases {highest}` on every host"),
+            )

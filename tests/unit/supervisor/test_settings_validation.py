@@ -13,7 +13,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
-from pycluster.supervisor.diagnostics.setting_checks import check_setting_drift
+from pycluster.supervisor.diagnostics.setting_checks import check_database_counts, check_setting_drift
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -86,6 +86,15 @@ def test_node_that_drifted_from_cluster_wide_value_is_reported() -> None:
     [note] = check_setting_drift(observed, ["7002"], [], str)
     assert note.is_note
     assert note.command == "config set hz 30"
+
+
+def test_doctor_reports_hosts_that_disagree_on_the_database_count() -> None:
+    uniform = ObservedSetting(name="cluster-databases", value="1", is_common=False)
+    assert not list(check_database_counts([uniform]))
+    mixed = ObservedSetting(name="cluster-databases", value="1", is_common=False, others={"7001": "16"})
+    [finding] = check_database_counts([mixed])
+    assert "cluster-databases is 16 on 7001, but 1 on the remaining nodes" in str(finding)
+    assert "--cluster-databases 16` on every host" in str(finding)
 
 
 def test_dry_run_detects_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -219,7 +219,7 @@ def test_stream_is_split_by_database_with_one_transaction_each() -> None:
 def test_full_resync_discards_an_open_transaction() -> None:
     record = KeyRecord(0, b"a", None, b"payload")
     streams = DatabaseSplitter(FakeCatalog()).split([*commands("SELECT 1|MULTI|SET a v"), record])
-    assert streams == {0: [record], 1: commands("MULTI|SET a v|DISCARD")}
+    assert streams == {0: [record], 1: [*commands("MULTI|SET a v"), StreamCommand((b"DISCARD",), 0)]}
 
 
 def test_keys_written_across_databases_are_copied_again(translator: Translator) -> None:
