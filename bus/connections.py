@@ -17,6 +17,7 @@ from pycluster.bus.requests.query_handler import HostQueryHandler
 from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.sessions import SessionManager, reply_sender
 from pycluster.bus.requests.settings_handler import stream_settings
+from pycluster.bus.requests.view_handler import stream_view
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.controller.view_builder import unavailable_shards
@@ -32,6 +33,7 @@ from pycluster.cluster.messages.local import (
     NodeHello,
     NodeReport,
     NodeStarted,
+    WatchView,
     decode,
     encode,
 )
@@ -207,6 +209,8 @@ class Bus:
                 await frames.send(encode(await self._queries.handle(message, call)))
             case WatchSettings():
                 await stream_settings(self.runner, frames)
+            case WatchView():
+                await stream_view(self.runner, frames)
             case VersionsQuestion():
                 await frames.send(encode(self._versions()))
             case BusStatusRequest(with_nodes=with_nodes):

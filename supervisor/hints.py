@@ -9,6 +9,7 @@ from pycluster.supervisor.settings.settings import SAVE_POINTS_DEFAULT
 
 # Imported for type checking only, so that commands such as `node` do not load the cluster modules.
 if TYPE_CHECKING:
+    from pycluster.node.proxy.spec import ProxyPort
     from pycluster.supervisor.directory.cluster_config import ClusterConfig
     from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 
@@ -44,6 +45,17 @@ def memcached_address(host: str, memcached_port: "MemcachedPort") -> str:
         else f" (database {memcached_port.database} of port {memcached_port.plain_port})"
     )
     return f"memcached {url_host(host)}:{memcached_port.port}{detail}"
+
+
+def proxy_address(host: str, port: "ProxyPort", *, tls: bool = False) -> str:
+    """Describe the address of a proxy port, its data and its options."""
+    address = f"{url_host(host)}:{port.port}"
+    details = [f"the data of port {port.plain_port}" if port.plain_port else "all shards"]
+    if port.database:
+        details.append(f"database {port.database}")
+    details += port.options
+    prefix = "memcached " if port.is_memcached else f"redis{'s' if tls else ''}://"
+    return f"{prefix}{address} ({', '.join(details)})"
 
 
 def url_host(host: str) -> str:

@@ -48,7 +48,8 @@ def main() -> NoReturn:
     from pycluster.supervisor.processes.fork_server import ForkServer
 
     keep_pages_shared()
-    ForkServer(channel, {"bus": _run_bus, "node": _run_node, "metrics": _run_metrics}).serve()
+    entry_points = {"bus": _run_bus, "node": _run_node, "metrics": _run_metrics, "proxy": _run_proxy}
+    ForkServer(channel, entry_points).serve()
     os._exit(0)
 
 
@@ -92,6 +93,12 @@ def _run_metrics(spec: dict[str, Any], log_file: Path, _core: int | None) -> Non
     os.nice(10)
     del spec["plain_sockets"]
     run(MetricsSpec(**{**spec, "directory": Path(spec["directory"]), "log_file": log_file}))
+
+
+def _run_proxy(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
+    from pycluster.node.proxy.process import run
+
+    run(Path(spec["directory"]), spec["log_format"], log_file)
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 NODES_DEFAULT = 3
 REPLICAS_DEFAULT = 0
+FLUSH_TIMEOUT_S = 30.0
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -59,14 +60,35 @@ def pycluster_server_url(pycluster_server: "LocalServer") -> str:
 @pytest.fixture(scope="session")
 def pycluster_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
     """A running cluster shared by the whole session."""
+    with _sized_cluster(pytestconfig, proxy_port=None) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="session")
+def pycluster_proxy_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
+    """A running cluster with a proxy port, shared by the whole session. It keeps earlier tests' data."""
+    with _sized_cluster(pytestconfig, proxy_port=0) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def pycluster_proxy_url(pycluster_proxy_cluster: "LocalCluster") -> str:
+    """The URL that serves `pycluster_proxy_cluster` as one server, which is flushed before the test."""
+    from pycluster.supervisor.connections.probe import Target, execute
+
+    [reply] = execute(
+        Target(*pycluster_proxy_cluster.proxy_address), [("FLUSHALL",)], timeout_s=FLUSH_TIMEOUT_S
+    )
+    if reply != "OK":
+        pytest.fail(f"cannot flush the cluster: {reply}")
+    return pycluster_proxy_cluster.proxy_url
+
+
+def _sized_cluster(config: pytest.Config, *, proxy_port: int | None) -> "LocalCluster":
     from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-    nodes, replicas = (
-        int(pytestconfig.getini("pycluster_nodes")),
-        int(pytestconfig.getini("pycluster_replicas")),
-    )
-    with LocalCluster(nodes=nodes, replicas=replicas) as cluster:
-        yield cluster
+    nodes, replicas = int(config.getini("pycluster_nodes")), int(config.getini("pycluster_replicas"))
+    return LocalCluster(nodes=nodes, replicas=replicas, proxy_port=proxy_port)
 
 
 @pytest.fixture

@@ -78,6 +78,10 @@ class JoinHandler:
             memcached_ports=tuple(config.get("memcached_ports", ())),
             generates_certificates=config.get("makes_certificates", False),
             tls_names=tuple(config.get("tls_names", ())),
+            proxy_ports=tuple(
+                {name: int(value) for name, value in each.items()} for each in config.get("proxy_ports", ())
+            ),
+            proxy_workers=config.get("proxy_workers", 0),
         )
 
     def _own_address_change(self, cluster_map: ClusterMap, request: JoinRequest) -> Iterator[Change]:

@@ -23,8 +23,8 @@ from pycluster.supervisor.settings.settings import check_combination
 @click.option(
     "--rolling",
     is_flag=True,
-    help="Restart the supervisor, the bus and all nodes of this host one at a time, using the "
-    "installed version.",
+    help="Restart the supervisor, the bus, all nodes and the proxy of this host one at a time, using "
+    "the installed version.",
 )
 @click.option(
     "--all-hosts",
@@ -42,8 +42,8 @@ from pycluster.supervisor.settings.settings import check_combination
 def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, path: Path) -> None:
     """Restart a node, or upgrade with a rolling restart.
 
-    NODE is a port or a node id. A primary first switches over to a replica. If no replica is in sync, the
-    primary saves its data and reloads it after the restart; if the save fails, it keeps running.
+    NODE is a port, a node id or `proxy`. A primary first switches over to a replica. If no replica is in
+    sync, the primary saves its data and reloads it after the restart; if the save fails, it keeps running.
 
     Returns once the node is serving again and has all its data.
 
@@ -60,6 +60,11 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     if force and rolling:
         raise InputError("--force applies to a single node and cannot be combined with --rolling")
     directory, config = open_cluster(path)
+    if node == "proxy" and config.proxy_ports:
+        with control.require_supervisor(path, "the proxy cannot be restarted"):
+            control.request(directory.control_socket, {"t": "RestartProxy"})
+        click.echo("proxy restarted")
+        return
     if not (config.nodes or rolling):
         raise InputError("a witness has no nodes; restart it with `restart --rolling`")
     try:

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import attrs
 import click
 
 from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
@@ -12,6 +13,7 @@ from pycluster.cli.options.parser import parse_options
 from pycluster.cli.options.process import ProcessOptions
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
 from pycluster.cluster.view import NODE_COUNT_MAX
+from pycluster.node.proxy.spec import WORKERS_DEFAULT, WORKERS_MAX
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
@@ -53,6 +55,7 @@ from pycluster.supervisor.provisioning.up_options import (
 )
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
+from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
 from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
 from pycluster.supervisor.settings.tls_settings import with_absolute_paths
 from pycluster.supervisor.startup.change_messages import (
@@ -68,7 +71,7 @@ from pycluster.supervisor.wording import join_truncated
 OPTION_GROUPS = {
     "General": ("--dir", "--detach", "--config", "--yes", "--help"),
     "Topology": ("--nodes", "--replicas"),
-    "Network": ("--bind", "--port", "--plain-port", "--memcached-port"),
+    "Network": ("--bind", "--port", "--proxy-port", "--proxy-workers", "--plain-port", "--memcached-port"),
     "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
     "Durability": ("--consistency", "--ack-replicas", "--appendonly", "--appendfsync"),
     "Backups and recovery": ("--backup-dir", "--backup-every", "--backup-keep", "--rebuild-state"),
@@ -99,6 +102,20 @@ OPTION_GROUPS = {
     help=f"Port of the first node; the rest use consecutive ports.  [default: {PORT_DEFAULT}]",
 )
 @click.option(
+    "--proxy-port",
+    "proxy_ports",
+    metavar="PORT[=PLAINPORT][,OPTION=VALUE...]",
+    multiple=True,
+    help="Port that serves all shards, or a plain port's data, as one Redis server and hides failovers. "
+    "Options: transactions=per-shard, timeout=SECONDS. PORT=0 closes PORT; 0 closes all.",
+)
+@click.option(
+    "--proxy-workers",
+    metavar="N",
+    type=click.IntRange(1, WORKERS_MAX),
+    help=f"Threads per proxy port.  [default: {WORKERS_DEFAULT}]",
+)
+@click.option(
     "--plain-port",
     "plain_ports",
     metavar="PORT[,maxmemory=SIZE...]",
@@ -109,10 +126,10 @@ OPTION_GROUPS = {
 @click.option(
     "--memcached-port",
     "memcached_ports",
-    metavar="PORT[=PLAINPORT/DATABASE][,maxmemory=SIZE...]",
+    metavar="PORT[=TARGET/DATABASE][,maxmemory=SIZE...]",
     multiple=True,
-    help="Port for memcached clients, with a dedicated cache or the data of a plain port. PORT=0 "
-    "closes PORT; 0 closes all.",
+    help="Port for memcached clients, with a dedicated cache or the data of TARGET: a plain port, or "
+    "`cluster` for all shards. PORT=0 closes PORT; 0 closes all.",
 )
 @click.option(
     "--bus-port",
@@ -193,6 +210,8 @@ def up(
     nodes: int | None,
     replicas: int | None,
     port: int | None,
+    proxy_ports: tuple[str, ...],
+    proxy_workers: int | None,
     plain_ports: tuple[str, ...],
     memcached_ports: tuple[str, ...],
     bus_port: int | None,
@@ -245,6 +264,7 @@ def up(
     settings = with_absolute_paths(normalize_units(settings))
     wanted_ports, closed_ports = split_closed_ports(plain_ports)
     ports, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(memcached_ports)
+    proxy = parse_proxy_ports(proxy_ports)
     up_options = UpOptions(
         nodes=nodes,
         replicas=replicas,
@@ -256,6 +276,8 @@ def up(
         plain_ports=tuple(ports),
         closed_ports=closed_ports,
         memcached_ports=memcached.ports,
+        proxy_ports=attrs.evolve(proxy, ports=(*proxy.ports, *memcached.proxied)),
+        proxy_workers=proxy_workers,
         port_settings={**ports, **memcached.settings},
         cache=None if cache is None else parse_cache_size(cache),
         settings=settings,
@@ -302,7 +324,7 @@ def up(
             notes += ack_replicas_warnings(config, min_replica_count(directory, config))
         if settings.get("requirepass"):
             notes += password_warnings(config)
-        if memcached.ports or settings.keys() & {"requirepass", "aclfile", USERS}:
+        if memcached.ports or memcached.proxied or settings.keys() & {"requirepass", "aclfile", USERS}:
             notes += memcached_auth_notes(config)
         if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
             notes += config_file_user_notes(path, config, settings)

@@ -22,6 +22,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
+from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
 from pycluster.supervisor.settings.settings import EXAMPLE_VALUES, SECRET_SETTING_NAMES, normalize_units
 from pycluster.supervisor.wording import did_you_mean_suffix
 
@@ -39,6 +40,7 @@ _VALIDATORS: Mapping[str, Callable[[str], object]] = {
     "cache": parse_cache_size,
     "memcached-port": lambda value: parse_memcached_ports([value]),
     "plain-port": lambda value: parse_plain_ports(split_closed_ports([value])[0]),
+    "proxy-port": lambda value: parse_proxy_ports([value]),
 }
 """Validators for command options that click accepts as arbitrary strings."""
 

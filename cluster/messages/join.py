@@ -46,6 +46,8 @@ class ClusterInfoReply:
         port_settings: The setting overrides for the nodes behind each plain port, by port.
         memcached_ports: The memcached ports, in the format of `cluster.json`.
         generates_certificates: Each host generates its own certificate, which also covers `tls_names`.
+        proxy_ports: The proxy ports, in the format of `cluster.json`, with 0 and 1 for booleans.
+        proxy_workers: The proxy's threads per port; 0 for the default.
     """
 
     wire_name = "ClusterAnswer"
@@ -61,6 +63,8 @@ class ClusterInfoReply:
     memcached_ports: tuple[Mapping[str, int], ...] = attrs.field(default=(), metadata={LATER: True})
     generates_certificates: bool = attrs.field(default=False, metadata={LATER: True})
     tls_names: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
+    proxy_ports: tuple[Mapping[str, int], ...] = attrs.field(default=(), metadata={LATER: True})
+    proxy_workers: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
     @property
     def protocol_version(self) -> int:

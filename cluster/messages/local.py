@@ -225,6 +225,14 @@ class BusStatusRequest:
     with_nodes: bool = attrs.field(default=True, metadata={LATER: True})
 
 
+@message_class
+@attrs.frozen(kw_only=True)
+class WatchView:
+    """Subscribes the proxy to the view, which the bus then sends in the same messages as to a node."""
+
+    wire_name = "WatchView"
+
+
 @attrs.frozen(kw_only=True)
 class ShardWait:
     """A shard (its slots or its plain port) that cannot accept writes, and what it is waiting for."""

@@ -63,18 +63,25 @@ def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
     }
 
 
+def bus_supports_proxy(directory: ClusterDirectory, config: ClusterConfig) -> bool:
+    """False if `config` has proxy ports, but the bus is of a release that cannot send its view to a proxy."""
+    return not config.proxy_ports or "streams_view" in read_record(directory.bus_pid_file)
+
+
 def bus_has_current_settings(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """True if the bus was started with the current settings. Settings missing from its record are taken as
     defaults, and missing rules are assumed to match.
     """
     record, expected = read_record(directory.bus_pid_file), bus_startup_settings(config)
     defaults = {"rules": expected["rules"], "tls": {}, "place": ""}
-    return all(record.get(name, defaults.get(name, [])) == value for name, value in expected.items())
+    return bus_supports_proxy(directory, config) and all(
+        record.get(name, defaults.get(name, [])) == value for name, value in expected.items()
+    )
 
 
 def running_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:
-    """Return the running relay and metrics processes."""
-    found = map(lock_holder, (directory.relay_pid_file, directory.metrics_pid_file))
+    """Return the running relay, metrics and proxy processes."""
+    found = map(lock_holder, (directory.relay_pid_file, directory.metrics_pid_file, directory.proxy_pid_file))
     return [identity for identity in found if identity is not None]
 
 
@@ -100,6 +107,7 @@ def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterCon
         "bus": directory.bus_pid_file,
         "relay": directory.relay_pid_file,
         "metrics": directory.metrics_pid_file,
+        "proxy": directory.proxy_pid_file,
     }
     records |= {plan.name: directory.node_record_file(plan) for plan in config.nodes}
     return [name for name, path in records.items() if lock_holder(path) is None and is_locked(path)]
@@ -108,7 +116,7 @@ def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterCon
 def processes_with_deleted_records(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
     """Return the running processes whose records were deleted from this directory, by record name."""
     prefix, suffix = f"{directory.path.resolve()}/", " (deleted)"
-    helpers = (directory.relay_pid_file, directory.metrics_pid_file)
+    helpers = (directory.relay_pid_file, directory.metrics_pid_file, directory.proxy_pid_file)
     records = (
         *(path.name for path in (directory.supervisor_lock_path, directory.bus_pid_file, *helpers)),
         "/node.json",

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 import attrs
 
 from pycluster.cluster.plan import assign_roles
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.node.settings.layers import Resolved
 from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host, parse_bind
@@ -107,7 +108,9 @@ class ClusterConfig:
         tls_names: Names for the certificate in addition to the host's addresses.
         supervisor_pid: Not stored. The running supervisor, whose cgroup determines the available memory. None
             means that this process is the supervisor or would become it.
-        memcached_ports: The ports that speak the memcached protocol.
+        memcached_ports: The ports that speak the memcached protocol, except those of the proxy.
+        proxy_ports: The ports that the proxy serves, for Redis and for memcached clients.
+        proxy_workers: The proxy's threads per port; 0 for the default.
     """
 
     cluster_id: str
@@ -136,6 +139,8 @@ class ClusterConfig:
     tls_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
     supervisor_pid: int | None = attrs.field(default=None, eq=False)
     memcached_ports: tuple[MemcachedPort, ...] = ()
+    proxy_ports: tuple[ProxyPort, ...] = ()
+    proxy_workers: int = 0
 
     @cached_property
     def resolved(self) -> Resolved:
@@ -226,6 +231,7 @@ class ClusterConfig:
             memcached_ports=tuple(
                 each for each in self.memcached_ports if each.plain_port not in plain_ports
             ),
+            proxy_ports=tuple(each for each in self.proxy_ports if each.plain_port not in plain_ports),
             port_settings={
                 port: overrides for port, overrides in self.port_settings.items() if port not in plain_ports
             },
@@ -282,6 +288,21 @@ class ClusterConfig:
     def shared_ports(self) -> tuple[int, ...]:
         """All plain and memcached ports. Their listening sockets are shared by several processes."""
         return tuple(dict.fromkeys((*self.plain_ports, *(each.port for each in self.memcached_ports))))
+
+    @property
+    def proxy_port_numbers(self) -> tuple[int, ...]:
+        """The numbers of `proxy_ports`."""
+        return tuple(each.port for each in self.proxy_ports)
+
+    @property
+    def held_ports(self) -> tuple[int, ...]:
+        """All plain, memcached and proxy ports. The supervisor holds their listening sockets."""
+        return (*self.shared_ports, *self.proxy_port_numbers)
+
+    def port_kind(self, port: int) -> str:
+        """Classify one of `held_ports` as `plain`, `memcached` or `proxy`, after the option that sets it."""
+        kinds = {each.port: "memcached" if each.is_memcached else "proxy" for each in self.proxy_ports}
+        return (kinds | {each.port: "memcached" for each in self.memcached_ports}).get(port, "plain")
 
     def client_ports(self, plain_port: int) -> tuple[int, ...]:
         """Return the client ports of the shard at `plain_port`; empty if `plain_port` is 0."""
@@ -451,6 +472,8 @@ _OPTIONAL_FIELDS = (
     "memcached_ports",
     "makes_certificates",
     "tls_names",
+    "proxy_ports",
+    "proxy_workers",
 )
 _OPTIONAL_NODE_FIELDS = ("plain_port", "is_leaving")
 
@@ -476,5 +499,6 @@ def from_plain(fields: Any) -> ClusterConfig:
         defaulted=defaulted,
         relayed_ports=relayed_ports,
         memcached_ports=MemcachedPort.deserialize_all(fields.pop("memcached_ports", ())) or (),
+        proxy_ports=ProxyPort.deserialize_all(fields.pop("proxy_ports", ())),
         **fields,
     )

@@ -133,6 +133,15 @@ class ClusterDirectory:
         return self.path / "metrics.log"
 
     @property
+    def proxy_pid_file(self) -> Path:
+        """The pid and start time of the proxy, which holds a lock on the file while it runs."""
+        return self.path / "proxy.pid"
+
+    @property
+    def proxy_log(self) -> Path:
+        return self.path / "proxy.log"
+
+    @property
     def relay_log(self) -> Path:
         return self.path / "relay.log"
 
@@ -146,7 +155,7 @@ class ClusterDirectory:
         return self.path / FOLDER_NAME
 
     def fd_passing_sockets(self) -> Iterator[Path]:
-        """Yield the Unix sockets over which processes pass on the listening sockets of plain ports."""
+        """Yield the Unix sockets over which processes pass on the listening sockets of client ports."""
         return self.path.glob(OFFER_SOCKET_GLOB)
 
     def node_directory(self, plan: NodePlan) -> Path:

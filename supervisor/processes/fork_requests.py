@@ -56,7 +56,7 @@ def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str,
         "cores": (),
         "log": str(directory.bus_log),
         "record": str(directory.bus_pid_file),
-        "fields": adoption.bus_startup_settings(config),
+        "fields": {**adoption.bus_startup_settings(config), "streams_view": True},
         "spec": {
             "cluster_id": config.cluster_id,
             "directory": str(directory.path),

@@ -1,4 +1,4 @@
-"""Supervises a helper process (relay or metrics) for as long as the cluster config requires it."""
+"""Supervises a helper process (relay, metrics or proxy) for as long as the cluster config requires it."""
 
 import logging
 from abc import ABC, abstractmethod
@@ -52,13 +52,12 @@ class HelperManager(ABC):
         backoff = Backoff()
         while not self._is_stopping:
             changed, request = self._changed, self._config and self._fork_request(self._config)
-            self.identity = adoption.lock_holder(self._record_file)
-            record = read_record(self._record_file)
-            wanted = {**request["fields"], "version": VERSION} if request else {}
-            if self.identity and (not wanted or any(record.get(key) != wanted[key] for key in wanted)):
-                # Changing its startup parameters requires a restart.
+            if not (self.identity and self.identity.is_alive()):
+                self.identity = adoption.lock_holder(self._record_file)
+            if self.identity and (not request or self._is_outdated(request)):
                 await self._terminate(self.identity)
                 self.identity = None
+                continue
             if not request:
                 await changed.wait()
                 continue
@@ -67,6 +66,9 @@ class HelperManager(ABC):
                 if self.identity is None:
                     self.identity = await self._forker.fork(request, self._descriptors())
                     log.info("%s started, pid %d", self._name, self.identity.pid)
+                if self._is_stopping:
+                    # `stop` was called during the fork.
+                    await self._terminate(self.identity)
                 await self._watch(self.identity, changed)
             except StartError as exc:
                 log.error("cannot start the %s: %s", self._name, exc)
@@ -83,6 +85,12 @@ class HelperManager(ABC):
     @abstractmethod
     def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         """Return the fork request, or None if `config` does not need the process."""
+
+    def _is_outdated(self, request: dict[str, Any]) -> bool:
+        """True if the running process must restart, because its startup parameters or its version differ."""
+        record = read_record(self._record_file)
+        wanted = {**request["fields"], "version": VERSION}
+        return any(record.get(key) != wanted[key] for key in wanted)
 
     def _descriptors(self) -> Sequence[int]:
         """Return the socket descriptors to pass to the process. Raises `StartError` if it cannot run on this

@@ -1,8 +1,8 @@
-"""The listening sockets of plain and memcached ports, opened once and shared by all processes that may need
-them.
+"""The listening sockets of plain, memcached and proxy ports, opened once and shared by all processes that
+may need them.
 
-Clients that connect while a node, the bus or the supervisor is being replaced therefore wait in the listen
-backlog. Each port also has a companion Unix socket where possible.
+Clients that connect while a node, the proxy, the bus or the supervisor is being replaced therefore wait in
+the listen backlog. Each port also has a companion Unix socket where possible.
 """
 
 import errno
@@ -22,10 +22,11 @@ log = logging.getLogger(__name__)
 
 
 class PlainSockets:
-    """Holds the listening sockets of all plain ports for the lifetime of this process."""
+    """Holds the listening sockets of all these ports for the lifetime of this process."""
 
     def __init__(self) -> None:
         self._by_port: dict[int, list[socket.socket]] = {}
+        self._proxy_ports: Collection[int] = ()
 
     def open(self, directory: ClusterDirectory, config: ClusterConfig) -> None:
         """Hold the sockets of exactly the configured ports, fetching them from a running process or opening
@@ -36,9 +37,10 @@ class PlainSockets:
         Raises:
             InputError: a process outside the cluster listens on a port.
         """
-        for port in self._by_port.keys() - set(config.shared_ports):
+        self._proxy_ports = config.proxy_port_numbers
+        for port in self._by_port.keys() - set(config.held_ports):
             _close_and_unlink(self._by_port.pop(port))
-        wanted = set(config.shared_ports) - self._by_port.keys()
+        wanted = set(config.held_ports) - self._by_port.keys()
         for path in sorted(directory.fd_passing_sockets()) if wanted else ():
             found: dict[int, list[socket.socket]] = {}
             for each in fetch_sockets(path):
@@ -56,8 +58,8 @@ class PlainSockets:
             self._by_port[port] = [*sockets, *_listen_unix(directory, config, port)]
 
     def descriptors(self, ports: Collection[int] | None = None) -> tuple[int, ...]:
-        """Return the socket descriptors of the given ports, or of all ports."""
-        chosen = self._by_port if ports is None else ports
+        """Return the socket descriptors of the given ports, or of all ports except the proxy's."""
+        chosen = [port for port in self._by_port if port not in self._proxy_ports] if ports is None else ports
         return tuple(each.fileno() for port in chosen for each in self._by_port.get(port, ()))
 
     def close(self) -> None:

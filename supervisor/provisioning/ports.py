@@ -54,7 +54,7 @@ def check_ports(
     """Raise `InputError` if the nodes that still have to start cannot listen on their ports.
 
     `advice` is appended to the error for node ports in use. `plain_advice` is appended to the error for a
-    plain or memcached port, with `{option}` replaced by the option's name. `holder` names the process that
+    plain, memcached or proxy port, with `{kind}` replaced by that word. `holder` names the process that
     holds the ports, as ` by PROCESS`, if the caller knows it.
     """
     alive = adoption.running_nodes(directory, config)
@@ -73,11 +73,11 @@ def check_ports(
     if not alive and adoption.running_bus(directory) is None:
         check_bus_port(config)
         # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
-        for plain_port in config.shared_ports:
-            if bind_errno(config.bind, plain_port) == errno.EADDRINUSE:
-                is_plain = all(plain_port != each.port for each in config.memcached_ports)
-                advice = plain_advice.format(option="--plain-port" if is_plain else "--memcached-port")
-                raise InputError(f"port {plain_port} is in use{port_owner_suffix(plain_port)}{advice}")
+        has_proxy = adoption.lock_holder(directory.proxy_pid_file) is not None
+        for port in config.shared_ports if has_proxy else config.held_ports:
+            if bind_errno(config.bind, port) == errno.EADDRINUSE:
+                advice = plain_advice.format(kind=config.port_kind(port))
+                raise InputError(f"port {port} is in use{port_owner_suffix(port)}{advice}")
 
 
 def describe_ports_in_use(ports: Sequence[str]) -> str:
@@ -109,7 +109,7 @@ def with_http_ports(
         config = attrs.evolve(config, metrics_port=metrics_port)
     if console is not None:
         config = attrs.evolve(config, console_bind=console[0], console_port=console[1])
-    taken = {config.bus_port, *(plan.port for plan in config.nodes), *config.shared_ports}
+    taken = {config.bus_port, *(plan.port for plan in config.nodes), *config.held_ports}
     for option, port in (("--metrics-port", config.metrics_port), ("--console-port", config.console_port)):
         if port and port in taken:
             raise InputError(f"port {port} is already assigned in this cluster; choose another {option}")

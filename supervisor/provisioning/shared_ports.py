@@ -33,7 +33,7 @@ def with_plain_ports(
     for plain_port in plain_ports:
         if plain_port in config.plain_ports and plain_port not in config.memcached_only_ports:
             continue
-        _check_port_free(config, plain_port, "--plain-port")
+        check_port_free(config, plain_port, "--plain-port")
         config = _with_shard(config, plain_port, remote_primaries.get(plain_port))
     return config
 
@@ -90,7 +90,7 @@ def with_memcached_ports(
                 f"{MEMCACHED_PORT_OPTION} {given}: the port is already configured as {before}; {close_hint}"
             )
         if before is None:
-            _check_port_free(config, given.port, MEMCACHED_PORT_OPTION)
+            check_port_free(config, given.port, MEMCACHED_PORT_OPTION)
         if given.has_own_shard:
             config = _with_shard(config, given.port, remote_primaries.get(given.port))
         others = (each for each in config.memcached_ports if each != before)
@@ -131,6 +131,11 @@ def _check_memcached_targets(config: ClusterConfig) -> None:
     count = databases_count(config.settings)
     plain_ports = [port for port in config.plain_ports if port not in config.memcached_only_ports]
     for each in config.memcached_ports:
+        if not each.has_own_shard and each.plain_port in config.proxy_port_numbers:
+            raise InputError(
+                f"{MEMCACHED_PORT_OPTION} {each}: port {each.plain_port} is a proxy port; serve all shards "
+                f"with `{MEMCACHED_PORT_OPTION} {each.port}=cluster`, or name a plain port"
+            )
         if not each.has_own_shard and each.plain_port not in plain_ports:
             available = join_with_and(list(map(str, plain_ports))) or "none"
             raise InputError(
@@ -143,15 +148,20 @@ def _check_memcached_targets(config: ClusterConfig) -> None:
             )
 
 
-def _check_port_free(config: ClusterConfig, port: int, option: str) -> None:
+def check_port_free(config: ClusterConfig, port: int, option: str) -> None:
     """Raise `InputError` if the port is already assigned in the cluster, or would exceed `PORTS_MAX`."""
-    if port in config.shared_ports:
-        kind = "plain" if port not in (each.port for each in config.memcached_ports) else "memcached"
-        raise InputError(f"port {port} is already a {kind} port; choose another {option}")
+    if port in config.held_ports:
+        kind = config.port_kind(port)
+        advice = (
+            f"close it first with `{option} {port}=0`"
+            if option == f"--{kind}-port"
+            else f"choose another {option}"
+        )
+        raise InputError(f"port {port} is already a {kind} port; {advice}")
     if any(plan.port == port for plan in config.nodes):
         raise InputError(f"port {port} is already assigned to a node; choose another {option}")
-    if len(config.shared_ports) >= PORTS_MAX:
-        raise InputError(f"a cluster can have at most {PORTS_MAX} plain and memcached ports in total")
+    if len(config.held_ports) >= PORTS_MAX:
+        raise InputError(f"a cluster can have at most {PORTS_MAX} plain, memcached and proxy ports in total")
 
 
 def _with_shard(config: ClusterConfig, plain_port: int, remote_primary: str | None) -> ClusterConfig:
@@ -161,7 +171,7 @@ def _with_shard(config: ClusterConfig, plain_port: int, remote_primary: str | No
     count = 1 if remote_primary else 1 + config.replicas
     if len(config.nodes) + count > NODE_COUNT_MAX:
         raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
-    taken = {plain_port, *config.shared_ports}
+    taken = {plain_port, *config.held_ports}
     after = max(plan.port for plan in config.nodes)
     ports = find_free_ports(count, config.bind, after=after, taken=taken)
     return config.with_plain_port(plain_port, ports, primary_id=remote_primary)

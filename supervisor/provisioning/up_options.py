@@ -7,6 +7,7 @@ import attrs
 
 from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
@@ -18,12 +19,14 @@ from pycluster.supervisor.provisioning.host_options import HostOptions, check_bu
 from pycluster.supervisor.provisioning.joining import JoiningHost
 from pycluster.supervisor.provisioning.machine import check_socket_group
 from pycluster.supervisor.provisioning.ports import check_port_range, with_http_ports
+from pycluster.supervisor.provisioning.proxy_ports import check_proxy_targets, with_proxy_ports
 from pycluster.supervisor.provisioning.shared_ports import (
     with_memcached_ports,
     with_plain_ports,
     without_plain_ports,
 )
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.proxy_ports import ProxyPortOptions
 from pycluster.supervisor.settings.settings import check_combination, check_settings
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.settings.users import check_password
@@ -43,6 +46,8 @@ class UpOptions:
     Attributes:
         closed_ports: Plain ports to close, deleting their data.
         memcached_ports: Memcached ports to add. An empty tuple closes all of them.
+        proxy_ports: Proxy ports to open and close, including new memcached ports that the proxy serves.
+        proxy_workers: The proxy's threads per port.
         port_settings: Setting overrides for the nodes of each plain port.
         cache: The memory budget that the nodes share.
         has_slots: Whether a new cluster starts with all slots assigned.
@@ -58,6 +63,8 @@ class UpOptions:
     plain_ports: tuple[int, ...] = ()
     closed_ports: tuple[int, ...] = ()
     memcached_ports: tuple[MemcachedPort, ...] | None = None
+    proxy_ports: ProxyPortOptions = attrs.field(factory=ProxyPortOptions)
+    proxy_workers: int | None = None
     port_settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
     cache: str | None = None
     settings: dict[str, str] = attrs.field(factory=dict)
@@ -127,14 +134,19 @@ class UpOptions:
             cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
             port_settings=joiner.cluster.port_settings,
             memcached_ports=MemcachedPort.deserialize_all(joiner.cluster.memcached_ports) or (),
+            proxy_ports=ProxyPort.deserialize_all(joiner.cluster.proxy_ports),
+            proxy_workers=joiner.cluster.proxy_workers,
         )
+        config = self._with_proxy(config)
+        check_proxy_targets(config)
         config = self.with_certificate(joiner.with_certificate(self._with_memory_settings(config)))
         check_maxmemory_share(config)
         check_socket_group(config.settings)
         for plan in nodes:
-            if plan.port in config.shared_ports:
+            if plan.port in config.held_ports:
                 raise InputError(
-                    f"port {plan.port} is a plain port of the cluster; choose other node ports with --port"
+                    f"port {plan.port} is a {config.port_kind(plan.port)} port of the cluster; choose other "
+                    "node ports with --port"
                 )
         check_bus_port_conflict(config)
         return with_http_ports(config, self.metrics_port, self.console)
@@ -184,12 +196,19 @@ class UpOptions:
     def with_ports(
         self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES
     ) -> ClusterConfig:
-        """Return `config` with these plain and memcached ports. `remote_primaries` maps ports to primaries on
-        other hosts.
+        """Return `config` with these plain, memcached and proxy ports. `remote_primaries` maps ports to
+        primaries on other hosts.
         """
-        config = with_plain_ports(config, self.plain_ports, remote_primaries)
+        # Proxy ports come first, so that new nodes do not take their numbers.
+        config = with_plain_ports(self._with_proxy(config), self.plain_ports, remote_primaries)
         config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
-        return without_plain_ports(config, self.closed_ports)
+        config = without_plain_ports(config, self.closed_ports)
+        check_proxy_targets(config)
+        return config
+
+    def _with_proxy(self, config: ClusterConfig) -> ClusterConfig:
+        config = attrs.evolve(config, proxy_workers=self.proxy_workers or config.proxy_workers)
+        return with_proxy_ports(config, self.proxy_ports, self.memcached_ports)
 
     def with_settings(self, config: ClusterConfig) -> ClusterConfig:
         """Return an existing `config` with the general, memory and certificate options applied."""

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.supervisor.hints import memcached_address, plain_port_url, url_host
+from pycluster.supervisor.hints import memcached_address, plain_port_url, proxy_address, url_host
 from pycluster.supervisor.report.report import ClusterReport
 
 _PYTHON_TLS_ARGUMENTS = {"cacert": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
@@ -57,6 +57,9 @@ def connection_instructions(report: ClusterReport, credentials: Credentials, cli
     lines += [
         f"plain     {plain_port_url(report.host, port, tls=files is not None)}" for port in report.redis_ports
     ]
+    for each in report.proxy_ports:
+        address = proxy_address(report.host, each, tls=files is not None)
+        lines.append(address if each.is_memcached else f"proxy     {address}")
     lines += [memcached_address(report.host, each) for each in report.memcached_ports]
     if files is not None and credentials.metrics_port:
         lines.append(f"metrics   https://{url_host(report.host)}:{credentials.metrics_port}/metrics")

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Self, get_args
 import attrs
 
 from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 
 if TYPE_CHECKING:
@@ -164,7 +165,8 @@ class ClusterReport:
         versions: The pycluster version of each local process and of each other host, by name.
         hosts_away: The unreachable hosts.
         backup_problem: The error of the last scheduled backup, if it failed.
-        memcached_ports: The ports for memcached clients.
+        memcached_ports: The ports for memcached clients, except those of the proxy.
+        proxy_ports: The ports that the proxy serves.
         unix_sockets: The directory of the nodes' Unix sockets; empty if there are none or they belong to
             another cluster.
         replication_stalls: Describes shards that accept writes although running replicas do not receive those
@@ -187,6 +189,7 @@ class ClusterReport:
     memcached_ports: tuple[MemcachedPort, ...] = ()
     unix_sockets: str = ""
     replication_stalls: tuple[str, ...] = ()
+    proxy_ports: tuple[ProxyPort, ...] = ()
 
     @property
     def all_nodes(self) -> tuple[NodeReport, ...]:

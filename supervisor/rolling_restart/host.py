@@ -25,7 +25,7 @@ Report = Callable[[str], None]
 def rolling_restart_host(
     directory: ClusterDirectory, config: ClusterConfig, report_done: Report, report_note: Report
 ) -> None:
-    """Restart this host's supervisor, bus and nodes, or its witness. Stops at the first failure.
+    """Restart this host's supervisor, bus, nodes and proxy, or its witness. Stops at the first failure.
 
     Args:
         directory: The cluster directory on this host.
@@ -61,6 +61,10 @@ def rolling_restart_host(
                 report_note,
             ):
                 report_done(f"{each.name} restarted")
+            if config.proxy_ports:
+                # The proxy comes last, because it hides the nodes' switchovers from its clients.
+                control.request(directory.control_socket, {"t": "RestartProxy"})
+                report_done("proxy restarted")
         else:
             replace_witness(directory)
             report_done("witness restarted")

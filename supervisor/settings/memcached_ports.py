@@ -5,6 +5,7 @@ from typing import Any, Self
 
 import attrs
 
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
     is_port,
@@ -12,10 +13,12 @@ from pycluster.supervisor.settings.memory import (
     parse_port_overrides,
     split_port_settings,
 )
+from pycluster.supervisor.settings.proxy_ports import parse_timeout_ms
 
 MEMCACHED_PORT_OPTION = "--memcached-port"
 SYNTAX_HINT = (
-    "expected PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes one port, and 0 closes all"
+    "expected PORT, PORT,maxmemory=2gb, PORT=PLAINPORT/DATABASE or PORT=cluster[/DATABASE]; PORT=0 closes "
+    "one port, and 0 closes all"
 )
 
 
@@ -61,11 +64,12 @@ class MemcachedPort:
 @attrs.frozen
 class MemcachedPortOptions:
     """The parsed `--memcached-port` options. Empty `ports` closes all memcached ports, and None leaves them
-    unchanged.
+    unchanged. `proxied` holds the ports of the form `PORT=cluster`, which the proxy serves.
     """
 
     ports: tuple[MemcachedPort, ...] | None = None
     settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
+    proxied: tuple[ProxyPort, ...] = ()
 
 
 def parse_memcached_ports(values: Sequence[str]) -> MemcachedPortOptions:
@@ -79,10 +83,13 @@ def parse_memcached_ports(values: Sequence[str]) -> MemcachedPortOptions:
                 "with other values"
             )
         return MemcachedPortOptions(())
-    ports: dict[int, MemcachedPort] = {}
+    ports: dict[int, MemcachedPort | ProxyPort] = {}
     overrides: dict[int, dict[str, str]] = {}
     for text in values:
         target, given = split_port_settings(text)
+        if (proxied := _parse_proxied_port(text, target, given)) is not None:
+            _add_port(ports, proxied)
+            continue
         each = _parse_port(target)
         if each is None or (given and each.is_close_request):
             raise InputError(f"{MEMCACHED_PORT_OPTION} {text!r}: {SYNTAX_HINT}")
@@ -92,16 +99,35 @@ def parse_memcached_ports(values: Sequence[str]) -> MemcachedPortOptions:
                 f"{each.plain_port}; change the setting with --plain-port "
                 f"{each.plain_port},{next(iter(given))}=..."
             )
-        if ports.setdefault(each.port, each) != each:
-            raise InputError(
-                f"{MEMCACHED_PORT_OPTION} {each.port} was given more than once with different targets"
-            )
+        _add_port(ports, each)
         if given:
             settings = parse_port_overrides(f"{MEMCACHED_PORT_OPTION} {each.port}", given)
             overrides[each.port] = merge_repeated_settings(
                 [*overrides.get(each.port, {}).items(), *settings.items()]
             )
-    return MemcachedPortOptions(tuple(ports.values()), overrides)
+    return MemcachedPortOptions(
+        tuple(each for each in ports.values() if isinstance(each, MemcachedPort)) or None,
+        overrides,
+        tuple(each for each in ports.values() if isinstance(each, ProxyPort)),
+    )
+
+
+def _add_port(ports: dict[int, MemcachedPort | ProxyPort], each: MemcachedPort | ProxyPort) -> None:
+    if ports.setdefault(each.port, each) != each:
+        raise InputError(
+            f"{MEMCACHED_PORT_OPTION} {each.port} was given more than once with different targets"
+        )
+
+
+def _parse_proxied_port(text: str, target: str, given: Mapping[str, str]) -> ProxyPort | None:
+    """Parse `PORT=cluster[/DATABASE]` with its options. Return None if `target` has another form."""
+    port, _, data = target.partition("=")
+    name, has_database, database = data.partition("/")
+    if name != "cluster" or not is_port(port) or (has_database and not database.isdecimal()):
+        return None
+    known = "this port shares the data and memory of the cluster, and its only option is timeout"
+    timeout_ms = parse_timeout_ms(f"{MEMCACHED_PORT_OPTION} {text!r}", given, known=known)
+    return ProxyPort(port=int(port), is_memcached=True, database=int(database or 0), timeout_ms=timeout_ms)
 
 
 def _parse_port(text: str) -> MemcachedPort | None:

@@ -11,7 +11,13 @@ from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
-from pycluster.supervisor.hints import format_command, memcached_address, plain_port_url, program_name
+from pycluster.supervisor.hints import (
+    format_command,
+    memcached_address,
+    plain_port_url,
+    program_name,
+    proxy_address,
+)
 from pycluster.supervisor.provisioning.databases import cluster_databases_count
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
 from pycluster.supervisor.provisioning.up_options import UpOptions
@@ -73,11 +79,12 @@ def client_credentials(config: ClusterConfig) -> Credentials:
 
 
 def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
-    """Map each plain or memcached port to the address that non-cluster clients connect to."""
+    """Map each plain, memcached or proxy port to the address that non-cluster clients connect to."""
     has_tls = "tls-cert-file" in config.settings
     memcached = {each.port: memcached_address(config.host, each) for each in config.open_memcached_ports}
     plain = {port: plain_port_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
-    return plain | memcached
+    proxy = {each.port: proxy_address(config.host, each, tls=has_tls) for each in config.proxy_ports}
+    return plain | memcached | proxy
 
 
 def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> list[str]:
@@ -143,6 +150,7 @@ def _options_by_name(config: ClusterConfig) -> dict[str, str]:
     addresses = {"bind": config.bind, "announce-host": config.announce_host}
     ports = {"bus-port": config.bus_port, "metrics-port": config.metrics_port}
     ports["console-port"] = config.console_port
+    ports["proxy-workers"] = config.proxy_workers
     named = {name: str(port) if port else "" for name, port in ports.items()}
     addresses["tls-name"] = " ".join(config.tls_names)
     memory = {"cache": config.cache}

@@ -202,11 +202,11 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> Director
     joiner = up_options.contact_cluster()
     if joiner is None:
         config = up_options.new_config().with_tls_directory(directory.path)
-        plain_advice = "; choose another port with {option}"
+        plain_advice = "; choose another port with --{kind}-port"
     else:
         config = up_options.config_for_join(joiner).with_tls_directory(directory.path)
         config, notes = preserve_noeviction_on_join(config, joiner.cluster)
-        plain_advice = "; it is a plain port of the cluster, so it must be free on every host"
+        plain_advice = "; it is a {kind} port of the cluster, so it must be free on every host"
     check_new_ports(directory, config, plain_advice=plain_advice)
     lock = _lock_directory(directory, config, is_new=True)
     if lock is None:

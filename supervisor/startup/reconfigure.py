@@ -1,5 +1,7 @@
 """Handles `up` on a running cluster by sending the changes to its supervisor."""
 
+import attrs
+
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor, wait_until_up
 from pycluster.supervisor.diagnostics.versions import check_running_processes
@@ -47,6 +49,8 @@ def reconfigure_running_cluster(
         "cache": up_options.cache,
         "port_settings": {str(port): dict(own) for port, own in up_options.port_settings.items()},
         "memcached_ports": MemcachedPort.serialize_all(up_options.memcached_ports),
+        "proxy_ports": [attrs.asdict(each) for each in config.proxy_ports],
+        "proxy_workers": config.proxy_workers,
         "bus_port": config.bus_port,
         "bus_secret": config.bus_secret,
         "announce_host": config.announce_host,
@@ -110,7 +114,7 @@ def _connection_instructions(directory: ClusterDirectory, config: ClusterConfig)
 
 
 def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
-    """Raise `InputError` if an older supervisor ignored the memory, memcached or certificate options."""
+    """Raise `InputError` if an older supervisor ignored the memory, port or certificate options."""
     after = directory.load_config()
     if after and any(
         one != other
@@ -118,6 +122,7 @@ def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -
             (after.cache, wanted.cache),
             (after.port_settings, wanted.port_settings),
             (plain_port_addresses(after), plain_port_addresses(wanted)),
+            (after.proxy_workers, wanted.proxy_workers),
             (after.certificate_names, wanted.certificate_names),
         )
     ):

@@ -79,6 +79,7 @@ def build_report(
         nodes=tuple(map(local_report, config.active_nodes)),
         elsewhere=tuple(sorted(remote, key=lambda node: (node.host, node.port))),
         memcached_ports=config.open_memcached_ports,
+        proxy_ports=config.proxy_ports,
     )
 
 

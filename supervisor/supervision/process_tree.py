@@ -20,6 +20,7 @@ from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.metrics import MetricsManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.processes.process import stop_all
+from pycluster.supervisor.processes.proxy import ProxyManager
 from pycluster.supervisor.processes.relay import RelayManager
 from pycluster.supervisor.shutdown.nodes import (
     enable_save_on_sigterm,
@@ -58,7 +59,12 @@ class ProcessTree:
         self.bus = Child(name=BUS_NAME, plan=None)
         self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.active_nodes)
         self._forker = forker
-        self._helpers = (RelayManager(directory, forker, sockets), MetricsManager(directory, forker))
+        self.proxy = ProxyManager(directory, forker, sockets)
+        self._helpers = (
+            RelayManager(directory, forker, sockets),
+            MetricsManager(directory, forker),
+            self.proxy,
+        )
         for helper in self._helpers:
             helper.apply_config(config)
         self._link = BusLink(directory.bus_socket, on_connect=self._on_bus_connected)
@@ -138,7 +144,7 @@ class ProcessTree:
         self._children.nodes_count = len(self.nodes)
 
     def open_ports(self, config: ClusterConfig) -> None:
-        """Listen on the plain ports of this config. Raises `InputError`."""
+        """Listen on the plain, memcached and proxy ports of this config. Raises `InputError`."""
         self._sockets.open(self.directory, config)
 
     def start_added_nodes(self) -> None:
@@ -208,8 +214,9 @@ class ProcessTree:
     async def stop(self) -> list[str]:
         """Stop all processes gracefully, without restarting them.
 
-        The bus is stopped first, so that it does not treat the node exits as failures. In a multi-host
-        cluster it is stopped last, because it has to switch over to the other hosts' nodes.
+        The proxy is drained first, while the nodes can still reply. The bus is stopped next, so that it does
+        not treat the node exits as failures. In a multi-host cluster it is stopped last, because it has to
+        switch over to the other hosts' nodes.
 
         Returns a message for each node that did not exit cleanly.
         """
@@ -219,6 +226,7 @@ class ProcessTree:
             # Nodes may have been signalled directly too. Mark the full shutdown, so that they do not save
             # their data for a restart.
             create_shutdown_marker(self.directory.path)
+        await self.proxy.stop()
         await self._starter.wait_idle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
         if is_multi_host:

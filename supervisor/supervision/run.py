@@ -12,12 +12,13 @@ from typing import Any
 import attrs
 import trio
 
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime import clock
 from pycluster.supervisor.backups.options import BackupOptions
 from pycluster.supervisor.backups.scheduler import BackupScheduler
 from pycluster.supervisor.connections.control import ControlServer
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
-from pycluster.supervisor.directory.adoption import bus_startup_settings, running_nodes
+from pycluster.supervisor.directory.adoption import bus_startup_settings, bus_supports_proxy, running_nodes
 from pycluster.supervisor.directory.bus_state import load_cluster_map, recover_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
@@ -187,6 +188,7 @@ class SupervisorRun:
         """Wait until the cluster serves or a stop is requested. Return the error if startup fails."""
         try:
             problem = await self._startup.wait(self._stop_requested)
+            await self._startup.wait_for_proxy(self._stop_requested)
         except StartError as exc:
             return exc
         if self._tree.is_serving or problem or self._startup.awaited_hosts:
@@ -259,6 +261,11 @@ class SupervisorRun:
             case "RestartBus":
                 async with self._change_lock:
                     if problems := await self._tree.restart_bus_with_timeout():
+                        raise StartError(problems[0])
+                return {"t": "Done"}
+            case "RestartProxy":
+                async with self._change_lock:
+                    if problems := await self._tree.proxy.restart():
                         raise StartError(problems[0])
                 return {"t": "Done"}
             case "GiveWay":
@@ -357,7 +364,10 @@ class SupervisorRun:
                 metrics_port=request.get("metrics_port", before.metrics_port),
                 console_port=request.get("console_port", before.console_port),
                 console_bind=request.get("console_bind", before.console_bind),
+                proxy_workers=request.get("proxy_workers", before.proxy_workers),
             )
+            if "proxy_ports" in request:
+                after = attrs.evolve(after, proxy_ports=ProxyPort.deserialize_all(request["proxy_ports"]))
             after = after.with_tls_directory(self._directory.path)
             await trio.to_thread.run_sync(ensure_certificate, self._directory, after)
             cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
@@ -366,11 +376,13 @@ class SupervisorRun:
             }
             wanted = given.with_ports(after, primaries)
             after = attrs.evolve(
-                after, memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after)
+                after,
+                memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after),
+                proxy_ports=tuple(
+                    each for each in after.proxy_ports if each.plain_port in (0, *after.plain_ports)
+                ),
             )
-            self._tree.open_ports(after)
-            self._directory.write_config(after)
-            self._tree.apply_config(after)
+            self._commit_config(after)
             change = partial(apply_to_running_nodes, self._directory, dropped=request.get("dropped", ()))
             outcome: ApplyResult | None = None
             if ack_replicas_delta(before, after) > 0:
@@ -378,6 +390,7 @@ class SupervisorRun:
             failures = (
                 await self._tree.restart_bus_with_timeout()
                 if bus_startup_settings(before) != bus_startup_settings(after)
+                or not bus_supports_proxy(self._directory, after)
                 else []
             )
             existing = {plan.node_id for plan in after.nodes}
@@ -388,6 +401,10 @@ class SupervisorRun:
                 await self._membership.add(
                     added, memcached_ports=wanted.memcached_ports, defers_shares=bool(leaving)
                 )
+            if self._config.proxy_ports != wanted.proxy_ports:
+                # These proxy ports serve the shards that have just been added.
+                self._commit_config(attrs.evolve(self._config, proxy_ports=wanted.proxy_ports))
+            failures += await self._tree.proxy.wait_applied_with_timeout()
             if leaving:
                 await self._membership.remove(leaving, drops_data=bool(given.closed_ports))
             if outcome is None:
@@ -401,6 +418,16 @@ class SupervisorRun:
         restarted = 0 if failures else len(outcome.to_restart)
         has_failed = outcome.settings_rejected or bool(failures)
         return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
+
+    def _commit_config(self, config: ClusterConfig) -> None:
+        """Listen on the ports of `config`, store it, and use it from now on. Raises `SupervisorError`."""
+        try:
+            self._tree.open_ports(config)
+            self._directory.write_config(config)
+        except SupervisorError:
+            self._tree.open_ports(self._config)
+            raise
+        self._tree.apply_config(config)
 
     async def _rebalance_memory(self, before: ClusterConfig) -> None:
         """Redistribute `--cache` after nodes were added or removed. `before` is the previous config."""

@@ -94,6 +94,14 @@ class StartupMonitor:
             return str(error)
         raise error
 
+    async def wait_for_proxy(self, stop_requested: trio.Event) -> None:
+        """Wait until the proxy, if any, accepts clients or a stop is requested. Raises `StartError`."""
+        proxy = self._tree.proxy
+        if proxy.problems:
+            await _wait_any(START_TIMEOUT_S, stop_requested.wait, proxy.wait_applied)
+        if proxy.problems and not stop_requested.is_set():
+            raise StartError(proxy.problems[0])
+
     async def _wait_blocked_on_hosts(self) -> None:
         """Return once all local processes are running and only other hosts are missing."""
         await trio.sleep(HOST_DISCOVERY_GRACE_S)

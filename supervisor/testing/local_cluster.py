@@ -11,14 +11,14 @@ import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import Literal, Self
 
 import anyio.to_thread
 
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
-from pycluster.supervisor.hints import plain_port_url
+from pycluster.supervisor.hints import plain_port_url, url_host
 from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
@@ -45,6 +45,11 @@ class LocalCluster:
             port; None disables it.
         memcached_port: A port for memcached clients, served by a dedicated cache. 0 picks a free port; None
             disables it.
+        proxy_port: A port that serves all shards as one Redis server. 0 picks a free port; None disables it.
+        proxy_transactions: With `per-shard`, a MULTI on `proxy_port` may span shards, and is then not atomic.
+        memcached_proxy_port: A port that serves all shards to memcached clients. 0 picks a free port; None
+            disables it.
+        proxy_workers: The number of threads per proxy port. None means one.
         settings: Additional Redis settings for all nodes, by name. Unless `save` is given, a new cluster has
             no save points, and an existing cluster in `directory` keeps its save points.
 
@@ -64,7 +69,15 @@ class LocalCluster:
         settings: Mapping[str, str] | None = None,
         plain_port: int | None = None,
         memcached_port: int | None = None,
+        proxy_port: int | None = None,
+        proxy_transactions: Literal["atomic", "per-shard"] = "atomic",
+        memcached_proxy_port: int | None = None,
+        proxy_workers: int | None = None,
     ) -> None:
+        self._proxy_port = proxy_port
+        self._proxy_transactions = proxy_transactions
+        self._memcached_proxy_port = memcached_proxy_port
+        self._proxy_workers = proxy_workers
         self._plain_port = plain_port
         self._memcached_port = memcached_port
         self._nodes = nodes
@@ -122,6 +135,33 @@ class LocalCluster:
         if not report.memcached_ports:
             raise SupervisorError("this cluster has no memcached port: pass memcached_port=0 to create one")
         return report.host, report.memcached_ports[0].port
+
+    @property
+    def proxy_address(self) -> tuple[str, int]:
+        """The host and port that serve all shards as one Redis server. Raises `SupervisorError` if the
+        cluster has no proxy port.
+        """
+        return self._find_proxy_port("proxy_port", is_memcached=False)
+
+    @property
+    def proxy_url(self) -> str:
+        """The URL of `proxy_address`, such as `redis://127.0.0.1:6379`."""
+        host, port = self.proxy_address
+        return f"{'rediss' if self._uses_tls else 'redis'}://{url_host(host)}:{port}"
+
+    @property
+    def memcached_proxy_address(self) -> tuple[str, int]:
+        """The host and port that serve all shards to memcached clients. Raises `SupervisorError` if the
+        cluster has no such port.
+        """
+        return self._find_proxy_port("memcached_proxy_port", is_memcached=True)
+
+    def _find_proxy_port(self, argument: str, *, is_memcached: bool) -> tuple[str, int]:
+        report = self._require_started()
+        for each in report.proxy_ports:
+            if each.is_memcached == is_memcached and not each.plain_port:
+                return report.host, each.port
+        raise SupervisorError(f"this cluster has no such proxy port: pass {argument}=0 to create one")
 
     @property
     def _uses_tls(self) -> bool:
@@ -249,6 +289,9 @@ class LocalCluster:
                 *("--nodes", str(self._nodes), "--replicas", str(self._replicas), "--port", str(port)),
                 *_port_args("--plain-port", self._plain_port),
                 *_port_args("--memcached-port", self._memcached_port),
+                *_port_args("--proxy-port", self._proxy_port, f",transactions={self._proxy_transactions}"),
+                *_port_args("--memcached-port", self._memcached_proxy_port, "=cluster"),
+                *(() if self._proxy_workers is None else ("--proxy-workers", str(self._proxy_workers))),
             ],
             settings,
             stdout=subprocess.DEVNULL,
@@ -285,8 +328,8 @@ class LocalCluster:
         return self._report
 
 
-def _port_args(option: str, port: int | None) -> tuple[str, ...]:
-    return () if port is None else (option, str(port or find_free_port_range(1)))
+def _port_args(option: str, port: int | None, suffix: str = "") -> tuple[str, ...]:
+    return () if port is None else (option, f"{port or find_free_port_range(1)}{suffix}")
 
 
 def _stop_cluster_processes(directory: ClusterDirectory) -> None:

@@ -41,7 +41,7 @@ def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
     [
         (
             "abc",
-            "'abc': expected PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes one port",
+            "'abc': expected PORT, PORT,maxmemory=2gb, PORT=PLAINPORT/DATABASE or PORT=cluster",
         ),
         ("70000", "expected PORT"),
         ("11211=", "expected PORT"),

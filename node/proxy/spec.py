@@ -1,0 +1,77 @@
+"""The proxy's configuration, which the supervisor sends to the proxy process."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Self
+
+import attrs
+
+CONTROL_SOCKET_NAME = "proxy.sock"
+"""The socket in the cluster directory on which the proxy receives its configuration and reports its stats."""
+TIMEOUT_MS_DEFAULT = 5_000
+WORKERS_DEFAULT = 1
+WORKERS_MAX = 256
+
+
+@attrs.frozen(kw_only=True)
+class ProxyPort:
+    """A port that the proxy serves.
+
+    Attributes:
+        plain_port: The plain port whose shard it serves; 0 if it serves all slots.
+        is_memcached: Whether it speaks the memcached protocol instead of the Redis protocol.
+        database: The database that memcached clients use.
+        splits_transactions: Whether a MULTI may span slots (`transactions=per-shard`).
+        timeout_ms: How long a request waits for an unavailable shard.
+    """
+
+    port: int
+    plain_port: int = 0
+    is_memcached: bool = attrs.field(default=False, converter=bool)
+    database: int = 0
+    splits_transactions: bool = attrs.field(default=False, converter=bool)
+    timeout_ms: int = TIMEOUT_MS_DEFAULT
+
+    @property
+    def options(self) -> list[str]:
+        """The options that differ from their defaults, in the syntax of `--proxy-port`."""
+        timeout = [] if self.timeout_ms == TIMEOUT_MS_DEFAULT else [f"timeout={self.timeout_ms / 1_000:g}"]
+        return ["transactions=per-shard", *timeout] if self.splits_transactions else timeout
+
+    @classmethod
+    def deserialize_all(cls, plain: Iterable[Mapping[str, Any]]) -> tuple[Self, ...]:
+        """Deserialize the ports from a message or file."""
+        return tuple(cls(**each) for each in plain)
+
+
+@attrs.frozen(kw_only=True)
+class ProxyConfig:
+    """Everything that the proxy needs in addition to its listening sockets and the bus's view.
+
+    Attributes:
+        workers: The number of threads per port.
+        settings: The settings of this host's nodes, by plain port; 0 for the nodes with slots.
+        secret: The current secret of the nodes.
+        local_nodes: The ids of this host's nodes.
+    """
+
+    ports: tuple[ProxyPort, ...] = ()
+    workers: int = WORKERS_DEFAULT
+    settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict, repr=False)
+    secret: str = attrs.field(default="", repr=False)
+    local_nodes: tuple[str, ...] = ()
+
+    def to_plain(self) -> dict[str, Any]:
+        """Serialize the configuration for a frame, whose maps must have text keys."""
+        settings = {str(port): dict(values) for port, values in self.settings.items()}
+        return {**attrs.asdict(self), "settings": settings}
+
+    @classmethod
+    def from_plain(cls, fields: Mapping[str, Any]) -> Self:
+        """Parse the output of `to_plain`."""
+        return cls(
+            ports=ProxyPort.deserialize_all(fields["ports"]),
+            workers=fields["workers"],
+            settings={int(port): values for port, values in fields["settings"].items()},
+            secret=fields["secret"],
+            local_nodes=tuple(fields["local_nodes"]),
+        )

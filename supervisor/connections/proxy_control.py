@@ -1,0 +1,55 @@
+"""Blocking requests to this host's proxy process."""
+
+import os
+import socket
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pycluster.node.proxy.spec import CONTROL_SOCKET_NAME, ProxyConfig
+from pycluster.runtime.frames import RECEIVE_BYTES, FrameDecoder, FrameError, encode_frame
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import NoAnswerError, StartError
+
+CONFIGURE_TIMEOUT_S = 10.0
+"""Exceeds the time that the proxy may wait for the bus and then drain a port."""
+STATS_TIMEOUT_S = 1.0
+
+
+def configure_proxy(directory: ClusterDirectory, config: ProxyConfig, descriptors: Sequence[int]) -> None:
+    """Send the proxy its configuration and listening sockets, and wait until it accepts clients.
+
+    Raises:
+        NoAnswerError: the proxy is not running or not responding.
+        StartError: the proxy cannot apply the configuration.
+    """
+    reply = _request(directory, {"t": "Configure", **config.to_plain()}, descriptors, CONFIGURE_TIMEOUT_S)
+    if "problem" in reply:
+        raise StartError(reply["problem"])
+
+
+def query_proxy_stats(directory: ClusterDirectory) -> dict[int, dict[str, int]]:
+    """Return the stats of each port that the proxy serves; empty if it does not respond."""
+    try:
+        reply = _request(directory, {"t": "Stats"}, (), STATS_TIMEOUT_S)
+    except NoAnswerError:
+        return {}
+    return {int(port): stats for port, stats in reply["ports"].items()}
+
+
+def _request(
+    directory: ClusterDirectory, request: Mapping[str, Any], descriptors: Sequence[int], timeout_s: float
+) -> dict[str, Any]:
+    frame, decoder = encode_frame(request), FrameDecoder()
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(timeout_s)
+            connection.connect(os.fspath(directory.path / CONTROL_SOCKET_NAME))
+            sent = socket.send_fds(connection, [frame[:1]], descriptors) if descriptors else 0
+            connection.sendall(frame[sent:])
+            while (reply := decoder.next_frame()) is None:
+                if not (data := connection.recv(RECEIVE_BYTES)):
+                    raise FrameError("it closed the connection")
+                decoder.feed(data)
+    except (OSError, FrameError) as exc:
+        raise NoAnswerError(f"it is not responding ({exc})") from exc
+    return reply

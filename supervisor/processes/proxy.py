@@ -1,0 +1,155 @@
+"""Supervises this host's proxy, and keeps its configuration current."""
+
+import logging
+import os
+from contextlib import ExitStack
+from typing import Any
+
+import trio
+
+from pycluster.node.proxy.spec import WORKERS_DEFAULT, ProxyConfig
+from pycluster.node.settings.layers import member_settings
+from pycluster.runtime.backoff import ExponentialBackoff
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.member_login import secrets_of
+from pycluster.supervisor.connections.proxy_control import configure_proxy
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import shard_settings
+from pycluster.supervisor.errors import NoAnswerError, StartError
+from pycluster.supervisor.processes.forker import Forker
+from pycluster.supervisor.processes.helper import HelperManager
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+
+log = logging.getLogger(__name__)
+
+RETRY_DELAY_INITIAL_S = 0.002
+CONNECT_DELAY_MAX_S = 0.02
+"""The longest delay between attempts to reach a starting proxy, whose clients are waiting."""
+REJECTED_DELAY_S = 1.0
+APPLY_TIMEOUT_S = 30.0
+
+
+class ProxyManager(HelperManager):
+    """Runs the proxy while the cluster has a proxy port.
+
+    The proxy applies changes while it runs, so neither a change nor a new supervisor restarts it.
+
+    Args:
+        directory: The cluster directory.
+        forker: Starts the proxy.
+        sockets: Holds the listening sockets of the proxy ports.
+    """
+
+    def __init__(self, directory: ClusterDirectory, forker: Forker, sockets: PlainSockets) -> None:
+        super().__init__("proxy", directory.proxy_pid_file, forker)
+        self._directory = directory
+        self._sockets = sockets
+        self._applied: tuple[ProcessIdentity, trio.Event] | None = None
+        """The process that has applied a config, and that config's `_changed` event."""
+        self._to_restart: ProcessIdentity | None = None
+        self._cause = ""
+        self._progressed = trio.Event()
+
+    async def wait_applied(self) -> None:
+        """Wait until the proxy accepts clients on exactly the configured ports."""
+        while not self._is_applied():
+            await self._progressed.wait()
+
+    async def wait_applied_with_timeout(self) -> list[str]:
+        """Like `wait_applied`, but give up after `APPLY_TIMEOUT_S`. Return the errors."""
+        with trio.move_on_after(APPLY_TIMEOUT_S):
+            await self.wait_applied()
+        return self.problems
+
+    @property
+    def problems(self) -> list[str]:
+        """The reason why the proxy does not serve the configured ports; empty if it does."""
+        log_file, cause = self._directory.proxy_log, self._cause or "it is not running"
+        return [] if self._is_applied() else [f"the proxy is not serving: {cause} (see {log_file})"]
+
+    async def restart(self) -> list[str]:
+        """Drain the proxy and wait for its replacement. Return the errors."""
+        if self._config is not None:
+            self._to_restart = self.identity
+            self.apply_config(self._config)
+        return await self.wait_applied_with_timeout()
+
+    def _is_applied(self) -> bool:
+        if self._is_stopping:
+            return True
+        if self._config is None or not self._config.proxy_ports:
+            return self.identity is None
+        return self._applied == (self.identity, self._changed)
+
+    def _is_outdated(self, request: dict[str, Any]) -> bool:
+        # A rolling restart replaces a proxy of another version, after the nodes.
+        return self.identity == self._to_restart
+
+    def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
+        if not config.proxy_ports:
+            return None
+        return {
+            "kind": "proxy",
+            "name": "pycluster-proxy",
+            "cores": (),
+            "log": str(self._directory.proxy_log),
+            "record": str(self._directory.proxy_pid_file),
+            "fields": {},
+            "spec": {"directory": str(self._directory.path), "log_format": config.log_format},
+        }
+
+    async def _watch(self, identity: ProcessIdentity, changed: trio.Event) -> None:
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(self._configure, identity, changed)
+            await super()._watch(identity, changed)
+            tasks.cancel_scope.cancel()
+        self._wake_waiters()
+
+    async def _terminate(self, identity: ProcessIdentity) -> None:
+        await super()._terminate(identity)
+        self._wake_waiters()
+
+    def _wake_waiters(self) -> None:
+        self._progressed.set()
+        self._progressed = trio.Event()
+
+    async def _configure(self, identity: ProcessIdentity, changed: trio.Event) -> None:
+        """Send the current config until the proxy has applied it, or until `changed` makes it obsolete."""
+        backoff = ExponentialBackoff(RETRY_DELAY_INITIAL_S, CONNECT_DELAY_MAX_S)
+        while self._config is not None and not changed.is_set():
+            try:
+                await self._send(self._config)
+            except NoAnswerError as exc:
+                self._cause = str(exc)
+                await trio.sleep(backoff.next_delay())
+            except (StartError, OSError) as exc:
+                if str(exc) != self._cause:
+                    log.error("the proxy cannot apply its configuration: %s", exc)
+                self._cause = str(exc)
+                await trio.sleep(REJECTED_DELAY_S)
+            else:
+                self._applied, self._cause = (identity, changed), ""
+                self._wake_waiters()
+                return
+
+    async def _send(self, config: ClusterConfig) -> None:
+        with ExitStack() as stack:
+            # Send duplicates, because a port may be closed while the thread runs.
+            descriptors = []
+            for each in self._sockets.descriptors(config.proxy_port_numbers):
+                descriptors.append(duplicate := os.dup(each))
+                stack.callback(os.close, duplicate)
+            await trio.to_thread.run_sync(configure_proxy, self._directory, proxy_config(config), descriptors)
+
+
+def proxy_config(config: ClusterConfig) -> ProxyConfig:
+    """Extract the proxy's configuration from the host's."""
+    targets = {each.plain_port for each in config.proxy_ports}
+    return ProxyConfig(
+        ports=config.proxy_ports,
+        workers=config.proxy_workers or WORKERS_DEFAULT,
+        settings={port: member_settings(shard_settings(config, port).values) for port in targets},
+        secret=secrets_of(config.secret)[0],
+        local_nodes=tuple(plan.node_id for plan in config.nodes),
+    )
