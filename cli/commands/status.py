@@ -10,6 +10,7 @@ import click
 
 from pycluster.cli.options.common import directory_option
 from pycluster.cluster.slots import SlotRange
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.client_sockets import listeners_match_pids, socket_directory
@@ -29,7 +30,7 @@ from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
-from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address
+from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address, proxy_address
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
 from pycluster.supervisor.report.report import (
     CUT_OFF,
@@ -92,7 +93,8 @@ def status(*, path: Path, as_json: bool) -> None:
             *exposure_warnings(directory, config),
             *describe_hosts(host, is_up=report.bus.pid is not None),
         ]
-        click.echo(status_text(report, up=up, width=terminal_width(), notes=notes))
+        has_tls = bool(config.settings.get("tls-cert-file"))
+        click.echo(status_text(report, up=up, width=terminal_width(), notes=notes, tls=has_tls))
     sys.exit(0 if report.state == "ok" else 1)
 
 
@@ -152,11 +154,19 @@ def cluster_report(host: HostState) -> ClusterReport:
         backup_problem=last_backup_error(directory.path, config.cluster_id),
         hosts_away=fenced_hosts(host) if config.bus_port else (),
         unix_sockets=str(socket_directory(directory.path)) if has_sockets else "",
+        proxy=_proxy_process(host) if config.proxy_ports else None,
+        proxy_stats={str(port): stats for port, stats in host.proxy_stats.items()},
     )
 
 
+def _proxy_process(host: HostState) -> ProcessReport:
+    pid = host.proxy.pid if host.proxy else None
+    state = SERVING if not host.unserved_proxy_ports else SILENT if pid else STOPPED
+    return ProcessReport(pid=pid, state=state, usage=UsageMeter().read(pid) if pid else None)
+
+
 def status_text(
-    report: ClusterReport, *, up: str, width: int | None = None, notes: Sequence[str] = ()
+    report: ClusterReport, *, up: str, width: int | None = None, notes: Sequence[str] = (), tls: bool = False
 ) -> str:
     """Format the report as text.
 
@@ -165,9 +175,12 @@ def status_text(
         up: The command that starts the cluster.
         width: The terminal width, or None for no limit.
         notes: Additional lines to print after the problems.
+        tls: Whether URLs use TLS.
     """
     lines = [f"cluster {report.cluster_id:.8} is {report.state}: {report.host}, {report.directory}"]
     bus = f"bus {report.bus.state}" + (f", pid {report.bus.pid}" if report.bus.pid else "")
+    if (proxy := report.proxy) is not None:
+        bus += f", proxy {proxy.state}" + (f", pid {proxy.pid}" if proxy.pid else "")
     if report.supervisor_pid is not None and not report.supervisor_answers:
         lines.append(f"supervisor pid {report.supervisor_pid} is not responding (suspended or hung), {bus}")
     elif report.supervisor_pid is not None:
@@ -212,9 +225,19 @@ def status_text(
         lines += ["", *table_lines(report.all_nodes, columns, width=width)]
     databases = [describe_database(node.plain_port, each) for node in report.nodes for each in node.databases]
     databases += [memcached_address(report.host, each) for each in report.memcached_ports]
+    databases += [describe_proxy_port(report, each, tls=tls) for each in report.proxy_ports]
     for section in (databases, problems):
         lines += ["", *section] if section else []
     return "\n".join(map(escape_line, lines))
+
+
+def describe_proxy_port(report: ClusterReport, port: ProxyPort, *, tls: bool) -> str:
+    """Format a proxy port's line for `status`."""
+    address = f"proxy {proxy_address(report.host, port, tls=tls)}"
+    if (stats := report.proxy_stats.get(str(port.port))) is None:
+        return f"{address}: not served"
+    counts = [pluralize(stats["connected_clients"], "client"), pluralize(stats["requests"], "request")]
+    return f"{address}: {', '.join(counts)}, {stats['retries']} retried, {stats['timeouts']} timed out"
 
 
 def describe_database(plain_port: int, database: DatabaseReport) -> str:

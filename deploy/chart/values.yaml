@@ -72,6 +72,19 @@ cluster:
   # The initial number of primaries. Add more later with `pycluster add-node`.
   shards: 3
 
+# A port that looks like one Redis server to any client, and hides failovers. See docs/guides/proxy.md.
+proxy:
+  enabled: false
+  port: 6380
+  # The data to serve: `cluster` for all shards, which requires cluster.enabled, or `plain` for the data at service.port.
+  target: cluster
+  # With `per-shard`, a MULTI may span shards, and is then not atomic.
+  transactions: atomic
+  # How many seconds a request waits for an unavailable shard.
+  timeout: 5
+  # The number of threads in each pod.
+  workers: 1
+
 tls:
   enabled: false
   # An existing Secret with the certificate, or the name of the Secret that cert-manager should create.

@@ -16,6 +16,7 @@ _STATE_DESCRIPTIONS = {
 def describe_problems(summary: Overview, *, has_supervisor: bool) -> Iterator[str]:
     """Yield each problem, most severe first: problems that affect clients now, then latent problems."""
     yield from summary.waits
+    yield from (row.problem for row in summary.proxies if row.problem)
     owned = sum(row.slots for row in summary.rows if row.role == "primary")
     has_slots = any(not row.plain_port for row in summary.rows)
     if summary.bus_answers and has_slots and owned < SLOT_COUNT:

@@ -27,6 +27,7 @@ from pycluster.supervisor.diagnostics.inspection import inspect_cluster
 from pycluster.supervisor.diagnostics.process_checks import (
     SUPERVISOR_NAME,
     check_processes,
+    check_proxy,
     recovery_remedies,
 )
 from pycluster.supervisor.diagnostics.rejected_settings import hosts_rejecting_settings
@@ -84,6 +85,7 @@ def run_checks(
     findings += [*check_shards(cluster), *processes]
     if files.is_up:
         findings += _check_running_cluster(host, cluster, supervisor)
+        findings += check_proxy(host, format_cmd, supervisor)
     return [
         attrs.evolve(each, remedy=each.remedy.preceded_by(supervisor))
         if supervisor is not None and each.remedy.needs_supervisor

@@ -1,4 +1,4 @@
-"""Checks the supervisor, and chooses the remedies for the processes of this host, for `doctor`."""
+"""Checks the supervisor and the proxy, and chooses the remedies for this host's processes, for `doctor`."""
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections.probe import Target, execute
@@ -15,8 +15,10 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
 from pycluster.supervisor.report.report import FAILED_COMMANDS_PREFIX, NodeReport
 from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.wording import join_with_and
 
 SUPERVISOR_NAME = "supervisor"
+PROXY_NAME = "proxy"
 
 
 def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
@@ -46,6 +48,21 @@ def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Findi
         for node in report.nodes
         if node.trouble
     ]
+
+
+def check_proxy(host: HostState, format_cmd: CommandFormatter, supervisor: Remedy | None) -> list[Finding]:
+    """Report the proxy ports that are not served. `supervisor` is as for `recovery_remedies`. Blocks."""
+    if not (ports := host.unserved_proxy_ports):
+        return []
+    if host.proxy is None:
+        state, remedy = "not running", supervisor or _startup_failure_remedy(PROXY_NAME, format_cmd)
+    elif host.proxy.is_suspended():
+        state, remedy = "suspended", _resume_remedy(PROXY_NAME, host.proxy)
+    else:
+        action = f"fix any error that `{format_cmd('logs proxy')}` shows, then restart the proxy"
+        state, remedy = "not serving", Remedy(action, format_cmd("restart proxy"), needs_supervisor=True)
+    problem = f"{state}, so clients of port {join_with_and([*map(str, ports)])} get no replies"
+    return [Finding(kind=PROXY_NAME, where=PROXY_NAME, problem=problem, remedy=remedy)]
 
 
 def recovery_remedies(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> dict[str, Remedy]:

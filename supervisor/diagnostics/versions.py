@@ -21,7 +21,7 @@ SUPERVISOR, BUS = "supervisor", "bus"
 
 
 def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
-    """Return the versions of the running supervisor, bus and nodes, by name.
+    """Return the versions of the running supervisor, bus, nodes and proxy, by name.
 
     The version is empty for a release that does not record it.
     """
@@ -106,4 +106,5 @@ def _running_process_records(
 ) -> Iterator[tuple[str, dict[str, Any]]]:
     paths: dict[str, Path] = {SUPERVISOR: directory.supervisor_lock_path, BUS: directory.bus_pid_file}
     paths |= {plan.name: directory.node_record_file(plan) for plan in config.active_nodes}
+    paths["proxy"] = directory.proxy_pid_file
     return ((name, read_record(path)) for name, path in paths.items() if is_locked(path))

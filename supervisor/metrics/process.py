@@ -26,6 +26,7 @@ from pycluster.supervisor.metrics.cluster_samples import (
 )
 from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
+from pycluster.supervisor.metrics.proxy_samples import add_proxy_metrics
 from pycluster.supervisor.metrics.readiness import Readiness
 from pycluster.supervisor.state.collector import Collector
 from pycluster.supervisor.state.host import HostState
@@ -137,7 +138,9 @@ class MetricsHandler:
 
     async def _respond_ready(self, *, is_local: bool) -> Response:
         """Serve `/ready`. It needs no authentication, but only local clients get the reason for a failure."""
-        problems = await self._readiness.problems([plan.node_id for plan in self.config().active_nodes])
+        config = self.config()
+        local_ids = [plan.node_id for plan in config.active_nodes]
+        problems = await self._readiness.problems(local_ids, config.proxy_port_numbers)
         if not problems:
             return Response(body=b"ready\n")
         text = "; ".join(problems) if is_local else "not ready"
@@ -173,6 +176,7 @@ class MetricsHandler:
             node.gauge("redis_tls_server_cert_expires_in_seconds", help_text, certificate_left_s)
             for parse_error in add_node_metrics(node, each.reply) if each.reply else ():
                 self._limited_log.warning("skipped unparsable stats of %s: %s", instance, parse_error)
+        add_proxy_metrics(page, sample)
         cluster = page.series()
         add_cluster_metrics(cluster, sample)
         if sample.bus is not None:

@@ -9,6 +9,7 @@ import trio
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
+from pycluster.supervisor.connections.proxy_control import query_proxy_stats
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
@@ -27,18 +28,24 @@ class Readiness:
         self._problems: Sequence[str] = ()
         self._checked_ms = -CACHE_TTL_MS
 
-    async def problems(self, local_ids: Collection[NodeId]) -> Sequence[str]:
+    async def problems(
+        self, local_ids: Collection[NodeId], proxy_ports: Collection[int] = ()
+    ) -> Sequence[str]:
         """Return the reasons why the host is not ready; empty if it is. `local_ids` holds the ids of the
-        host's nodes.
+        host's nodes, and `proxy_ports` the ports that its proxy must serve.
 
         Raises:
             SupervisorError: the directory cannot be read.
         """
         async with self._lock:
             if self._checked_ms + CACHE_TTL_MS <= clock.monotonic_ms():
-                self._problems = await self._check(local_ids)
+                self._problems = [*await self._check(local_ids), *await self._check_proxy(proxy_ports)]
                 self._checked_ms = clock.monotonic_ms()
             return self._problems
+
+    async def _check_proxy(self, ports: Collection[int]) -> list[str]:
+        served = await trio.to_thread.run_sync(query_proxy_stats, self._directory) if ports else {}
+        return [f"proxy port {port} is not served" for port in ports if port not in served]
 
     async def _check(self, local_ids: Collection[NodeId]) -> Sequence[str]:
         try:

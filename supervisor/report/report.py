@@ -167,6 +167,8 @@ class ClusterReport:
         backup_problem: The error of the last scheduled backup, if it failed.
         memcached_ports: The ports for memcached clients, except those of the proxy.
         proxy_ports: The ports that the proxy serves.
+        proxy: The proxy process; None without proxy ports, and in the supervisor's own report.
+        proxy_stats: The stats of each port that the proxy serves, by port.
         unix_sockets: The directory of the nodes' Unix sockets; empty if there are none or they belong to
             another cluster.
         replication_stalls: Describes shards that accept writes although running replicas do not receive those
@@ -190,6 +192,8 @@ class ClusterReport:
     unix_sockets: str = ""
     replication_stalls: tuple[str, ...] = ()
     proxy_ports: tuple[ProxyPort, ...] = ()
+    proxy: ProcessReport | None = None
+    proxy_stats: Mapping[str, Mapping[str, int]] = attrs.field(factory=dict)
 
     @property
     def all_nodes(self) -> tuple[NodeReport, ...]:
@@ -201,11 +205,12 @@ class ClusterReport:
         """The overall health: `ok`, `degraded` or `down`.
 
         `ok` requires that every node is serving without memory, disk or replication problems, that every slot
-        and plain port accepts writes, that every host is reachable, and that a supervisor is running. `down`
-        means that no node is known to be serving, or that this host has no nodes and its bus is stopped or
-        partitioned. Anything else is `degraded`.
+        and plain port accepts writes, that every host is reachable, that every proxy port is served, and that
+        a supervisor is running. `down` means that no node is known to be serving, or that this host has no
+        nodes and its bus is stopped or partitioned. Anything else is `degraded`.
         """
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls)
+        has_faults |= self.proxy is not None and self.proxy.state != SERVING
         if not self.nodes and self.bus.state != SERVING:
             return "down"
         if not self.all_nodes:

@@ -19,6 +19,7 @@ from pycluster.supervisor.connections.probe import (
     Target,
     query_blocking,
 )
+from pycluster.supervisor.connections.proxy_control import query_proxy_stats
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -94,7 +95,7 @@ class NodeConnections:
 
 
 class Collector(Generic[R]):
-    """Polls the bus and the nodes of one host. Configuration changes take effect at the next poll.
+    """Polls the bus, the nodes and the proxy of one host. Configuration changes take effect at the next poll.
 
     Args:
         directory: The cluster directory.
@@ -134,7 +135,14 @@ class Collector(Generic[R]):
         unreadable.
         """
         config = self.config
+        proxy_stats: dict[int, dict[str, int]] = {}
+
+        async def query_proxy() -> None:
+            proxy_stats.update(await trio.to_thread.run_sync(query_proxy_stats, self._directory))
+
         async with trio.open_nursery() as tasks:
+            if config.proxy_ports:
+                tasks.start_soon(query_proxy)
             if self._include_remote:
                 # The bus provides the addresses of the remote nodes, so query it first.
                 await self._refresh_bus()
@@ -142,7 +150,9 @@ class Collector(Generic[R]):
                 tasks.start_soon(self._refresh_bus)
             nodes = all_nodes(config, self.bus if self._include_remote else None)
             results = await self._links.query(nodes, self._query)
-        return Sample(config=config, nodes=results, bus=self.bus, time_s=trio.current_time())
+        return Sample(
+            config=config, nodes=results, bus=self.bus, time_s=trio.current_time(), proxy_stats=proxy_stats
+        )
 
     async def _refresh_bus(self) -> None:
         """Refresh the bus status. The node list is fetched only if the view has changed."""

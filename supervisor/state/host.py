@@ -9,6 +9,7 @@ from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.bus_watchdog import try_query_bus
+from pycluster.supervisor.connections.proxy_control import query_proxy_stats
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -40,6 +41,21 @@ class HostState:
     def bus(self) -> ProcessIdentity | None:
         """The running bus."""
         return adoption.running_bus(self.directory)
+
+    @cached_property
+    def proxy(self) -> ProcessIdentity | None:
+        """The running proxy."""
+        return adoption.lock_holder(self.directory.proxy_pid_file)
+
+    @cached_property
+    def proxy_stats(self) -> dict[int, dict[str, int]]:
+        """The stats of each port that the proxy serves."""
+        return query_proxy_stats(self.directory) if self.config.proxy_ports else {}
+
+    @property
+    def unserved_proxy_ports(self) -> list[int]:
+        """The configured proxy ports that the proxy does not serve."""
+        return [port for port in self.config.proxy_port_numbers if port not in self.proxy_stats]
 
     @cached_property
     def nodes(self) -> dict[str, adoption.RunningNode]:

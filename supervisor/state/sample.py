@@ -1,6 +1,6 @@
 """The state of a cluster's nodes at one moment: their replies, combined with the bus's view. No I/O."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -74,6 +74,8 @@ class Sample(Generic[R]):
     bus: "BusStatus | None" = None
     time_s: float = 0.0
     """When the round finished, on trio's clock."""
+    proxy_stats: Mapping[int, Mapping[str, int]] = attrs.field(factory=dict)
+    """The stats of each port that this host's proxy serves."""
 
     @cached_property
     def replies(self) -> dict[NodeId, R]:

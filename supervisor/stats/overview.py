@@ -13,6 +13,7 @@ from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.report.table import Column, table_lines
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.sample import NodeState, Sample
+from pycluster.supervisor.stats.proxy_rows import ProxyRow
 from pycluster.supervisor.stats.rates import Rates, total_hit_share
 
 OK, SILENT, DOWN, LOADING, SYNCING, TROUBLED = "ok", "silent", "down", "loading", "syncing", "trouble"
@@ -68,15 +69,34 @@ COLUMNS: tuple[Column[NodeRow], ...] = (
 )
 
 
+def _format_count(number: float | None) -> str:
+    return "-" if number is None else format_number(number)
+
+
+PROXY_COLUMNS: tuple[Column[ProxyRow], ...] = (
+    Column("proxy", lambda row: str(row.port)),
+    Column("protocol", lambda row: row.protocol, 5),
+    Column("data", lambda row: f"port {row.plain_port}" if row.plain_port else "cluster", 4),
+    Column("requests/s", lambda row: _format_count(row.requests_per_s)),
+    Column("clients", lambda row: _format_count(row.clients), 1),
+    Column("retries", lambda row: _format_count(row.retries), 3),
+    Column("timeouts", lambda row: _format_count(row.timeouts), 2),
+    Column("state", lambda row: OK if row.is_serving else DOWN),
+)
+
+
 @attrs.frozen(kw_only=True)
 class Overview:
-    """All nodes, each primary followed by its replicas, and the shards that cannot accept writes."""
+    """All nodes, each primary followed by its replicas, the shards that cannot accept writes, and this host's
+    proxy ports.
+    """
 
     cluster_id: str
     rows: tuple[NodeRow, ...]
     waits: tuple[str, ...] = ()
     bus_answers: bool = True
     replication_stalls: tuple[str, ...] = ()
+    proxies: tuple[ProxyRow, ...] = ()
 
     @property
     def state(self) -> str:
@@ -91,6 +111,7 @@ class Overview:
             and has_all_slots
             and not (self.waits or self.replication_stalls)
             and self.bus_answers
+            and all(row.is_serving for row in self.proxies)
         )
         return "ok" if is_healthy else "degraded"
 
@@ -119,6 +140,8 @@ class Overview:
         problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
         footer = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
         footer = ["", *footer[-max(height // 3, 1) :]] if footer else []
+        if self.proxies:
+            footer = ["", *table_lines(self.proxies, PROXY_COLUMNS, width=width), *footer]
         rows_max = max(height - len(footer) - 3, 1)
         rows = self.rows
         overflow_line = ""

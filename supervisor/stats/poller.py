@@ -2,6 +2,7 @@
 
 from collections import deque
 
+import attrs
 import trio
 
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
@@ -12,6 +13,7 @@ from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.queries import ACTIVITY_QUERY
 from pycluster.supervisor.state.sample import Sample
 from pycluster.supervisor.stats.overview import Overview, build_overview
+from pycluster.supervisor.stats.proxy_rows import proxy_rows
 
 FIRST_INTERVAL_S = 0.5
 """Interval between the first two samples, from which the initial rates are computed."""
@@ -35,5 +37,7 @@ class OverviewPoller:
             # Rates need a second sample, but there is no point in waiting for it if no node responds.
             if before is not None or not sample.replies:
                 before = before or sample
-                return sample, build_overview(before.replies, sample, sample.time_s - before.time_s)
+                seconds = sample.time_s - before.time_s
+                proxies = tuple(proxy_rows(before.proxy_stats, sample, seconds))
+                return sample, attrs.evolve(build_overview(before.replies, sample, seconds), proxies=proxies)
             await trio.sleep(FIRST_INTERVAL_S)

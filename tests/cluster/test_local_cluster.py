@@ -114,6 +114,7 @@ def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pyte
     pytester.makeini("[pytest]\npycluster_nodes = 2\npycluster_replicas = 1\n")
     pytester.makepyfile(
         """
+        import pytest
         import redis
 
         def test_first(pycluster_cluster, pycluster_address):
@@ -123,6 +124,10 @@ def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pyte
 
         def test_second(pycluster_url):
             assert redis.RedisCluster.from_url(pycluster_url).get("key") == b"value"
+
+        @pytest.mark.parametrize("run", range(2))
+        def test_proxy_starts_empty(pycluster_proxy_url, run):
+            assert redis.Redis.from_url(pycluster_proxy_url).incr("key") == 1
         """
     )
-    pytester.runpytest_subprocess("-p", "no:cacheprovider").assert_outcomes(passed=2)
+    pytester.runpytest_subprocess("-p", "no:cacheprovider").assert_outcomes(passed=4)

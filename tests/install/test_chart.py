@@ -13,7 +13,8 @@ from support.chart import CHART, ROOT, Objects, helm, render, render_error
 
 EVERYTHING = (
     "cluster.enabled=true,tls.enabled=true,tls.certManager.enabled=true,metrics.podMonitor.enabled=true,"
-    "metrics.prometheusRule.enabled=true,backup.enabled=true,backup.restore=monday,networkPolicy.enabled=true"
+    "metrics.prometheusRule.enabled=true,backup.enabled=true,backup.restore=monday,networkPolicy.enabled=true,"
+    "proxy.enabled=true"
 )
 
 
@@ -68,6 +69,8 @@ def references(found: Any) -> list[tuple[str, str]]:
         ("maxmemory=20gb", "maxmemory: 20gb does not fit into resources.limits.memory, which is 1Gi"),
         ("maxmemory=2GiB,resources.limits.memory=2.1G", "maxmemory: 2GiB does not fit"),
         ("maxmemory=2GB,resources.limits.memory=2.1G", "maxmemory: 2GB does not fit"),
+        ("proxy.enabled=true", "proxy: there are no shards to serve"),
+        ("proxy.enabled=true,proxy.target=plain,proxy.port=6379", "proxy.port must differ from service.port"),
         ("persistence.enabled=false", "persistence: a pod needs a volume"),
         (
             "extraConfig=maxmemory-policy allkeys-lru",
@@ -84,6 +87,22 @@ def test_invalid_values_are_rejected_with_the_reason(values: str, reason: str) -
 @pytest.mark.parametrize("limit", ["2.2G", "3e9", "3000000000", "null"])
 def test_a_maxmemory_below_the_limit_is_accepted(limit: str) -> None:
     assert render("--set", f"maxmemory=2gb,resources.limits.memory={limit}")
+
+
+@pytest.mark.parametrize(
+    ("values", "option"),
+    [
+        ("cluster.enabled=true,proxy.transactions=per-shard", "6380,transactions=per-shard,timeout=5"),
+        ("proxy.target=plain,proxy.timeout=10", "6380=6379,timeout=10"),
+    ],
+)
+def test_proxy_values_become_the_proxy_port_option(values: str, option: str) -> None:
+    objects = render("--set", f"proxy.enabled=true,proxy.port=16380,{values}")
+    [container] = objects["StatefulSet", "pycluster"]["spec"]["template"]["spec"]["containers"]
+    assert {"name": "PROXY_PORT", "value": option} in container["env"]
+    assert {"name": "proxy", "containerPort": 6380} in container["ports"]
+    ports = objects["Service", "pycluster"]["spec"]["ports"]
+    assert {"name": "proxy", "port": 16380, "targetPort": "proxy"} in ports
 
 
 def test_schema_lists_the_same_eviction_policies_as_the_engine() -> None:

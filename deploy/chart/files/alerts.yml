@@ -46,6 +46,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the cluster bus of {{ $labels.instance }} is not responding: replicas on that host cannot be promoted"
+      - alert: PyclusterProxyDown
+        expr: pycluster_proxy_up == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the proxy does not serve {{ $labels.instance }}"
       - alert: PyclusterPrimaryAlone
         # Fires only if the cluster has at least one connected replica.
         expr: >

@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-PLAIN_PORT, BUS_PORT = 6379, 17000
+PLAIN_PORT, PROXY_PORT, BUS_PORT = 6379, 6380, 17000
 EMPTY_VOLUME_SIGNAL_PORT = 17001
 """A pod listens on this port to signal that its volume is empty."""
 CONFIG_FILES = ("pycluster.conf", "users.json", "acl.conf")
@@ -37,6 +37,7 @@ def main() -> None:
         directory.symlink_to(older.name)
     cluster_file = directory / "cluster.json"
     args += config_options(config, has_cluster=cluster_file.exists())
+    args += proxy_options(cluster_file)
     if cluster_file.exists():
         nodes = json.loads(cluster_file.read_text())["nodes"]
         shared_options, plain_port = memory_options(len(nodes))
@@ -70,6 +71,15 @@ def config_options(config: Path, *, has_cluster: bool) -> list[str]:
     users = Path(os.environ["TMPDIR"]) / "users.conf"
     users.write_text("\n".join(user_lines(config)) + "\n")
     return ["--config", str(config / "pycluster.conf"), "--config", str(users)]
+
+
+def proxy_options(cluster_file: Path) -> list[str]:
+    """Return the options that open the proxy port, or that close it if an earlier start has opened it."""
+    if port := os.environ.get("PROXY_PORT"):
+        return ["--proxy-port", port, "--proxy-workers", os.environ["PROXY_WORKERS"]]
+    stored = json.loads(cluster_file.read_text()) if cluster_file.exists() else {}
+    is_open = any(each["port"] == PROXY_PORT for each in stored.get("proxy_ports", ()))
+    return ["--proxy-port", f"{PROXY_PORT}=0"] if is_open else []
 
 
 def user_lines(config: Path) -> Iterator[str]:

@@ -16,6 +16,14 @@
 {{- if and .Values.tls.certManager.enabled (not .Values.tls.enabled) -}}
   {{- fail "tls.certManager requires tls.enabled" -}}
 {{- end -}}
+{{- if .Values.proxy.enabled -}}
+  {{- if and (eq .Values.proxy.target "cluster") (not .Values.cluster.enabled) -}}
+    {{- fail "proxy: there are no shards to serve: set cluster.enabled=true, or set proxy.target=plain to serve the data at service.port" -}}
+  {{- end -}}
+  {{- if or (eq (int .Values.proxy.port) (int .Values.service.port)) (and .Values.cluster.enabled (eq (int .Values.proxy.port) (int .Values.cluster.port))) -}}
+    {{- fail "proxy.port must differ from service.port and cluster.port" -}}
+  {{- end -}}
+{{- end -}}
 {{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) -}}
 {{- if and .Values.maxmemory $limit -}}
   {{- $ofRedis := dict "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 "ki" 1024 "mi" 1048576 "gi" 1073741824 "kib" 1024 "mib" 1048576 "gib" 1073741824 -}}
@@ -24,7 +32,7 @@
     {{- fail (printf "maxmemory: %s does not fit into resources.limits.memory, which is %v: raise the limit, or leave maxmemory empty" .Values.maxmemory $limit) -}}
   {{- end -}}
 {{- end -}}
-{{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "nodes" "cluster.shards" "replicas" "replicas" -}}
+{{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "proxy-port" "proxy.enabled" "proxy-workers" "proxy.workers" "nodes" "cluster.shards" "replicas" "replicas" -}}
 {{- range $setting, $value := $elsewhere -}}
   {{- if regexMatch (printf "(?mi)^\\s*%s\\s" $setting) $.Values.extraConfig -}}
     {{- fail (printf "extraConfig: %s cannot be set here: use the chart value %s" $setting $value) -}}

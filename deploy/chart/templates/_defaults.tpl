@@ -33,6 +33,7 @@ persistence: {enabled: true, size: 8Gi, accessModes: [ReadWriteOnce]}
 auth: {enabled: true, aclConfig: ""}
 service: {type: ClusterIP, port: 6379}
 cluster: {enabled: false, port: 7000, shards: 3}
+proxy: {enabled: false, port: 6380, target: cluster, transactions: atomic, timeout: 5, workers: 1}
 tls:
   enabled: false
   serverPublicKey: tls.crt

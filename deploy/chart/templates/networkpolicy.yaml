@@ -13,6 +13,9 @@ spec:
     - ports:
         - port: redis
         - port: metrics
+        {{- if .Values.proxy.enabled }}
+        - port: proxy
+        {{- end }}
         {{- if .Values.cluster.enabled }}
         # Cluster clients connect directly to every node in a pod.
         - {port: 7000, endPort: 7999}

@@ -29,6 +29,11 @@ spec:
       port: {{ .Values.cluster.port }}
       targetPort: cluster
     {{- end }}
+    {{- if .Values.proxy.enabled }}
+    - name: proxy
+      port: {{ .Values.proxy.port }}
+      targetPort: proxy
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

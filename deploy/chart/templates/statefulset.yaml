@@ -79,6 +79,9 @@ spec:
             - {name: cluster, containerPort: 7000}
             - {name: metrics, containerPort: 9121}
             - {name: bus, containerPort: 17000}
+            {{- if .Values.proxy.enabled }}
+            - {name: proxy, containerPort: 6380}
+            {{- end }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -91,6 +94,13 @@ spec:
             - {name: MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
             - {name: CLUSTER_ENABLED, value: {{ .Values.cluster.enabled | quote }}}
             - {name: SHARDS, value: {{ ternary .Values.cluster.shards 1 .Values.cluster.enabled | quote }}}
+            {{- with .Values.proxy }}
+            {{- if .enabled }}
+            {{- $target := ternary "=6379" (printf ",transactions=%s" .transactions) (eq .target "plain") }}
+            - {name: PROXY_PORT, value: {{ printf "6380%s,timeout=%v" $target .timeout | quote }}}
+            - {name: PROXY_WORKERS, value: {{ .workers | quote }}}
+            {{- end }}
+            {{- end }}
             # This is also where `pycluster status` looks by default.
             - {name: DIRECTORY, value: /data/pycluster-data}
             - {name: CONFIG, value: /etc/pycluster}

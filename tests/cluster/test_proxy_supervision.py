@@ -1,0 +1,195 @@
+"""The proxy process: its ports change while it runs, and no restart refuses a connection."""
+
+import json
+import signal
+import socket
+import threading
+import urllib.request
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pymemcache
+import pytest
+from support.command_line import CommandLine
+from support.waiting import wait_until
+
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.processes.process import kill_all
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+TIMEOUT_S = 60
+
+
+class Connection:
+    """A client that never reconnects or retries."""
+
+    def __init__(self, port: int) -> None:
+        self._socket = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S)
+        self._replies = self._socket.makefile("rb")
+
+    def request(self, command: str) -> str:
+        """Send a command that has a one-line reply. Return an empty string if the connection is closed."""
+        try:
+            self._socket.sendall(f"{command}\r\n".encode())
+            return self._replies.readline().decode().strip()
+        except (BrokenPipeError, ConnectionResetError):
+            return ""
+
+    def __enter__(self) -> "Connection":
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        self._replies.close()
+        self._socket.close()
+
+
+def request(port: int, command: str) -> str:
+    with Connection(port) as connection:
+        return connection.request(command)
+
+
+def start(command_line: CommandLine, *args: str, replicas: int = 0) -> int:
+    """Start two nodes with a proxy port, and return that port."""
+    first, port = find_free_port_range(6), find_free_port_range(1)
+    layout = ("--nodes", "2", "--replicas", str(replicas), "--port", str(first))
+    output = command_line.succeed("up", "--detach", *layout, "--proxy-port", f"{port},timeout=30", *args)
+    assert f"proxy     redis://127.0.0.1:{port} (all shards, timeout=30)" in output
+    return port
+
+
+def proxy_of(command_line: CommandLine) -> ProcessIdentity:
+    identity = adoption.lock_holder(command_line.directory.proxy_pid_file)
+    assert identity is not None
+    return identity
+
+
+@contextmanager
+def counting(port: int) -> Iterator[list[int]]:
+    """Increment a counter during the block, reconnecting after each close. Yield the list of replies."""
+    replies: list[int] = []
+    is_done = threading.Event()
+
+    def run() -> None:
+        while not is_done.is_set():
+            with Connection(port) as connection:
+                while not is_done.is_set() and (reply := connection.request("INCR counter")):
+                    replies.append(int(reply.removeprefix(":")))
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(run)
+        try:
+            wait_until(lambda: bool(replies) or running.done(), "the first reply")
+            yield replies
+            count = len(replies)
+            wait_until(lambda: len(replies) > count or running.done(), "another reply")
+        finally:
+            is_done.set()
+        running.result()
+
+
+def test_ports_change_without_disconnecting_other_clients(command_line: CommandLine) -> None:
+    port = start(command_line)
+    plain, fronted, memcached = (find_free_port_range(1) for _ in range(3))
+    pids, proxy = command_line.pids(), proxy_of(command_line)
+    with Connection(port) as client:
+        assert client.request("SET key value") == "+OK"
+        ports = ("--plain-port", str(plain), "--proxy-port", f"{fronted}={plain}")
+        added = command_line.run("up", *ports, "--memcached-port", f"{memcached}=cluster")
+        assert f"now serving redis://127.0.0.1:{fronted} (the data of port {plain})" in added.stderr
+        assert (request(fronted, "INCR jobs"), request(plain, "INCR jobs")) == (":1", ":2")
+        assert pymemcache.Client(("127.0.0.1", memcached), timeout=TIMEOUT_S).get("key") == b"value"
+        with socket.create_server(("127.0.0.1", find_free_port_range(1))) as taken:
+            refused = command_line.run("up", "--proxy-port", str(taken.getsockname()[1]))
+        assert (refused.returncode, "is in use" in refused.stderr) == (2, True)
+        closed = command_line.run("up", "--proxy-port", f"{fronted}=0", "--memcached-port", "0")
+        assert closed.stderr == f"closed port {fronted}\nclosed port {memcached}\n"
+        for each in (fronted, memcached):
+            with pytest.raises(ConnectionRefusedError):
+                Connection(each)
+        assert client.request("EXISTS key") == ":1"
+    assert proxy_of(command_line) == proxy
+    assert pids.items() <= command_line.pids().items()
+    command_line.succeed("up", "--proxy-port", "0")
+    assert not proxy.is_alive()
+    assert "proxy_ports" not in command_line.directory.config_file.read_text()
+
+
+def test_changed_settings_reach_the_proxy(command_line: CommandLine) -> None:
+    port = start(command_line)
+    with Connection(port) as client:
+        assert client.request("PING") == "+PONG"
+        command_line.succeed("up", "--proto-max-bulk-len", "1mb")
+        assert client.request("PING") == "+PONG"
+    assert request(port, "*2\r\n$3\r\nGET\r\n$2000000").startswith("-ERR Protocol error: invalid bulk length")
+
+
+def test_proxy_outlives_the_bus_and_the_supervisor_and_is_restarted(command_line: CommandLine) -> None:
+    port = start(command_line)
+    proxy, bus = proxy_of(command_line), adoption.running_bus(command_line.directory)
+    assert bus is not None
+    with Connection(port) as client:
+        assert client.request("INCR counter") == ":1"
+        command_line.kill_supervisor()
+        kill_all([bus])
+        assert client.request("INCR counter") == ":2"
+        command_line.succeed("up", "--detach")
+        assert client.request("INCR counter") == ":3"
+    assert proxy_of(command_line) == proxy
+    # The new supervisor has fetched the listening socket, so the connection waits for the next proxy.
+    kill_all([proxy])
+    assert request(port, "INCR counter") == ":4"
+    proxy = proxy_of(command_line)
+    command_line.kill_supervisor()
+    command_line.succeed("down")
+    assert not proxy.is_alive()
+    with pytest.raises(ConnectionRefusedError):
+        Connection(port)
+
+
+def test_restarts_under_load_refuse_no_connection_and_lose_no_reply(command_line: CommandLine) -> None:
+    port = start(command_line, replicas=1)
+    proxies = {proxy_of(command_line)}
+    with counting(port) as replies:
+        command_line.succeed("restart", "proxy")
+        proxies.add(proxy_of(command_line))
+        assert command_line.succeed("restart", "--rolling").splitlines()[-2] == "proxy restarted"
+        proxies.add(proxy_of(command_line))
+    assert len(proxies) == 3
+    assert replies == list(range(1, len(replies) + 1))
+
+
+def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:
+    metrics_port = find_free_port_range(1)
+    port = start(command_line, "--metrics-port", str(metrics_port), "--proxy-workers", "2")
+    proxy = proxy_of(command_line)
+
+    def has_metric(line: str) -> bool:
+        with urllib.request.urlopen(f"http://127.0.0.1:{metrics_port}/metrics", timeout=TIMEOUT_S) as page:
+            return line in page.read().decode().splitlines()
+
+    def reports_one_client() -> bool:
+        status = command_line.status()
+        stats = status["proxy_stats"].get(str(port), {})
+        found = (status["proxy"]["pid"], status["proxy"]["state"], stats.get("connected_clients"))
+        return found == (proxy.pid, "serving", 1)
+
+    def top_clients() -> list[int | None]:
+        return [
+            row["clients"] for row in json.loads(command_line.succeed("top", "--once", "--json"))["proxies"]
+        ]
+
+    labels = f'{{instance="127.0.0.1:{port}"}}'
+    with Connection(port) as client:
+        assert client.request("SET key value") == "+OK"
+        wait_until(reports_one_client, "the client in status")
+        wait_until(lambda: top_clients() == [1], "the client in top")
+        wait_until(lambda: has_metric(f"pycluster_proxy_workers{labels} 2"), "the proxy's metrics")
+    assert f"serving port {port}" in command_line.succeed("logs", "proxy")
+    proxy.send_signal(signal.SIGSTOP)
+    wait_until(proxy.is_suspended, "the suspension")
+    status = command_line.run("status")
+    assert (status.returncode, "(all shards, timeout=30): not served" in status.stdout) == (1, True)
+    assert f"proxy: suspended, so clients of port {port} get no replies" in command_line.run("doctor").stdout
+    wait_until(lambda: has_metric(f"pycluster_proxy_up{labels} 0"), "the outage in the metrics")
