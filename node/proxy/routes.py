@@ -104,7 +104,7 @@ class Routes:
                     self._limited_log.warning("closed the connection to the bus: %s", exc)
                 await trio.sleep(backoff.next_delay())
 
-    async def _follow(self, frames: FrameStream, backoff: ExponentialBackoff) -> None:
+    async def _follow(self, frames: FrameStream, backoff: ExponentialBackoff[float]) -> None:
         await frames.send(encode(WatchView()))
         parts: list[NodeRecord] = []
         cached: CachedView | None = None

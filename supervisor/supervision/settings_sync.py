@@ -33,6 +33,8 @@ RETRY_DELAY_S = 5.0
 """Delay before retrying a change that failed, for example on a full disk."""
 APPLY_TIMEOUT_S = 3.0
 """How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
+PROXY_TIMEOUT_S = 1.0
+"""How long a change waits for the proxy, which otherwise applies it later."""
 
 
 class SettingsSync:
@@ -130,6 +132,8 @@ class SettingsSync:
         except BaseException:
             self._tree.apply_config(before)
             raise
+        with trio.move_on_after(PROXY_TIMEOUT_S):
+            await self._tree.proxy.wait_applied()
         self._retrier.record_pending(outcome.unapplied_settings)
         for problem in outcome.problems:
             log.warning("%s", problem)
