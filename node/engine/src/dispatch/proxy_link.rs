@@ -11,8 +11,8 @@ use super::memcached::{prepare_memcached, run_verb};
 use super::memcached_binary::{is_allowed_before_login, prepare_memcached_binary, run_operation};
 use super::memcached_login::is_login;
 use super::prepared::PreparedRequest;
-use crate::clients::{Session, SessionFlags, TokenRequest};
-use crate::command_table::{CommandError, Flags};
+use crate::clients::{Session, SessionFlags, TokenRequest, WaitReason};
+use crate::command_table::CommandError;
 use crate::commands::Outcome;
 use crate::commands::memcached::find;
 use crate::resp::memcached_binary::Header;
@@ -77,9 +77,9 @@ pub(super) fn withhold_large_reply(
     start: Mark,
     prepared: &PreparedRequest,
 ) {
-    // A wrapped memcached request has no entry, and has a token unless it is a read.
-    let is_read = prepared.entry.is_none_or(|entry| entry.spec.flags.contains(Flags::READONLY));
-    if session.flags.contains(SessionFlags::SHARED_LINK) && is_read && !prepared.has_token {
+    // The proxy adds a token to every request that is unsafe to repeat.
+    let is_complete = session.waiting == WaitReason::No && session.partial_reply.is_none();
+    if session.flags.contains(SessionFlags::SHARED_LINK) && is_complete && !prepared.has_token {
         reply.truncate(start);
         reply.raw(LARGE_REPLY);
     }

@@ -20,7 +20,7 @@ use rustix::event::epoll;
 use rustix::io::Errno;
 
 use super::connection::Connection;
-use super::routes::Routes;
+use super::routes::{Destination, Route, Routes};
 use super::shared::{PortOptions, Settings, Shared, lock};
 use super::table::{Key, Table};
 use crate::clock::{Now, Rng};
@@ -81,6 +81,11 @@ impl Backend {
     #[inline]
     pub fn now_us(&self) -> u64 {
         self.now.monotonic_us
+    }
+
+    /// Returns whether a route currently leads to a node.
+    pub fn is_available(&self, route: Route) -> bool {
+        matches!(self.routes.resolve(route, self.now_us()), Destination::Node(_))
     }
 
     /// Returns the pool of a profile, and creates it if necessary.

@@ -44,12 +44,7 @@ impl Client {
         debug_assert!(reply.len() > SHARED_BYTES_MAX);
         self.schedule.in_flight -= 1;
         self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
-        // Writes that are already in flight can return any amount of data.
-        if self.batch.large_reply_bytes + self.output.queue.len()
-            > backend.settings.config.client_query_buffer_limit as usize
-        {
-            self.abort("its unread replies exceed client-query-buffer-limit");
-        }
+
         self.batch.large_reply_bytes += reply.len();
         self.batch.store(index, StoredReply::Large(Arc::new(reply)));
     }
@@ -99,9 +94,7 @@ impl Client {
             return self.batch.complete(index, b":0\r\n");
         }
         self.fail(backend, index, cause, may_have_run);
-        if is_final {
-            self.batch.operations[index].deadline_us = Some(backend.now_us());
-        }
+        self.batch.operations[index].is_expired |= is_final;
     }
 
     /// Marks an operation for a retry.
@@ -115,7 +108,7 @@ impl Client {
         {
             operation.deadline_us = None;
         }
-        operation.deadline_us.get_or_insert(now_us + timeout_us);
+        operation.is_expired = now_us >= *operation.deadline_us.get_or_insert(now_us + timeout_us);
         operation.state = State::Waiting;
         operation.may_have_run |= may_have_run;
         cause.clone_into(&mut operation.details_mut().failure);

@@ -54,6 +54,13 @@ impl Batch {
         !self.is_closed && self.operations.len() < OPERATIONS_MAX && self.requests.len() < SHARED_BYTES_MAX
     }
 
+    /// Returns the size of the stored requests and replies.
+    #[inline]
+    pub fn len_bytes(&self) -> usize {
+        let large_arg_bytes: usize = self.large_args.iter().map(|(_, large)| large.len()).sum();
+        self.requests.len() + large_arg_bytes + self.replies.len() + self.large_reply_bytes
+    }
+
     /// Returns the offset at which the next argument is written.
     #[inline]
     pub fn position(&self) -> usize {

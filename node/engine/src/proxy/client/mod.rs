@@ -85,6 +85,8 @@ pub struct Client {
     pub is_queued: bool,
     /// The worker is waiting for the end of the schedule's pause.
     pub has_timer: bool,
+    /// The worker checks the client against the memory limits.
+    pub has_large_buffers: bool,
 }
 
 impl Client {
@@ -117,6 +119,7 @@ impl Client {
             active_us: backend.now_us(),
             is_queued: false,
             has_timer: false,
+            has_large_buffers: false,
         }
     }
 
@@ -142,10 +145,7 @@ impl Client {
         if self.is_closing {
             self.connection.input.truncate(self.input_start);
         }
-        let buffered_bytes = self.connection.input.len() - self.input_start
-            + self.parser.received_bytes()
-            + self.state.as_ref().map_or(0, |state| state.transaction_bytes());
-        if buffered_bytes as u64 > backend.settings.config.client_query_buffer_limit {
+        if self.request_bytes() as u64 > backend.settings.config.client_query_buffer_limit {
             self.abort("its buffered requests exceed client-query-buffer-limit");
         }
     }
@@ -207,6 +207,19 @@ impl Client {
         self.is_aborted
             || (self.is_input_closed && self.is_blocked())
             || (has_ended && self.batch.is_empty() && has_sent_all)
+    }
+
+    /// Returns the size of the requests that have been received but not turned into operations.
+    #[inline]
+    fn request_bytes(&self) -> usize {
+        let queued_bytes = self.state.as_ref().map_or(0, |state| state.transaction_bytes());
+        self.connection.input.len() - self.input_start + self.parser.received_bytes() + queued_bytes
+    }
+
+    /// Returns the size of all requests and replies that the proxy holds for the client.
+    #[inline]
+    pub fn buffered_bytes(&self) -> usize {
+        self.request_bytes() + self.batch.len_bytes() + self.output.queue.len()
     }
 
     /// Returns whether the client is waiting for a blocking command.

@@ -125,6 +125,8 @@ pub struct Operation {
     pub token: Option<Token>,
     /// When the retries end. The first failure sets it.
     pub deadline_us: Option<u64>,
+    /// An attempt has failed at or after the deadline.
+    pub is_expired: bool,
     /// An attempt has reached a node and has not been answered.
     pub may_have_run: bool,
     pub details: Option<Box<Details>>,
@@ -149,6 +151,7 @@ impl Operation {
             reply: StoredReply::Buffered(0..0),
             token: None,
             deadline_us: None,
+            is_expired: false,
             may_have_run: false,
             details: None,
         }

@@ -9,6 +9,7 @@
 //! - A write waits for the replies of earlier reads of the same slot.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::Client;
 use super::operation::{Kind, Scope, State};
@@ -119,9 +120,7 @@ impl Client {
         let ask = operation.details.as_ref().and_then(|details| details.ask);
         let deadline_us = operation.deadline_us;
         match backend.routes.resolve(ask.unwrap_or(operation.route), now_us) {
-            Destination::Node(_) if deadline_us.is_some_and(|deadline_us| deadline_us <= now_us) => {
-                self.time_out(backend, index)
-            }
+            Destination::Node(_) if operation.is_expired => self.time_out(backend, index),
             Destination::Node(node) => return self.send_to(backend, index, node, lane),
             Destination::Gone if ask.is_some() => {
                 self.batch.operations[index].details_mut().ask = None;
@@ -247,7 +246,7 @@ impl Client {
     #[cold]
     fn write_detailed(&mut self, backend: &mut Backend, index: usize, key: Key) {
         let (now_us, (_, ttl_ms)) = (backend.now_us(), backend.token_times_ms());
-        let shared = std::sync::Arc::clone(&backend.shared);
+        let shared = Arc::clone(&backend.shared);
         let operation = &mut self.batch.operations[index];
         let (has_token, may_have_run) = (operation.token.is_some(), operation.may_have_run);
         let (Some(link), Some(details)) = (backend.link_for_writing(key), &mut operation.details) else {

@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use super::merge::Merge;
 use super::{Completion, blocking};
 use crate::command_table::{CommandError, CommandSpec, FindKeys, Flags, Group, for_each_key};
-use crate::proxy::backend::Backend;
+use crate::proxy::backend::{Backend, Digest};
 use crate::proxy::client::{Batch, Client, Kind, Operation, Scope};
 use crate::proxy::routes::Route;
 use crate::proxy::shared::lock;
@@ -148,15 +148,20 @@ pub(super) fn operation_for(backend: &Backend, placement: Placement, kind: Kind)
 
 /// Remembers the script of an EVAL, or makes an EVALSHA load its script first.
 pub(super) fn track_script(backend: &Backend, spec: &CommandSpec, args: Args<'_>, operation: &mut Operation) {
+    remember_script(backend, spec, args);
+    if spec.name.starts_with("evalsha")
+        && let Ok(mut digest) = Digest::try_from(args.get(1))
+    {
+        digest.make_ascii_lowercase();
+        operation.details_mut().scripts.push(digest);
+    }
+}
+
+/// Adds the script that a command contains, if any, to the cache.
+pub(super) fn remember_script(backend: &Backend, spec: &CommandSpec, args: Args<'_>) {
     match spec.name {
         "eval" | "eval_ro" => lock(&backend.shared.scripts).insert(args.get(1)),
         "script|load" => lock(&backend.shared.scripts).insert(args.get(2)),
-        "evalsha" | "evalsha_ro" => {
-            if let Ok(mut digest) = <[u8; 40]>::try_from(args.get(1)) {
-                digest.make_ascii_lowercase();
-                operation.details_mut().scripts.push(digest);
-            }
-        }
         _ => {}
     }
 }

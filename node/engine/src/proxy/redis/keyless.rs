@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::keyed::track_script;
+use super::keyed::remember_script;
 use super::merge::{self, Merge};
 use super::{Completion, blocking, pubsub, session, transaction, unsupported};
 use crate::command_table::{CommandError, CommandSpec, Flags, Group};
@@ -48,6 +48,20 @@ pub(super) fn push(
         "pubsub|shardnumsub" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::SumPairs),
         "randomkey" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::Random),
         "info" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::for_info(args)),
+        // The proxy loads a script wherever it is used, so a shard that is down must not fail these commands.
+        "script|load" | "script|exists" => {
+            remember_script(backend, spec, args);
+            let mut routes = backend.routes.all_shards();
+            routes.retain(|route| backend.is_available(*route));
+            routes.extend(routes.is_empty().then_some(Route::Any));
+            push_to(
+                client,
+                &routes,
+                spec,
+                args,
+                if spec.name == "script|load" { Merge::OneSucceeded } else { Merge::Minimum },
+            );
+        }
         "wait" | "waitaof" => blocking::push_wait(client, backend, args)?,
         "readonly" | "readwrite" => client.respond(|reply| reply.ok()),
         _ => match spec.group {
@@ -104,7 +118,6 @@ fn push_by_policy(
     let routes = if covers_replicas { backend.routes.all_nodes() } else { backend.routes.all_shards() };
     let merge =
         if is_special { Merge::AllSucceeded } else { Merge::from_policy(spec).unwrap_or(Merge::Concatenate) };
-    track_script(backend, spec, args, &mut Operation::new(Route::Any, Kind::Read));
     push_to(client, &routes, spec, args, merge);
     Ok(())
 }

@@ -66,7 +66,7 @@ pub(super) fn push(
     let first = client.batch.operations.len();
     for (route, names) in place(backend, kind, &names) {
         // A shard that is down has no subscription to remove.
-        if subscribes || is_available(backend, route) {
+        if subscribes || backend.is_available(route) {
             push_operation(&mut client.batch, route, spec.name, &names);
         }
     }
@@ -235,14 +235,10 @@ fn place<'a>(
         .routes
         .all_shards()
         .into_iter()
-        .filter(|route| !events.is_empty() && is_available(backend, *route));
+        .filter(|route| !events.is_empty() && backend.is_available(*route));
     let mut placed: Vec<_> = shards.map(|route| (route, events.clone())).collect();
     placed.extend((!names.is_empty()).then_some((Route::Home, names)));
     placed
-}
-
-fn is_available(backend: &Backend, route: Route) -> bool {
-    matches!(backend.routes.resolve(route, backend.now_us()), Destination::Node(_))
 }
 
 fn is_event_channel(channel: &[u8]) -> bool {

@@ -192,8 +192,9 @@ fn answer_locally(
             client.respond(|reply| if name.is_empty() { reply.null() } else { reply.bulk(&name) });
             return Ok(());
         }
-        "client|info" => {
-            let line = describe(client, backend);
+        // Other clients are not listed, so no permission is needed.
+        "client|info" | "client|list" => {
+            let line = describe(client, backend, spec.name);
             client.respond(|reply| reply.verbatim(line.as_bytes()));
             return Ok(());
         }
@@ -204,7 +205,7 @@ fn answer_locally(
 }
 
 /// Returns the line of CLIENT INFO, with the fields that the proxy knows.
-fn describe(client: &mut Client, backend: &Backend) -> String {
+fn describe(client: &mut Client, backend: &Backend, command: &str) -> String {
     let local = rustix::net::getsockname(&client.connection.socket)
         .map_or_else(|_| unknown_address(), format_address);
     let age_s = (backend.now_us() - client.created_us) / 1_000_000;
@@ -216,7 +217,7 @@ fn describe(client: &mut Client, backend: &Backend) -> String {
     let text = String::from_utf8_lossy;
     format!(
         "id={id} addr={address} laddr={local} name={} age={age_s} idle=0 flags=N db={} sub={} psub={} ssub={} multi=-1 \
-         cmd=client|info user={} resp={} lib-name={} lib-ver={}\n",
+         cmd={command} user={} resp={} lib-name={} lib-ver={}\n",
         text(&state.name),
         profile.database,
         count(SubscriptionKind::Channel),

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::links::LinkFailure;
-use super::{Worker, enqueue};
+use super::{LARGE_BUFFERS_BYTES, Worker, enqueue};
 use crate::proxy::acceptor::TICK_US;
 use crate::proxy::backend::Lane;
 use crate::proxy::client::Client;
@@ -14,6 +14,8 @@ use crate::proxy::routes::{Destination, Route, Routes};
 const SWEEP_US: u64 = 1_000_000;
 /// A link that nobody has used for this long is closed.
 const LINK_IDLE_US: u64 = 10_000_000;
+/// With more pools than this, the links of a pool are closed as soon as its last client has left.
+const RETAINED_POOLS_MAX: usize = 64;
 const TLS_HANDSHAKE_TIMEOUT_US: u64 = 10_000_000;
 /// A draining proxy waits this long for the next request of an active client, because closing the connection
 /// after a response cannot cross a request.
@@ -48,6 +50,7 @@ impl Worker {
         if self.home != self.current_home() {
             self.reroute_clients();
         }
+        self.limit_client_memory();
         self.close_stalled_links();
         self.maintain_pools();
         if now_us >= self.next_sweep_us || self.is_draining {
@@ -67,6 +70,41 @@ impl Worker {
             let has_subscriptions =
                 client.subscriptions_mut().map(|subscriptions| subscriptions.needs_restore = true).is_some();
             if std::mem::take(&mut client.schedule.paused_until_us) > 0 || has_subscriptions {
+                enqueue(&mut self.queued, client);
+            }
+        }
+    }
+
+    /// Disconnects the clients that hold large buffers without making progress, and then the largest clients until
+    /// the rest fit into twice the limit for one client's requests.
+    fn limit_client_memory(&mut self) {
+        let (config, now_us) = (&self.backend.settings.config, self.backend.now_us());
+        let stall_us = config.client_stall_timeout as u64 * 1_000_000;
+        let mut sizes = Vec::new();
+        self.large.retain(|key| {
+            let Some(client) = self.clients.get_mut(*key) else { return false };
+            let is_waiting_on_client = client.is_output_blocked() || client.batch.is_empty();
+            client.has_large_buffers = client.buffered_bytes() > LARGE_BUFFERS_BYTES;
+            if client.has_large_buffers
+                && is_waiting_on_client
+                && stall_us > 0
+                && now_us > client.active_us + stall_us
+            {
+                client.abort("it holds large buffers and has made no progress (client-stall-timeout)");
+                enqueue(&mut self.queued, client);
+            } else if client.has_large_buffers {
+                sizes.push((client.buffered_bytes() as u64, *key));
+            }
+            client.has_large_buffers
+        });
+        sizes.sort_unstable_by_key(|(bytes, _)| *bytes);
+        let mut total_bytes = 0;
+        for (bytes, key) in sizes {
+            total_bytes += bytes;
+            if total_bytes / 2 > config.client_query_buffer_limit
+                && let Some(client) = self.clients.get_mut(key)
+            {
+                client.abort("the buffers of all clients exceed twice client-query-buffer-limit");
                 enqueue(&mut self.queued, client);
             }
         }
@@ -99,12 +137,13 @@ impl Worker {
     fn maintain_pools(&mut self) {
         let backend = &mut self.backend;
         let now_us = backend.now_us();
+        let idle_us = if backend.pools.len() > RETAINED_POOLS_MAX { 0 } else { LINK_IDLE_US };
         for pool in std::mem::take(&mut backend.pools).into_values() {
             let links: Vec<_> =
                 pool.links.borrow().iter().filter_map(|key| backend.links.get(*key)).collect();
             let has_clients = Rc::strong_count(&pool) > 1 + links.len();
             if !has_clients
-                && links.iter().all(|link| link.pending.is_empty() && now_us > link.active_us + LINK_IDLE_US)
+                && links.iter().all(|link| link.pending.is_empty() && now_us >= link.active_us + idle_us)
             {
                 pool.links.take().into_iter().for_each(|key| drop(backend.links.remove(key)));
                 continue;

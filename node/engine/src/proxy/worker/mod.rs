@@ -29,6 +29,8 @@ use crate::sockets::{is_from_this_machine, set_tcp_options};
 use crate::tls::{PlaintextPolicy, Transport};
 
 const EVENTS_MAX: usize = 256;
+/// Only clients that buffer more than this count towards the memory limits.
+const LARGE_BUFFERS_BYTES: usize = 1 << 20;
 const WAKER_TOKEN: u64 = u64::MAX;
 
 /// The state of a worker thread.
@@ -41,6 +43,8 @@ pub struct Worker {
     /// The clients whose schedule is paused, and the earliest end of a pause.
     paused: Vec<Key>,
     next_timer_us: u64,
+    /// The clients whose buffers exceed [`LARGE_BUFFERS_BYTES`].
+    large: Vec<Key>,
     next_tick_us: u64,
     next_sweep_us: u64,
     /// The incarnation that served pub/sub at the last check.
@@ -62,6 +66,7 @@ impl Worker {
             queued: Vec::new(),
             paused: Vec::new(),
             next_timer_us: u64::MAX,
+            large: Vec::new(),
             next_tick_us: 0,
             next_sweep_us: 0,
             home: None,
@@ -212,6 +217,11 @@ impl Worker {
             }
             if client.flush(&self.backend) {
                 enqueue(&mut self.queued, client);
+            }
+            if client.buffered_bytes() > LARGE_BUFFERS_BYTES
+                && !std::mem::replace(&mut client.has_large_buffers, true)
+            {
+                self.large.push(*key);
             }
             if client.is_finished() {
                 client.close_links(&mut self.backend, |_| true);
