@@ -58,7 +58,7 @@ class ShellCommand(click.Command):
     "-p",
     "--port",
     type=click.IntRange(1, 65_535),
-    help="Use this plain port, or send commands without a key to the node on this port.",
+    help="Use this plain or proxy port, or send commands without a key to the node on this port.",
 )
 @click.option(
     "-u",
@@ -165,6 +165,7 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
 def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
+    from pycluster.runtime.secret_settings import client_password
     from pycluster.supervisor.connections.probe import Target
     from pycluster.supervisor.directory.opening import open_running_cluster
     from pycluster.transfer.endpoints import endpoints_by_port
@@ -178,11 +179,15 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
     if port in endpoints:
         return endpoints[port], None
     node_ports = [plan.port for plan in config.nodes]
-    if port not in node_ports:
-        ports = ", ".join(map(str, sorted({*node_ports, *endpoints} - {0})))
+    proxy_ports = [each.port for each in config.proxy_ports if not each.is_memcached]
+    if port not in (*node_ports, *proxy_ports):
+        ports = ", ".join(map(str, sorted({*node_ports, *proxy_ports, *endpoints} - {0})))
         raise InputError(f"this cluster has no port {port}; its ports are {ports}")
     target = Target.from_bind(config.host, port)
     address = (target.host, target.port)
+    if port in proxy_ports:
+        # A proxy cannot prove that it knows the cluster secret, so log in like an application.
+        return ([address], {"password": client_password(None)}), None
     return ([address], endpoints[min(endpoints)][1]), address
 
 

@@ -25,5 +25,5 @@ def test_readme_examples_run_without_redis_cli(tmp_path: Path) -> None:
     [example] = re.findall(r"^```python\n(.*?)^```", README.read_text(), re.MULTILINE | re.DOTALL)
     output = run_shell_lines([*lines, shlex.join([sys.executable, "-c", example])], tmp_path, timeout_s=120)
     assert "6 nodes are serving" in output
-    assert "\nOK\n" in output
+    assert output.count("\nOK\n") == 2
     assert "\nhello\n{'name': 'user 7'}\n" in output

@@ -45,10 +45,15 @@ def run_python(folder: Path, *args: str) -> str:
 
 @pytest.fixture(scope="module")
 def ports() -> Iterator[dict[int, int]]:
-    """Maps the ports in the guides to those of a cluster with a plain port."""
-    with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
-        plain_port = cluster.status().redis_ports[0]
-        yield {7000: cluster.address[1], 6379: plain_port, 6380: plain_port}
+    """Maps the ports in the guides to those of a cluster with a plain port and a proxy port."""
+    with LocalCluster(
+        nodes=1, replicas=0, plain_port=0, proxy_port=0, proxy_transactions="per-shard"
+    ) as cluster:
+        yield {
+            7000: cluster.address[1],
+            6379: cluster.status().redis_ports[0],
+            6380: cluster.proxy_address[1],
+        }
 
 
 @pytest.mark.parametrize("number", range(len(examples("patterns.md"))))
@@ -126,6 +131,11 @@ def test_celery_example_runs_a_task(ports: dict[int, int], tmp_path: Path) -> No
     (tasks,) = examples("celery.md")
     (tmp_path / "tasks.py").write_text(with_ports(tasks, ports))
     run_python(tmp_path, "-c", CELERY_CHECK)
+
+
+def test_proxy_example_stores_keys_of_several_slots(ports: dict[int, int]) -> None:
+    with run(examples("proxy.md")[0], {6379: ports[6380]})["client"] as client:
+        assert client.mget("a", "b", "c") == [b"1", b"2", b"3"]
 
 
 def test_memcached_example_stores_a_value() -> None:
