@@ -14,7 +14,7 @@ use crate::resp::{Reply, parse_i64};
 const ISOLATION_US: u64 = 1_000_000;
 
 const RECORD_LOST_ERROR: &[u8] =
-    b"ERR the reply was lost in a failover and is no longer stored; the command may have been executed";
+    b"NOACK The reply was lost in a failover and is no longer stored; the command may have been executed";
 
 impl Client {
     /// Handles the reply to an operation.

@@ -10,6 +10,7 @@ mod state;
 pub use batch::Batch;
 pub use completion::{Completion, write_memcached};
 pub use operation::{Blocking, Encoding, Kind, Operation, Scope};
+pub use schedule::NOT_EXECUTED;
 pub use state::ClientState;
 
 use std::os::fd::AsFd;

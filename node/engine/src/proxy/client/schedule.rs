@@ -26,6 +26,9 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 /// The most scripts that a link remembers having loaded.
 const LINK_SCRIPTS_MAX: usize = 4_096;
 
+/// The end of the error for a write that has timed out without reaching a node.
+pub const NOT_EXECUTED: &str = "; the command was not executed";
+
 /// The progress of sending a batch.
 #[derive(Debug, Default)]
 pub struct Schedule {
@@ -326,14 +329,15 @@ impl Client {
             Route::Slot(slot) if backend.options.is_sharded => format!("The shard of slot {}", slot.get()),
             _ => "A shard".to_owned(),
         };
-        let outcome = match (operation.kind, operation.may_have_run) {
-            (Kind::Read, _) => "",
-            (_, true) => "; the command may have been executed",
-            (_, false) => "; the command was not executed",
+        // Clients retry after CLUSTERDOWN, so it must mean that a retry is safe.
+        let (code, outcome) = match (operation.kind, operation.may_have_run) {
+            (Kind::Read | Kind::Idempotent, _) => ("CLUSTERDOWN", ""),
+            (_, true) => ("NOACK", "; the command may have been executed"),
+            (_, false) => ("CLUSTERDOWN", NOT_EXECUTED),
         };
         let seconds = backend.options.timeout_us as f64 / 1e6;
         let cause = &operation.details_mut().failure;
-        let text = format!("CLUSTERDOWN {shard} has been unavailable for {seconds} s ({cause}){outcome}");
+        let text = format!("{code} {shard} has been unavailable for {seconds} s ({cause}){outcome}");
         self.complete_with_error(index, text.as_bytes());
     }
 }

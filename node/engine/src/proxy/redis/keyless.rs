@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::keyed::remember_script;
+use super::keyed::{kind_of, remember_script};
 use super::merge::{self, Merge};
 use super::{Completion, blocking, pubsub, session, transaction, unsupported};
 use crate::command_table::{CommandError, CommandSpec, Flags, Group};
@@ -124,7 +124,8 @@ fn push_by_policy(
 
 /// Sends a command to each route, after the client's earlier commands and before its later ones.
 fn push_to(client: &mut Client, routes: &[Route], spec: &CommandSpec, args: Args<'_>, merge: Merge) {
-    let kind = if spec.flags.contains(Flags::WRITE) { Kind::Write } else { Kind::Idempotent };
+    let kind =
+        if spec.flags.intersects(Flags::WRITE | Flags::READONLY) { kind_of(spec) } else { Kind::Idempotent };
     // KILL must not wait behind the script that it ends, and FLUSHALL may wait for the disk.
     let lane = if spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall" {
         Lane::Private

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::info;
 use crate::command_table::CommandSpec;
 use crate::proxy::backend::Backend;
-use crate::proxy::client::Client;
+use crate::proxy::client::{Client, NOT_EXECUTED};
 use crate::proxy::frames::{elements, error_text, integer, is_null};
 use crate::resp::{Args, Reply};
 
@@ -58,12 +58,8 @@ impl Merge {
         let succeeded = || replies.iter().copied().filter(|reply| error_text(reply).is_none());
         let tolerates_errors =
             matches!(self, Self::OneSucceeded | Self::Info { .. }) && succeeded().next().is_some();
-        // For KILL, any error is more informative than that of a node without a script.
-        let errors = replies.iter().filter(|reply| error_text(reply).is_some());
-        if let Some(error) =
-            errors.min_by_key(|error| error.starts_with(b"-NOTBUSY")).filter(|_| !tolerates_errors)
-        {
-            return out.raw(error);
+        if !tolerates_errors && write_error(replies, out) {
+            return;
         }
         let Some(first) = succeeded().next() else {
             return out.error("TRYAGAIN All shards were replaced during the command");
@@ -108,6 +104,26 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
     let replies: Vec<_> =
         operations.map(|index| client.batch.reply(index)).filter(|reply| !reply.is_empty()).collect();
     merge.write(&replies, backend, &mut client.output);
+}
+
+/// Writes the error of a command whose parts have these replies. Returns false if no part has failed.
+pub(super) fn write_error(replies: &[&[u8]], out: &mut Reply) -> bool {
+    let errors = || replies.iter().filter_map(|reply| error_text(reply));
+    // An uncertain outcome matters most. For KILL, a node without a script matters least.
+    let Some(error) =
+        errors().min_by_key(|error| (!error.starts_with(b"NOACK"), error.starts_with(b"NOTBUSY")))
+    else {
+        return false;
+    };
+    let cause =
+        error.strip_prefix(b"CLUSTERDOWN").and_then(|rest| rest.strip_suffix(NOT_EXECUTED.as_bytes()));
+    match cause.filter(|_| errors().count() < replies.len()) {
+        Some(cause) => {
+            out.error_bytes(&[b"NOACK", cause, b"; the command was executed only on other shards"].concat())
+        }
+        None => out.error_bytes(error),
+    }
+    true
 }
 
 /// Writes an aggregate like the first reply, with each integer combined with those at its position in the others.

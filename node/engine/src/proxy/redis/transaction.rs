@@ -8,7 +8,7 @@ use super::keyed::{
     CROSS_SLOT_ERROR, Placement, Split, is_data_command, kind_of, operation_for, track_script,
 };
 use super::keyless::{covers_all_shards, is_stateless};
-use super::merge::Merge;
+use super::merge::{Merge, write_error};
 use super::{Completion, unsupported};
 use crate::command_table::{CommandError, CommandSpec, Entry, Flags, Group};
 use crate::proxy::backend::{Backend, Lane};
@@ -143,8 +143,8 @@ pub(super) fn complete_split(
     commands: &[SplitCommand],
 ) {
     let replies: Vec<_> = operations.map(|index| client.batch.reply(index)).collect();
-    if replies.iter().all(|reply| error_text(reply).is_some()) {
-        return client.output.raw(replies[0]);
+    if replies.iter().all(|reply| error_text(reply).is_some()) && write_error(&replies, &mut client.output) {
+        return;
     }
     let mut remaining: Vec<_> = replies.iter().map(|reply| elements(reply)).collect();
     client.output.array(commands.len());
