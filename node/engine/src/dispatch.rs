@@ -413,7 +413,7 @@ fn check<const SLOW_PATH: bool>(
         core.server.transactions.get_or_create(session).add_flags(flags);
         return Err(Outcome::Done);
     }
-    if flags.contains(Flags::WRITE)
+    if flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE)
         && (core.keyspace.has_snapshot() || core.server.ownership.migrations.may_block_writes())
         && writes_held_keys(core, session, spec, args, first_key)
     {

@@ -42,7 +42,9 @@ fn has_held_key(
     first_key: Option<FirstKey>,
 ) -> bool {
     if !spec.flags.contains(Flags::WRITE) {
-        return false;
+        let is_writing_script =
+            spec.flags.contains(Flags::NO_MANDATORY_KEYS) && !spec.flags.contains(Flags::READONLY);
+        return is_writing_script && declares_locked_key(core, db, spec, args);
     }
     let Core { keyspace, server, .. } = core;
     let destination = destination_database(spec, args, keyspace.database_count());
@@ -76,4 +78,14 @@ fn has_held_key(
     }
     // A command whose keys cannot be extracted changes nothing.
     found.is_ok() && held
+}
+
+/// Returns whether MIGRATE is transferring one of a script's declared keys. A running script cannot wait for it.
+fn declares_locked_key(core: &Core, db: usize, spec: &CommandSpec, args: Args<'_>) -> bool {
+    let mut is_locked = false;
+    let found = for_each_key(spec, args, |_, index| {
+        is_locked |=
+            core.server.ownership.migrations.is_key_locked(db, &core.keyspace.hash_key(args.get(index)));
+    });
+    found.is_ok() && is_locked
 }
