@@ -745,8 +745,8 @@ class Proxy:
         """Apply the nodes' settings and their secret. Raises `ValueError`, and then changes nothing."""
 
     def set_nodes(self, nodes: Sequence[Mapping[str, object]]) -> None:
-        """Replace the routes. Each mapping has the fields of `NodeRoute` in ``proxy/routes.rs``, with `ip` and
-        `port` instead of `address`.
+        """Replace the routes. Each mapping has the fields of `NodeRoute` in ``proxy/routes.rs``, with `ip`
+        and `port` instead of `address`.
         """
 
     def start(self) -> None:

@@ -1,4 +1,4 @@
-"""What a node reports about itself, and the facts that follow from it. No I/O."""
+"""A node's parsed replies, and the properties derived from them. No I/O."""
 
 import re
 from collections.abc import Mapping, Sequence

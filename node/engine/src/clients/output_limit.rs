@@ -12,7 +12,10 @@ impl Session {
     /// invalidations receive unsolicited output, so they use the pub/sub limit.
     fn output_limit(&self, config: &Config) -> OutputLimit {
         let limits = &config.output_limits;
-        if self.flags.contains(SessionFlags::UNAUTHENTICATED) {
+        // A proxy's anonymous link keeps that flag even if no login is required.
+        if self.flags.contains(SessionFlags::UNAUTHENTICATED)
+            && !self.flags.contains(SessionFlags::PROXY_LINK)
+        {
             return UNAUTHENTICATED_OUTPUT_LIMIT;
         }
         match self.kind() {

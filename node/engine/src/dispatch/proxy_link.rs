@@ -7,6 +7,9 @@
 //! - `MEMCACHED kind arg...` runs a memcached request that the proxy has parsed, and returns the response as a
 //!   bulk string.
 
+#[cfg(test)]
+mod tests;
+
 use super::memcached::{prepare_memcached, run_verb};
 use super::memcached_binary::{is_allowed_before_login, prepare_memcached_binary, run_operation};
 use super::memcached_login::is_login;

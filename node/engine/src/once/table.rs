@@ -28,7 +28,7 @@ impl OnceLimits {
     }
 }
 
-/// What the table knows about a token.
+/// The state of a token in the table.
 #[derive(Debug)]
 pub enum TokenState<'a> {
     /// It has not been executed.

@@ -47,15 +47,16 @@ impl Connection {
         if self.transport.is_plaintext() {
             return Ok(net::recv(&self.socket, spare_capacity(&mut self.input), RecvFlags::DONTWAIT)?.0);
         }
-        let input = &mut self.input;
+        let (input, mut total) = (&mut self.input, 0);
         let mut sink = |bytes: &[u8]| input.extend_from_slice(bytes);
-        let count = self.transport.receive(&self.socket, READ_BYTES, &mut sink)?;
-        // epoll does not report data that is already decrypted. An EOF is reported again by the socket.
-        while self.transport.has_unread()
-            && self.transport.receive(&self.socket, READ_BYTES, &mut sink).is_ok_and(|count| count > 0)
-        {
+        loop {
+            let result = self.transport.receive(&self.socket, READ_BYTES, &mut sink);
+            total += result.unwrap_or(0);
+            // epoll does not report data that is already decrypted, such as a request that followed the handshake.
+            if !(self.transport.has_unread() && matches!(result, Ok(1..) | Err(Errno::AGAIN))) {
+                return if total > 0 { Ok(total) } else { result };
+            }
         }
-        Ok(count)
     }
 
     /// Gives up the input buffer if it is empty.

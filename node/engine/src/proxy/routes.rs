@@ -37,7 +37,7 @@ pub enum Route {
     Node(u64),
     /// The primary that serves pub/sub and other commands without keys that need a fixed shard.
     Home,
-    /// Any available primary.
+    /// Any primary. `Backend::resolve` prefers one that is available and responsive.
     Any,
 }
 
@@ -126,10 +126,7 @@ impl Routes {
                 .get(slot.index())
                 .filter(|owner| **owner != NO_OWNER)
                 .map(|owner| usize::from(*owner)),
-            Route::Home => self.home(now_us),
-            Route::Any => {
-                self.primaries().iter().position(|node| node.route.is_available).or_else(|| self.home(now_us))
-            }
+            Route::Home | Route::Any => self.home(now_us),
             Route::Shard(id) => match self.primary_of(id) {
                 None if !self.nodes.iter().any(|node| node.shard_id == id) => return Destination::Gone,
                 found => found,
@@ -226,7 +223,6 @@ mod tests {
         let slot = Route::Slot(SlotIndex::new(99).unwrap());
         assert_eq!(still_down.resolve(slot, 30), Destination::Unavailable(Some(10)));
         assert_eq!(still_down.resolve(Route::Home, 30), Destination::Unavailable(Some(10)));
-        assert_eq!(still_down.resolve(Route::Any, 30), Destination::Node(1));
         assert_eq!(still_down.resolve(Route::Home, 10 + HOME_GRACE_US), Destination::Node(1));
         assert_eq!(still_down.epoch, healthy.epoch);
     }

@@ -7,15 +7,15 @@
 use super::scan::reply_scan_batch;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::scan_options::ScanOptions;
+use crate::keyspace::ORDER_BITS;
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
-/// The number of bits that a slot and a position occupy.
-const POSITION_BITS: u32 = 54;
-/// The cursor stays below 2^63, for clients that parse it as a signed integer.
-const FINGERPRINT_BITS: u32 = 63 - POSITION_BITS;
-/// A page that ends within a slot of fewer than this many keys is extended to the end of the slot. Most cursors
-/// then have no position, and do not rely on the short fingerprint.
-const SMALL_SLOT_KEYS: usize = 1_000;
+/// The cursor has 53 bits, for clients that parse it as a float: a slot, a position and a fingerprint.
+const SLOT_BITS: u32 = SLOT_COUNT.ilog2();
+const POSITION_BITS: u32 = 16;
+const FINGERPRINT_BITS: u32 = 53 - SLOT_BITS - POSITION_BITS;
+/// The lower bits of a table's scan position, which the cursor omits. They are zero at the start of a table segment, so a page is extended by at most one segment unless its slot has tens of millions of keys.
+const OMITTED_BITS: u32 = ORDER_BITS - POSITION_BITS;
 
 /// Replies with one page of the slots that this shard owns consecutively from the cursor's slot.
 pub(super) fn scan_for_proxy(call: &mut Call<'_>, options: &ScanOptions<'_>, cursor: u64) -> CommandResult {
@@ -28,16 +28,17 @@ pub(super) fn scan_for_proxy(call: &mut Call<'_>, options: &ScanOptions<'_>, cur
         SlotIndex::LAST
     };
     let fingerprint = call.keys.hash_key(b"").hash % (1 << FINGERPRINT_BITS);
-    let is_own = cursor >> POSITION_BITS == fingerprint;
-    let start = if is_own { cursor % (1 << POSITION_BITS) } else { first.get().into() };
+    let (position, origin) =
+        ((cursor >> SLOT_BITS) % (1 << POSITION_BITS), cursor >> (SLOT_BITS + POSITION_BITS));
+    let position = if origin == fingerprint { position << OMITTED_BITS } else { 0 };
+    let start = position << SLOT_BITS | u64::from(first.get());
+    let omitted_mask = ((1 << OMITTED_BITS) - 1) << SLOT_BITS;
     call.reply.array(2);
-    reply_scan_batch(call, options, start, None, Some(last), SMALL_SLOT_KEYS, |next| {
-        let cursor = match next {
-            0 => u64::from((last.get() + 1) % SLOT_COUNT),
-            _ if next < SLOT_COUNT.into() => next,
-            _ => fingerprint << POSITION_BITS | next,
-        };
-        cursor.to_string()
+    reply_scan_batch(call, options, start, None, Some(last), omitted_mask, |next| {
+        let slot = if next == 0 { (last.get() + 1) % SLOT_COUNT } else { SlotIndex::of_cursor(next).get() };
+        let position = next >> (SLOT_BITS + OMITTED_BITS);
+        let origin = if position == 0 { 0 } else { fingerprint };
+        ((origin << POSITION_BITS | position) << SLOT_BITS | u64::from(slot)).to_string()
     });
     Ok(())
 }

@@ -30,14 +30,14 @@ fn scan(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Scans from `cursor`, then writes the next cursor (formatted by `format_cursor`) and the matching keys.
-/// Covers only `slot` if it is given, otherwise all slots up to `last`. A page does not end within a slot of fewer than `small_slot_keys` keys.
+/// Covers only `slot` if it is given, otherwise all slots up to `last`. The page is extended until the cursor has none of `omitted_bits`.
 pub fn reply_scan_batch(
     call: &mut Call<'_>,
     options: &ScanOptions<'_>,
     mut cursor: u64,
     slot: Option<SlotIndex>,
     last: Option<SlotIndex>,
-    small_slot_keys: usize,
+    omitted_bits: u64,
     format_cursor: impl FnOnce(u64) -> String,
 ) {
     let now_ms = call.keys.expiry_now_ms();
@@ -66,10 +66,8 @@ pub fn reply_scan_batch(
             break;
         }
     }
-    let current = SlotIndex::of_cursor(cursor);
-    if cursor != u64::from(current.get()) && database.slot_len(current) < small_slot_keys {
-        database.scan_until(current, cursor, usize::MAX, collect);
-        cursor = if current == last { 0 } else { u64::from(current.get()) + 1 };
+    while cursor & omitted_bits != 0 {
+        cursor = database.scan_until(last, cursor, 1, &mut collect);
     }
     call.reply.bulk(format_cursor(cursor).as_bytes());
     call.reply.array(found.len());

@@ -50,6 +50,8 @@ pub struct Backend {
     pub pools: HashMap<Profile, Rc<Pool>>,
     /// A token source for each node, so that a hung node does not delay the acknowledgements to the others.
     pub token_sources: Vec<TokenSource>,
+    /// The IDs of the nodes that have left a link unanswered for a while.
+    pub slow_nodes: Vec<u64>,
     /// How far the nodes' clocks are ahead of this host's.
     pub clock_offset_ms: i64,
     /// The time at the start of the iteration.
@@ -71,6 +73,7 @@ impl Backend {
             unflushed: Vec::new(),
             pools: HashMap::new(),
             token_sources: Vec::new(),
+            slow_nodes: Vec::new(),
             clock_offset_ms: 0,
             now: Now::read(),
             rng: Rng::from_system(),
@@ -83,9 +86,24 @@ impl Backend {
         self.now.monotonic_us
     }
 
+    /// Resolves a route. An operation that any node can answer avoids the slow nodes.
+    #[inline]
+    pub fn resolve(&self, route: Route) -> Destination {
+        let responsive = if route == Route::Any { self.responsive_primary() } else { None };
+        responsive.map_or_else(|| self.routes.resolve(route, self.now_us()), Destination::Node)
+    }
+
+    /// Returns the index of the first primary that is available and not slow.
+    pub fn responsive_primary(&self) -> Option<usize> {
+        self.routes
+            .primaries()
+            .iter()
+            .position(|node| node.route.is_available && !self.slow_nodes.contains(&node.id))
+    }
+
     /// Returns whether a route currently leads to a node.
     pub fn is_available(&self, route: Route) -> bool {
-        matches!(self.routes.resolve(route, self.now_us()), Destination::Node(_))
+        matches!(self.resolve(route), Destination::Node(_))
     }
 
     /// Returns the pool of a profile, and creates it if necessary.

@@ -76,7 +76,7 @@ pub enum StoredReply {
 }
 
 /// The arguments of a blocking command, whose timeout is computed for each attempt.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Blocking {
     pub args: Vec<Vec<u8>>,
     pub timeout_index: usize,

@@ -122,7 +122,7 @@ impl Client {
         }
         let ask = operation.details.as_ref().and_then(|details| details.ask);
         let deadline_us = operation.deadline_us;
-        match backend.routes.resolve(ask.unwrap_or(operation.route), now_us) {
+        match backend.resolve(ask.unwrap_or(operation.route)) {
             Destination::Node(_) if operation.is_expired => self.time_out(backend, index),
             Destination::Node(node) => return self.send_to(backend, index, node, lane),
             Destination::Gone if ask.is_some() => {

@@ -4,11 +4,12 @@ use std::ops::Range;
 
 use super::Completion;
 use super::merge::{self, Merge};
-use crate::command_table::{CommandError, CommandSpec, for_each_key};
+use crate::command_table::{CommandSpec, for_each_key};
 use crate::commands::timeout::Timeout;
 use crate::proxy::backend::{Backend, Lane};
 use crate::proxy::client::{Blocking, Client, Kind, Operation};
 use crate::proxy::frames::{elements, error_text, integer, string};
+use crate::proxy::routes::Route;
 use crate::resp::Args;
 
 /// A blocking XREAD that waits for the last entries of its streams.
@@ -24,18 +25,18 @@ pub(super) fn push(
     backend: &Backend,
     spec: &CommandSpec,
     args: Args<'_>,
-    operation: Operation,
-) -> Result<(), CommandError> {
+    mut operation: Operation,
+) {
     let (timeout_index, is_in_seconds) = match spec.name {
         "blmpop" | "bzmpop" => (Some(1), true),
         "xread" | "xreadgroup" => (block_option_index(args), false),
         _ => (Some(args.len() - 1), true),
     };
-    let Some(timeout_index) = timeout_index else {
-        client.batch.push_request(operation, args);
-        return Ok(());
-    };
-    let operation = with_timeout(operation, backend, args, timeout_index, is_in_seconds)?;
+    // A node rejects an invalid timeout, and knows which of several errors comes first.
+    match timeout_index.and_then(|index| parse_timeout(backend, args, index, is_in_seconds)) {
+        Some(blocking) => make_blocking(&mut operation, blocking),
+        None => return client.batch.push_request(operation, args),
+    }
     let batch = &mut client.batch;
     let first = batch.operations.len();
     // A retry with `$` would skip the entries that were added in between, so the proxy substitutes IDs.
@@ -46,7 +47,7 @@ pub(super) fn push(
     if keys.is_empty() {
         batch.operations.push(operation);
         batch.is_closed = true;
-        return Ok(());
+        return;
     }
     for key in &keys {
         batch.push_command(
@@ -56,7 +57,6 @@ pub(super) fn push(
     }
     let read = StreamRead { operation, id_indexes: keys.iter().map(|key| key + stream_count).collect() };
     batch.barrier_from(first, Completion::LastIds(Box::new(read)).into());
-    Ok(())
 }
 
 pub(super) fn complete_last_ids(client: &mut Client, operations: Range<usize>, mut read: StreamRead) {
@@ -74,22 +74,25 @@ pub(super) fn complete_last_ids(client: &mut Client, operations: Range<usize>, m
 }
 
 /// Sends WAIT or WAITAOF to all shards.
-pub(super) fn push_wait(client: &mut Client, backend: &Backend, args: Args<'_>) -> Result<(), CommandError> {
+pub(super) fn push_wait(client: &mut Client, backend: &Backend, args: Args<'_>) {
+    let Some(blocking) = parse_timeout(backend, args, args.len() - 1, false) else {
+        return client.batch.push_request(Operation::new(Route::Any, Kind::Read), args);
+    };
     let batch = &mut client.batch;
     let (first, start) = (batch.operations.len(), batch.position());
     // The client's writes used another link. Any command makes this link wait for all earlier writes.
     batch.write_array(1);
     batch.write_arg(b"ONCE");
     for route in backend.routes.all_shards() {
-        let operation = Operation {
+        let mut operation = Operation {
             prefix: start..batch.position(),
             prefix_replies: 1,
             ..Operation::new(route, Kind::Idempotent)
         };
-        batch.operations.push(with_timeout(operation, backend, args, args.len() - 1, false)?);
+        make_blocking(&mut operation, blocking.clone());
+        batch.operations.push(operation);
     }
     batch.barrier_from(first, Completion::Waited.into());
-    Ok(())
 }
 
 pub(super) fn complete_wait(client: &mut Client, backend: &mut Backend, operations: Range<usize>) {
@@ -103,25 +106,28 @@ pub(super) fn complete_wait(client: &mut Client, backend: &mut Backend, operatio
     }
 }
 
-fn with_timeout(
-    mut operation: Operation,
+/// Returns `None` if the timeout is invalid.
+fn parse_timeout(
     backend: &Backend,
     args: Args<'_>,
     timeout_index: usize,
     is_in_seconds: bool,
-) -> Result<Operation, CommandError> {
+) -> Option<Blocking> {
     let parse = if is_in_seconds { Timeout::from_seconds } else { Timeout::from_milliseconds };
-    let deadline_us = parse(args.get(timeout_index), backend.now)?.deadline_us;
-    (operation.lane, operation.arg_count) = (Lane::Private, args.len());
-    operation.details_mut().blocking = Some(Blocking {
+    let deadline_us = parse(args.get(timeout_index), backend.now).ok()?.deadline_us;
+    Some(Blocking {
         args: args.to_vec(),
         timeout_index,
         is_in_seconds,
         deadline_us,
         sent_us: 0,
         is_shortened: false,
-    });
-    Ok(operation)
+    })
+}
+
+fn make_blocking(operation: &mut Operation, blocking: Blocking) {
+    (operation.lane, operation.arg_count) = (Lane::Private, blocking.args.len());
+    operation.details_mut().blocking = Some(blocking);
 }
 
 /// Returns the index of the timeout of XREAD or XREADGROUP, if the command has the BLOCK option.

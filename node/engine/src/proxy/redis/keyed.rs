@@ -123,7 +123,8 @@ pub(super) fn push(
         operation.scope = Scope::All;
     }
     if spec.flags.contains(Flags::BLOCKING) {
-        return blocking::push(client, backend, spec, args, operation);
+        blocking::push(client, backend, spec, args, operation);
+        return Ok(());
     }
     if spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
         track_script(backend, spec, args, &mut operation);

@@ -62,7 +62,7 @@ pub(super) fn push(
                 if spec.name == "script|load" { Merge::OneSucceeded } else { Merge::Minimum },
             );
         }
-        "wait" | "waitaof" => blocking::push_wait(client, backend, args)?,
+        "wait" | "waitaof" => blocking::push_wait(client, backend, args),
         "readonly" | "readwrite" => client.respond(|reply| reply.ok()),
         _ => match spec.group {
             Group::Cluster => return Err(CLUSTER_DISABLED_ERROR),

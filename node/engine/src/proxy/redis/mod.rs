@@ -135,12 +135,11 @@ fn reject(
     if found.is_none() && is_http_request(args) {
         return client.abort("it sent an HTTP request");
     }
-    if let Some(transaction) = client.state.as_mut().and_then(|state| state.transaction.as_mut()) {
+    if found.is_some_and(|entry| entry.spec.name == "exec") {
+        transaction::discard(client, backend);
+        error = error.into_execabort();
+    } else if let Some(transaction) = client.state.as_mut().and_then(|state| state.transaction.as_mut()) {
         transaction.is_aborted = true;
-        if found.is_some_and(|entry| entry.spec.name == "exec") {
-            transaction::discard(client, backend);
-            error = error.into_execabort();
-        }
     }
     client.respond(|reply| reply.error_bytes(error.as_bytes()));
 }

@@ -151,7 +151,7 @@ pub fn restore_subscriptions(client: &mut Client, backend: &mut Backend) {
     for kind in KINDS {
         for (route, names) in place(backend, kind, subscriptions.names(kind)) {
             // A shard that is down is subscribed to when the routes change again.
-            if let Destination::Node(index) = backend.routes.resolve(route, backend.now_us()) {
+            if let Destination::Node(index) = backend.resolve(route) {
                 node_ids.push(backend.routes.nodes[index].id);
                 push_operation(&mut client.batch, route, kind.confirmation_types().0, &names);
             }

@@ -46,10 +46,13 @@ pub(super) fn push(
         }
         "hello" => push_hello(client, backend, args)?,
         "select" => {
-            let index = parse_i64(args.get(1))
-                .and_then(|index| i32::try_from(index).ok())
-                .ok_or(CommandError::NOT_AN_INTEGER)?;
-            let database = usize::try_from(index).map_err(|_| CommandError::DB_INDEX_OUT_OF_RANGE)?;
+            let Some(database) =
+                parse_i64(args.get(1)).and_then(|index| usize::try_from(i32::try_from(index).ok()?).ok())
+            else {
+                // A node words the error.
+                client.batch.push_request(Operation::new(Route::Any, Kind::Read), args);
+                return Ok(());
+            };
             let pool = backend.pool(Profile { database, ..client.pool.profile.clone() });
             client.batch.push_request(Operation::new(Route::Any, Kind::Idempotent).in_pool(pool), args);
             Change::Select(database)

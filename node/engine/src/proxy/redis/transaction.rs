@@ -65,13 +65,16 @@ pub(super) fn push(
         ("multi", true) => return Err(not_allowed(spec)),
         ("watch", _) => return push_watch(client, backend, spec, args),
         ("unwatch", _) | ("discard", true) => discard(client, backend),
+        // Unlike a rejected EXEC, this error keeps the watched keys and has no EXECABORT prefix.
+        ("exec", false) => {
+            client.respond(|reply| reply.error("ERR EXEC without MULTI"));
+            return Ok(());
+        }
         ("exec", true) => {
             execute(client, backend);
             return Ok(());
         }
-        (name, _) => {
-            return Err(CommandError::new(format!("ERR {} without MULTI", name.to_ascii_uppercase())));
-        }
+        _ => return Err(CommandError::from_static("ERR DISCARD without MULTI")),
     }
     client.respond(Reply::ok);
     Ok(())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::links::LinkFailure;
 use super::{LARGE_BUFFERS_BYTES, Worker, enqueue};
 use crate::proxy::acceptor::TICK_US;
-use crate::proxy::backend::Lane;
+use crate::proxy::backend::{Lane, Link};
 use crate::proxy::client::Client;
 use crate::proxy::routes::{Destination, Route, Routes};
 
@@ -16,6 +16,8 @@ const SWEEP_US: u64 = 1_000_000;
 const LINK_IDLE_US: u64 = 10_000_000;
 /// With more pools than this, the links of a pool are closed as soon as its last client has left.
 const RETAINED_POOLS_MAX: usize = 64;
+/// A node is slow once a shared link has waited this long for a reply.
+const SLOW_NODE_US: u64 = 250_000;
 const TLS_HANDSHAKE_TIMEOUT_US: u64 = 10_000_000;
 /// A draining proxy waits this long for the next request of an active client, because closing the connection
 /// after a response cannot cross a request.
@@ -52,6 +54,7 @@ impl Worker {
         }
         self.limit_client_memory();
         self.close_stalled_links();
+        self.avoid_slow_nodes();
         self.maintain_pools();
         if now_us >= self.next_sweep_us || self.is_draining {
             self.next_sweep_us = now_us + SWEEP_US;
@@ -132,6 +135,38 @@ impl Worker {
         stalled.into_iter().for_each(|key| self.close_link(key, &LinkFailure::Stalled));
     }
 
+    /// Finds the slow nodes, and takes from them the operations that any node can answer. A hung node then does not keep new clients from logging in and using the other shards.
+    fn avoid_slow_nodes(&mut self) {
+        let now_us = self.backend.now_us();
+        let is_slow = |link: &&mut Link| {
+            link.lane == Lane::Shared && !link.pending.is_empty() && now_us > link.active_us + SLOW_NODE_US
+        };
+        let (slow_links, slow_nodes): (Vec<_>, _) =
+            self.backend.links.values_mut().filter(is_slow).map(|link| (link.key, link.node_id)).unzip();
+        self.backend.slow_nodes = slow_nodes;
+        if self.backend.responsive_primary().is_none() {
+            return;
+        }
+        let mut taken = Vec::new();
+        for key in slow_links {
+            for pending in self.backend.links.get_mut(key).into_iter().flat_map(|link| &mut link.pending) {
+                let client = self.clients.get(pending.client);
+                if client.is_some_and(|client| {
+                    client.batch.operations[pending.operation as usize].route == Route::Any
+                }) {
+                    // The node's reply is discarded if it still arrives.
+                    taken.push((std::mem::take(&mut pending.client), pending.operation as usize));
+                }
+            }
+        }
+        for (key, index) in taken {
+            if let Some(client) = self.clients.get_mut(key) {
+                client.lose_link(&mut self.backend, index, "its primary does not reply", false, false);
+                enqueue(&mut self.queued, client);
+            }
+        }
+    }
+
     /// Drops the pools without clients, and keeps a link open for each remaining user. A node closes that link
     /// when the user is revoked, and the failure of the next handshake disconnects even idle clients.
     fn maintain_pools(&mut self) {
@@ -150,7 +185,7 @@ impl Worker {
             }
             if links.is_empty()
                 && pool.profile.is_authenticated()
-                && let Destination::Node(node) = backend.routes.resolve(Route::Any, now_us)
+                && let Destination::Node(node) = backend.resolve(Route::Any)
             {
                 // If the node cannot be reached, the next tick tries again.
                 let _ = backend.shared_link(&pool, node);
