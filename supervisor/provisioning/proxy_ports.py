@@ -6,6 +6,7 @@ import attrs
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.databases import DATABASES_DEFAULT, cluster_databases_count
 from pycluster.supervisor.provisioning.shared_ports import check_port_free
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.proxy_ports import PROXY_PORT_OPTION, ProxyPortOptions, option_of
@@ -50,6 +51,20 @@ def with_proxy_ports(
     return attrs.evolve(config, proxy_ports=tuple(ports.values()))
 
 
+def with_default_databases(config: ClusterConfig, options: ProxyPortOptions) -> ClusterConfig:
+    """Return a new cluster's `config` with a standalone server's databases, if the proxy serves its slots.
+
+    The URLs of clients without cluster support often name a database.
+    """
+    if CLUSTER_DATABASES in config.given or all(each.plain_port for each in options.ports):
+        return config
+    return attrs.evolve(
+        config,
+        settings={**config.given, CLUSTER_DATABASES: str(DATABASES_DEFAULT)},
+        defaulted=(*config.defaulted, CLUSTER_DATABASES),
+    )
+
+
 def check_proxy_targets(config: ClusterConfig) -> None:
     """Raise `InputError` if a proxy port serves a plain port or a database that does not exist."""
     for each in config.proxy_ports:
@@ -64,7 +79,7 @@ def check_proxy_targets(config: ClusterConfig) -> None:
                 f"{PROXY_PORT_OPTION} {each.port}={each.plain_port}: the cluster has no plain port "
                 f"{each.plain_port} (plain ports: {available})"
             )
-        if each.database >= (count := int(config.settings.get(CLUSTER_DATABASES, 1))):
+        if each.database >= (count := cluster_databases_count(config.settings)):
             raise InputError(
                 f"--memcached-port {each.port}=cluster/{each.database}: {CLUSTER_DATABASES} is {count}, so "
                 f"the highest database is {count - 1}"

@@ -19,7 +19,11 @@ from pycluster.supervisor.provisioning.host_options import HostOptions, check_bu
 from pycluster.supervisor.provisioning.joining import JoiningHost
 from pycluster.supervisor.provisioning.machine import check_socket_group
 from pycluster.supervisor.provisioning.ports import check_port_range, with_http_ports
-from pycluster.supervisor.provisioning.proxy_ports import check_proxy_targets, with_proxy_ports
+from pycluster.supervisor.provisioning.proxy_ports import (
+    check_proxy_targets,
+    with_default_databases,
+    with_proxy_ports,
+)
 from pycluster.supervisor.provisioning.shared_ports import (
     with_memcached_ports,
     with_plain_ports,
@@ -99,6 +103,7 @@ class UpOptions:
         except ValueError as exc:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
+        config = with_default_databases(config, self.proxy_ports)
         config = self.hosts.applied_to(self.with_ports(self._with_memory_settings(config)))
         check_maxmemory_share(config)
         return with_http_ports(config, self.metrics_port, self.console)

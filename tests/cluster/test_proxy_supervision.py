@@ -119,7 +119,7 @@ def test_ports_change_without_disconnecting_other_clients(command_line: CommandL
 def test_changed_settings_reach_the_proxy(command_line: CommandLine) -> None:
     port = start(command_line)
     with Connection(port) as client:
-        assert client.request("PING") == "+PONG"
+        assert client.request("SELECT 15") == "+OK"
         command_line.succeed("up", "--proto-max-bulk-len", "1mb")
         assert client.request("PING") == "+PONG"
     assert request(port, "*2\r\n$3\r\nGET\r\n$2000000").startswith("-ERR Protocol error: invalid bulk length")

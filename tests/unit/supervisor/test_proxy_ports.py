@@ -89,6 +89,25 @@ def test_proxy_port_cannot_be_the_metrics_port() -> None:
         options("6380", metrics_port=6380).new_config()
 
 
+@pytest.mark.parametrize(
+    ("given", "count"),
+    [
+        (options("6380"), "16"),
+        (options(memcached="11211=cluster/15"), "16"),
+        (options("6380", settings={"cluster-databases": "2"}), "2"),
+        (options("6380=6379", plain_ports=(6379,)), None),
+        (options(), None),
+    ],
+)
+def test_new_cluster_behind_the_proxy_has_sixteen_databases(given: UpOptions, count: str | None) -> None:
+    assert given.new_config().settings.get("cluster-databases") == count
+
+
+def test_adding_a_proxy_port_changes_no_node_setting() -> None:
+    created = options().new_config()
+    assert options("6380").with_ports(created).settings == created.settings
+
+
 def test_new_nodes_skip_proxy_ports() -> None:
     created = options("7002", nodes=2, replicas=1, plain_ports=(6379,)).new_config()
     assert 7002 not in {plan.port for plan in created.nodes}
