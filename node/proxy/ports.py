@@ -19,7 +19,6 @@ DRAIN_TIMEOUT_S = 2.0
 """How long a client may take to receive its last reply. When the process stops, new clients wait this long at
 most.
 """
-TLS_FILE_SETTINGS = ("tls-cert-file", "tls-key-file", "tls-ca-cert-file")
 
 
 @attrs.frozen
@@ -41,7 +40,6 @@ class ProxyPorts:
         self._sockets: Sequence[socket.socket] = ()
         self._config = ProxyConfig()
         self._running: dict[int, _Running] = {}
-        self._certificate_times: list[int] = []
         self._change_lock = trio.StrictFIFOLock()
         self._is_stopping = False
 
@@ -91,22 +89,7 @@ class ProxyPorts:
         """The reason why a thread has stopped, or None."""
         return next(filter(None, (each.proxy.failure for each in self._running.values())), None)
 
-    def reload_changed_certificates(self) -> None:
-        """Apply the settings again if a TLS file has been replaced."""
-        if self._read_certificate_times() != self._certificate_times:
-            try:
-                self._configure_running()
-            except (ValueError, OSError) as exc:
-                log.warning("keeping the previous certificate: %s", exc)
-
-    def _read_certificate_times(self) -> list[int]:
-        settings = self._config.settings.values()
-        return [
-            _modified_ns(path) for each in settings for name in TLS_FILE_SETTINGS if (path := each.get(name))
-        ]
-
     def _configure_running(self) -> None:
-        self._certificate_times = self._read_certificate_times()
         for each in self._running.values():
             each.proxy.configure(self._config.settings[each.port.plain_port], secret=self._config.secret)
 
@@ -138,11 +121,3 @@ async def _drain(ports: Iterable[_Running]) -> None:
         for each in ports:
             log.info("draining the clients of port %d", each.port.port)
             tasks.start_soon(trio.to_thread.run_sync, each.proxy.drain, DRAIN_TIMEOUT_S)
-
-
-def _modified_ns(path: str) -> int:
-    """Return a file's modification time, or 0 if it cannot be read."""
-    try:
-        return Path(path).stat().st_mtime_ns
-    except OSError:
-        return 0

@@ -28,7 +28,7 @@ from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX, offer_sock
 log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S = 0.25
-"""How often the worker threads, their log lines and the certificate files are checked."""
+"""How often the worker threads and their log lines are checked."""
 REQUEST_TIMEOUT_S = 5.0
 VIEW_TIMEOUT_S = 5.0
 """How long a configuration waits for the bus's first view. The supervisor then sends it again."""
@@ -66,7 +66,6 @@ async def _serve(directory: Path) -> str | None:
                     log.info("stopping on %s", signal.Signals(await anext(signals)).name)
                     break
                 flush_engine_log()
-                ports.reload_changed_certificates()
             await ports.stop()
             tasks.cancel_scope.cancel()
     control_path.unlink(missing_ok=True)

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 
 import pymemcache
 import pytest
+import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
@@ -120,9 +121,12 @@ def test_changed_settings_reach_the_proxy(command_line: CommandLine) -> None:
     port = start(command_line)
     with Connection(port) as client:
         assert client.request("SELECT 15") == "+OK"
-        command_line.succeed("up", "--proto-max-bulk-len", "1mb")
+        command_line.succeed("up", "--proto-max-bulk-len", "1mb", "--tls")
         assert client.request("PING") == "+PONG"
     assert request(port, "*2\r\n$3\r\nGET\r\n$2000000").startswith("-ERR Protocol error: invalid bulk length")
+    authority = str(command_line.directory.certificate_dir / "ca.crt")
+    with redis.Redis("127.0.0.1", port, ssl=True, ssl_ca_certs=authority, socket_timeout=TIMEOUT_S) as secure:
+        assert secure.ping()
 
 
 def test_proxy_outlives_the_bus_and_the_supervisor_and_is_restarted(command_line: CommandLine) -> None:

@@ -17,7 +17,7 @@ from support.waiting import wait_until
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Lan, Machine
 
-PORT, NODE_PORT = 6379, 7000
+PORT, PROXY_PORT, NODE_PORT = 6379, 6380, 7000
 
 
 @pytest.fixture
@@ -40,7 +40,9 @@ def client(pod: Container, password: str, port: int = PORT, **options: Any) -> A
 
 
 def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], volumes_dir: Path) -> None:
-    objects = render("--set", "auth.aclConfig=user ada on >hunter2 ~* +@all")
+    objects = render(
+        "--set", "auth.aclConfig=user ada on >hunter2 ~* +@all,proxy.enabled=true,proxy.target=plain"
+    )
     password = secret_values(objects, "pycluster")["default"]
     pods = make_pods(objects, volumes_dir, machines)
     processes = start(pods)
@@ -52,6 +54,7 @@ def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], vo
     stop(processes[0])
     assert not pods[0].is_ready
     assert client(pods[2], password).get("key") == "value"
+    assert client(pods[2], password, PROXY_PORT).get("key") == "value"
     # As after an upgrade that moves the file to a Secret, before the pod is replaced.
     (pods[0].folders["/etc/pycluster"] / "acl.conf").unlink()
     start(pods[:1])
