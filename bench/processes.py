@@ -1,5 +1,6 @@
-"""Resource usage of a running process: CPU time in nanoseconds, RSS and PSS."""
+"""Resource usage of a running process (CPU time in nanoseconds, RSS and PSS), and its CPU affinity."""
 
+import os
 import time
 from pathlib import Path
 
@@ -29,6 +30,13 @@ def cpu_ns(pid: int) -> int:
         return time.clock_gettime_ns((~pid << 3) | _CPUCLOCK_SCHED)
     except OSError as exc:
         raise ProcessLookupError(f"no process {pid}") from exc
+
+
+def pin(pid: int, core: int | None) -> None:
+    """Pin all threads of a process to one core. None leaves the affinity unchanged."""
+    if core is not None:
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            os.sched_setaffinity(int(thread.name), {core})
 
 
 def memory_use(pid: int) -> MemoryUse:

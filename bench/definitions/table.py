@@ -41,6 +41,7 @@ from pycluster.bench.definitions.kinds import (
 )
 from pycluster.bench.definitions.memcached import MEMCACHED_BENCHMARKS
 from pycluster.bench.definitions.monitoring import MONITORING_BENCHMARKS
+from pycluster.bench.definitions.proxy import PROXY_BENCHMARKS
 from pycluster.bench.definitions.scripts import SCRIPT_BENCHMARKS
 from pycluster.bench.definitions.structures import COLLECTION_BENCHMARKS
 
@@ -372,6 +373,7 @@ BENCHMARKS: tuple[Benchmark, ...] = (
     *DURABILITY_BENCHMARKS,
     *MONITORING_BENCHMARKS,
     *MEMCACHED_BENCHMARKS,
+    *PROXY_BENCHMARKS,
 )
 
 

@@ -24,7 +24,7 @@ def measure_memcached_load(benchmark: MemcachedLoad, setup: Setup) -> Measuremen
     """Run one round on a fresh, prefilled server and return its metrics, including the server's CPU time."""
     reads = benchmark.command in ("get", "mg")
     is_meta = benchmark.command in ("mg", "ms")
-    with _running_server(setup, MEMORY_MB) as server:
+    with running_memcached(setup, MEMORY_MB) as server:
         filled = _loadgen.run(
             "127.0.0.1", server.port, ops=KEY_RANGE, reads=0, distribution="sequential", pipeline=100,
             protocol="memcached",
@@ -55,7 +55,7 @@ def measure_memcached_load(benchmark: MemcachedLoad, setup: Setup) -> Measuremen
 def measure_retained_items(benchmark: MemcachedItems, setup: Setup) -> Measurements:
     """Store more data than the cache can hold, and count the items that remain."""
     memory_mb = benchmark.memory_mb_quick if setup.quick else benchmark.memory_mb
-    with _running_server(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
+    with running_memcached(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
         key, stored_bytes = 0, 0
         while stored_bytes < OVERFILL_FACTOR * memory_mb << 20:
             sizes = {f"{each:030}".encode(): mixed_bytes(each) for each in range(key, key + KEYS_PER_BATCH)}
@@ -71,7 +71,7 @@ def measure_memcached_hit_rate(benchmark: MemcachedHits, setup: Setup) -> Measur
     # About four times as many keys as the cache can hold.
     keys = scanned_zipf(1.0, keys=memory_mb * 3_500, requests=memory_mb * 35_000)
     hits = 0
-    with _running_server(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
+    with running_memcached(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
         for start in range(0, len(keys), KEYS_PER_BATCH):
             requested = [b"key:%026d" % key for key in keys[start : start + KEYS_PER_BATCH]]
             found = connection.fetch(requested)
@@ -82,7 +82,7 @@ def measure_memcached_hit_rate(benchmark: MemcachedHits, setup: Setup) -> Measur
 
 
 @contextlib.contextmanager
-def _running_server(setup: Setup, memory_mb: int) -> Iterator[Server]:
+def running_memcached(setup: Setup, memory_mb: int) -> Iterator[Server]:
     """Run a cache with ``memory_mb`` of memory and yield it with its memcached port. Raises `BenchError`."""
     port = find_free_port_range(1)
     if setup.kind.name == "pycluster":
