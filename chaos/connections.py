@@ -60,7 +60,7 @@ class Connection:
 
 
 class RespConnection(Connection):
-    """A connection to a cluster port or a plain port."""
+    """A connection to a cluster port, a plain port or a proxy port."""
 
     def execute(self, *commands: tuple[str, ...]) -> list[object]:
         """Send a pipeline and return its replies, with errors as values.

@@ -122,7 +122,7 @@ class DirectClient(ABC):
 
 
 class RespClient(DirectClient):
-    """A client of a cluster port or a plain port."""
+    """A client of a cluster port, a plain port or a proxy port."""
 
     def __init__(self, endpoint: Endpoint, recorder: Recorder, timeout_s: float) -> None:
         super().__init__(endpoint, recorder)
@@ -213,8 +213,10 @@ class RespClient(DirectClient):
 
     def _raise_if_error(self, reply: object) -> object:
         if isinstance(reply, hiredis.ReplyError):
-            is_rejected = str(reply).partition(" ")[0] in NOT_EXECUTED_ERROR_CODES
-            raise (NotExecutedError if is_rejected else IndeterminateError)(str(reply))
+            code = str(reply).partition(" ")[0]
+            if self.endpoint.kind is PortKind.PROXY and code in ("MOVED", "ASK"):
+                raise self._malformed_reply_error(reply)
+            raise (NotExecutedError if code in NOT_EXECUTED_ERROR_CODES else IndeterminateError)(str(reply))
         return reply
 
     def _parse_items(self, keys: Keys, values: object) -> Items:

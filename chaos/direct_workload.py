@@ -24,6 +24,9 @@ IDLE_PAUSE_S = 0.1
 """Pause used when a client's port rejected all of its recent requests, as a replica does."""
 EXPLORE_PROBABILITY = 0.2
 """Probability that a client picks any key group, rather than one that its port is known to serve."""
+PROXY_TIMEOUT_S = 10.0
+"""Longer than a proxy port's default timeout, so that the errors that follow it are checked too."""
+LOGIN_ERRORS = ("CLIENT_ERROR", "NOAUTH")
 OPERATIONS_MAX = 1_000_000
 """The clients stop once the history reaches this length."""
 
@@ -90,11 +93,11 @@ class DirectWorkload:
             self.gate.set()
 
     def _is_usable(self, endpoint: Endpoint, warn: Callable[[str], None]) -> bool:
-        """Return False for a memcached port that needs a password, since the cluster stores only hashes."""
-        if endpoint.kind is not PortKind.MEMCACHED:
+        """Return False for a port that needs a user's password, since the cluster stores only hashes."""
+        if endpoint.kind not in (PortKind.MEMCACHED, PortKind.PROXY):
             return True
         with closing(self.new_client(endpoint)) as client:
-            if client.get([f"chaos:{self._run_id}"]) or not client.last_error.startswith("CLIENT_ERROR"):
+            if client.get([f"chaos:{self._run_id}"]) or not client.last_error.startswith(LOGIN_ERRORS):
                 return True
         warn(f"{endpoint} is not checked: {client.last_error}")
         return False
@@ -116,7 +119,8 @@ class DirectWorkload:
     ) -> None:
         rng = random.Random(f"{self._seed}:{number}")
         served: set[int] = set()
-        with closing(self.new_client(endpoint)) as client:
+        timeout_s = PROXY_TIMEOUT_S if endpoint.kind is PortKind.PROXY else OPERATION_TIMEOUT_S
+        with closing(self.new_client(endpoint, timeout_s)) as client:
             operate = client.random_write if is_writer else client.random_read
             while groups and not stopped.is_set() and len(self.history) < OPERATIONS_MAX:
                 self.gate.wait()

@@ -8,7 +8,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import attrs
 
@@ -18,6 +18,7 @@ from pycluster.client import Cluster, ClusterError
 CLIENT_SETTINGS = {"timeout_s": 30.0, "retries_max": 1_000}
 """Long enough for the cluster to recover from any one fault."""
 PAUSE_S = 0.01
+RESTART_PAUSE_S = 0.1
 POP_TIMEOUT_S = 1
 
 
@@ -39,11 +40,20 @@ class ExactlyOnceReport:
 
 
 class ExactlyOnceWorkload:
-    """Runs a writer thread and a consumer thread for each client. A client stops at its first problem."""
+    """Runs a writer thread and a consumer thread for each client. A client stops at its first problem.
+
+    With ``restarts``, the client then starts again with new keys, because the state of its keys is unknown.
+    """
 
     def __init__(
-        self, connect: Callable[..., Cluster[str]], clients: int, namespaces: Sequence[NamespaceContext]
+        self,
+        connect: Callable[[], Cluster[str]],
+        clients: int,
+        namespaces: Sequence[NamespaceContext],
+        *,
+        restarts: bool,
     ) -> None:
+        self._restarts = restarts
         self.report = ExactlyOnceReport()
         self._connect = connect
         self._namespaces = list(itertools.islice(itertools.cycle(namespaces), clients))
@@ -53,20 +63,22 @@ class ExactlyOnceWorkload:
     @contextmanager
     def running(self) -> Iterator[None]:
         """Run the clients during the block. They then drain their lists."""
-        threads = [
-            threading.Thread(target=self._run, args=(role, keys, namespace), daemon=True)
-            for namespace in self._namespaces
-            for keys in [_ClientKeys(f"chaos:once:{uuid.uuid4().hex[:8]}")]
-            for role in (self._write, self._consume)
-        ]
-        for thread in threads:
-            thread.start()
+        threads = [_start_thread(self._run_client, namespace) for namespace in self._namespaces]
         try:
             yield
         finally:
             self._stopping.set()
         for thread in threads:
             thread.join()
+
+    def _run_client(self, enter: NamespaceContext) -> None:
+        while True:
+            keys = _ClientKeys(f"chaos:once:{uuid.uuid4().hex[:8]}")
+            consumer = _start_thread(self._run, self._consume, keys, enter)
+            self._run(self._write, keys, enter)
+            consumer.join()
+            if not self._restarts or self._stopping.wait(RESTART_PAUSE_S):
+                return
 
     def _run(
         self,
@@ -75,7 +87,7 @@ class ExactlyOnceWorkload:
         enter: NamespaceContext,
     ) -> None:
         try:
-            with enter(), self._connect(**CLIENT_SETTINGS) as cluster:
+            with enter(), closing(self._connect()) as cluster:
                 role(cluster, keys)
         except ClusterError as exc:
             self.report.errors.append(f"{type(exc).__name__}: {exc}")
@@ -120,6 +132,12 @@ class ExactlyOnceWorkload:
             self.report.longest_call_s = max(self.report.longest_call_s, time.monotonic() - start_s)
         if reply != expected:
             raise _WrongEffectError(f"{name} returned {reply!r} instead of {expected!r}")
+
+
+def _start_thread(target: Callable[..., None], *args: object) -> threading.Thread:
+    thread = threading.Thread(target=target, args=args, daemon=True)
+    thread.start()
+    return thread
 
 
 @attrs.define

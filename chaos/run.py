@@ -4,11 +4,12 @@ import random
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
+from functools import partial
 
 import attrs
 
 from pycluster.chaos.direct_workload import DirectWorkload
-from pycluster.chaos.exactly_once import ExactlyOnceReport, ExactlyOnceWorkload
+from pycluster.chaos.exactly_once import CLIENT_SETTINGS, ExactlyOnceReport, ExactlyOnceWorkload
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.scenarios import SkippedError
 from pycluster.chaos.timeline import Event, FaultInjector
@@ -55,6 +56,7 @@ class RunOptions:
         keys: Number of keys that the clients use in acknowledged mode.
         acknowledged: Whether the cluster guarantees that no acknowledged write is lost.
         exactly_once: Whether to add the clients of :class:`ExactlyOnceWorkload`.
+        proxy: Whether the clients use the proxy ports and never retry.
         namespaces: Network namespaces, assigned to the clients round-robin. Defaults to the current one.
     """
 
@@ -65,6 +67,7 @@ class RunOptions:
     keys: int
     acknowledged: bool
     exactly_once: bool = False
+    proxy: bool = False
     namespaces: Sequence[NamespaceContext] = (nullcontext,)
 
 
@@ -82,7 +85,7 @@ def run(
         plan: The options of the run.
         scenario: The name of one of the ``actions``, or None for random faults.
         faults: The fault injector, which also holds the timeline of events.
-        connect: Creates a client.
+        connect: Creates a client of the workloads.
         actions: The scenarios, and the faults in addition to those of ``faults``.
         direct: The additional workload of acknowledged mode.
 
@@ -99,7 +102,10 @@ def run(
         namespaces=plan.namespaces,
         gate=direct.gate if direct else None,
     )
-    once = ExactlyOnceWorkload(connect, plan.clients, plan.namespaces) if plan.exactly_once else None
+    once = None
+    if plan.exactly_once:
+        connect_once = connect if plan.proxy else partial(connect, **CLIENT_SETTINGS)
+        once = ExactlyOnceWorkload(connect_once, plan.clients, plan.namespaces, restarts=plan.proxy)
     begin = time.monotonic()
     workload.start()
     try:

@@ -18,6 +18,7 @@ from pycluster.chaos.host_scenarios import HostScenarioContext, client_namespace
 from pycluster.chaos.hosts import HostCluster
 from pycluster.chaos.partitions import PartitionContext
 from pycluster.chaos.plain_port_scenario import PLAIN_PORT
+from pycluster.chaos.proxy_clients import proxy_client_factory
 from pycluster.chaos.run import Actions, Outcome, RunOptions, run
 from pycluster.chaos.scenarios import ScenarioContext, SkippedError
 from pycluster.chaos.stale_reads import ProbeContext
@@ -32,6 +33,7 @@ from pycluster.supervisor.errors import InputError
 ContextT = TypeVar("ContextT")
 
 MEMCACHED_PORT = 11211
+PROXY_PORT, PLAIN_PROXY_PORT, MEMCACHED_PROXY_PORT = 6380, 6381, 11212
 HOST_PROBE_FAULTS: Mapping[str, Callable[[PartitionContext], None]] = {
     **stale_reads.FAULTS,
     **partitions.FAULTS,
@@ -48,7 +50,7 @@ def run_on_one_host(
     """Inject random faults, or run a scenario, in the cluster at ``path``.
 
     Raises:
-        InputError: There is no cluster at ``path``, or it has no replicas.
+        InputError: There is no cluster at ``path``, or it lacks replicas or a required proxy port.
         SkippedError: The scenario cannot run on this cluster.
         RecoveryTimeoutError, UnexpectedBehaviorError: The cluster did not behave as expected.
     """
@@ -64,9 +66,11 @@ def run_on_one_host(
     faults = ProcessFaults(directory, connect, plan.seed, on_event)
     context = ScenarioContext(directory=directory, config=config, faults=faults, connect=connect)
     actions = _bind(scenarios.SCENARIOS, context)
+    topology = Topology([directory])
+    if plan.proxy:
+        connect = proxy_client_factory(topology.sharded_proxy_endpoints())
     if not plan.acknowledged:
         return run(plan, scenario, faults, connect, actions)
-    topology = Topology([directory])
     probe_context = ProbeContext(
         topology=topology,
         workload=_direct_workload(topology, plan, faults),
@@ -90,6 +94,11 @@ def run_on_hosts(
     options = ["--consistency", "acknowledged" if plan.acknowledged else "eventual"]
     if plan.acknowledged and (scenario is None or scenario in HOST_PROBE_SCENARIOS):
         options += ["--plain-port", str(PLAIN_PORT), "--memcached-port", f"{MEMCACHED_PORT}={PLAIN_PORT}/0"]
+        if plan.proxy:
+            options += ["--proxy-port", f"{PLAIN_PROXY_PORT}={PLAIN_PORT}"]
+            options += ["--memcached-port", f"{MEMCACHED_PROXY_PORT}=cluster"]
+    if plan.proxy:
+        options += ["--proxy-port", str(PROXY_PORT)]
     with _interrupt_on_signals(), HostCluster(count, options) as cluster:
         plan = attrs.evolve(plan, namespaces=client_namespaces(scenario, cluster))
         connect = client_factory(cluster.addresses)
@@ -97,9 +106,11 @@ def run_on_hosts(
         faults.record(f"{count} hosts are serving", is_fault=False)
         context = HostScenarioContext(cluster=cluster, faults=faults, connect=connect)
         actions = _bind(host_scenarios.SCENARIOS, context)
+        topology = Topology([host.directory for host in cluster.hosts])
+        if plan.proxy:
+            connect = proxy_client_factory(topology.sharded_proxy_endpoints())
         if not plan.acknowledged:
             return run(plan, scenario, faults, connect, actions)
-        topology = Topology([host.directory for host in cluster.hosts])
         probe_context = PartitionContext(
             topology=topology,
             workload=_direct_workload(topology, plan, faults),

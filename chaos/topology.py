@@ -20,6 +20,7 @@ class PortKind(enum.StrEnum):
     CLUSTER = "cluster"
     PLAIN = "plain"
     MEMCACHED = "memcached"
+    PROXY = "proxy"
 
 
 @attrs.frozen
@@ -61,7 +62,7 @@ class Topology:
         ]
 
     def endpoints(self) -> list[Endpoint]:
-        """Return the ports of all sharded nodes, and the plain and memcached ports of each local host."""
+        """Return the ports of all sharded nodes, and each local host's plain, memcached and proxy ports."""
         cluster_map = self.cluster_map
         endpoints = []
         for shard in cluster_map.shards:
@@ -70,8 +71,13 @@ class Topology:
                     self.node_endpoint(each.node_id) for each in cluster_map.members_by_shard[shard.shard_id]
                 ]
         for host_id in self._configs:
-            endpoints += self._shared_ports(host_id)
+            endpoints += self._shared_ports(host_id) + self._proxy_ports(host_id)
         return endpoints
+
+    def sharded_proxy_endpoints(self) -> list[Endpoint]:
+        """Return the ports on which the local hosts' proxies serve the cluster's slots to Redis clients."""
+        endpoints = (each for host_id in self._configs for each in self._proxy_ports(host_id))
+        return [each for each in endpoints if each.kind is PortKind.PROXY and not each.plain_port]
 
     def primary_endpoints(self, shard: ShardRecord) -> list[Endpoint]:
         """Return the ports on which clients reach the primary of a local shard without a relay."""
@@ -119,3 +125,16 @@ class Topology:
             target = Target.for_node(config, config.host, each.port)
             endpoints.append(Endpoint(PortKind.MEMCACHED, target, each.plain_port, each.database))
         return endpoints
+
+    def _proxy_ports(self, host_id: str) -> list[Endpoint]:
+        """Return the ports of a host's proxy. Their clients are the default user, like an application."""
+        config = self._configs[host_id]
+        return [
+            Endpoint(
+                PortKind.MEMCACHED if each.is_memcached else PortKind.PROXY,
+                attrs.evolve(Target.for_node(config, config.host, each.port), secret=""),
+                each.plain_port,
+                each.database,
+            )
+            for each in config.proxy_ports
+        ]

@@ -43,6 +43,8 @@ class ClientRecord:
     ack_times: list[float] = attrs.field(factory=list)
     """The time at which each write was acknowledged."""
     failures: list[Failure] = attrs.field(factory=list)
+    longest_wait_s: float = 0.0
+    """The duration of the slowest operation, whether or not it succeeded."""
 
 
 def client_factory(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable[..., Cluster[str]]:
@@ -162,6 +164,7 @@ class Workload:
             end = time.monotonic()
         except ClusterError as exc:
             record.failures.append(Failure(time.monotonic(), f"{type(exc).__name__}: {exc}"))
+        record.longest_wait_s = max(record.longest_wait_s, time.monotonic() - begin)
         operation = Operation(begin=begin, end=end, is_write=value is not None, value=observed)
         record.by_key.setdefault(key, []).append(operation)
         if value is not None and end != INDETERMINATE_END_TIME:

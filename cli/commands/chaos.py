@@ -29,6 +29,7 @@ FAULT_KINDS = (*process_faults.FAULTS, *stale_reads.FAULTS)
 HOST_FAULT_KINDS = (*host_faults.FAULT_KINDS, *HOST_PROBE_FAULTS)
 SCENARIOS = (*scenarios.SCENARIOS, *stale_reads.SCENARIOS)
 HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
+ERRORS_SHOWN = 8
 
 
 @click.command()
@@ -63,6 +64,11 @@ HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
     is_flag=True,
     help="Also check that counters, transactions and blocking pops run exactly once, without errors.",
 )
+@click.option(
+    "--proxy",
+    is_flag=True,
+    help="Connect the clients to the proxy port, without retries, and report their errors and longest wait.",
+)
 @click.option("--clients", type=click.IntRange(1, 100), default=4, show_default=True)
 @click.option("--keys", type=click.IntRange(1, 100_000), default=40, show_default=True)
 @click.option(
@@ -88,6 +94,7 @@ def chaos(
     scenario: str | None,
     consistency: str | None,
     exactly_once: bool,
+    proxy: bool,
     clients: int,
     keys: int,
     html: Path | None,
@@ -99,8 +106,7 @@ def chaos(
     operations. The clients write to keys that start with "chaos:" and do not delete them.
 
     With --hosts, creates a temporary multi-host cluster on this machine, stops its hosts, and cuts and delays
-    the links between them. In acknowledged mode, reads and writes on cluster, plain and memcached ports must
-    be linearizable.
+    the links between them. In acknowledged mode, reads and writes on all ports must be linearizable.
 
     Exits with status 1 if a guarantee was violated or the check is inconclusive.
 
@@ -108,6 +114,7 @@ def chaos(
     Examples:
       pycluster chaos --seconds 30
       pycluster chaos --faults kill-primary,stop --seed 7 --html run.html
+      pycluster chaos --proxy --exactly-once
       pycluster chaos --hosts 3 --scenario host_cut_off
     """
     plan = RunOptions(
@@ -117,6 +124,7 @@ def chaos(
         clients=clients,
         keys=keys,
         exactly_once=exactly_once,
+        proxy=proxy,
         acknowledged=consistency != "eventual",
     )
     if scenario is not None and scenario not in (HOST_SCENARIOS if hosts else SCENARIOS):
@@ -152,9 +160,14 @@ def chaos(
     if outcome.transactions:
         click.echo(_describe_coverage(outcome))
     click.echo(summary)
+    violations = []
     if (once := outcome.exactly_once) is not None:
-        click.echo("\n".join([*once.errors, *once.wrong_effects, _describe_exactly_once(once)]))
-    if outcome.verdict.has_violation or (once is not None and (once.errors or once.wrong_effects)):
+        # A client without retries gets errors if its proxy's host fails, or a shard stays down.
+        violations = once.wrong_effects if proxy else [*once.errors, *once.wrong_effects]
+        click.echo("\n".join([*violations, _describe_exactly_once(once)]))
+    if proxy:
+        click.echo(_describe_proxy_clients(outcome))
+    if outcome.verdict.has_violation or violations:
         raise SupervisorError(f"the cluster violated its guarantees (seed {plan.seed})")
     if outcome.verdict.unknown:
         raise SupervisorError(
@@ -168,6 +181,15 @@ def _describe_exactly_once(report: ExactlyOnceReport) -> str:
         f"exactly-once clients: {report.operations} calls, longest {report.longest_call_s:.2f} s, "
         f"{len(report.errors)} errors, {len(report.wrong_effects)} lost or duplicated effects"
     )
+
+
+def _describe_proxy_clients(outcome: Outcome) -> str:
+    """Summarize the errors and the longest wait of the clients without retries."""
+    once = outcome.exactly_once or ExactlyOnceReport()
+    errors = Counter([*(each.text for record in outcome.records for each in record.failures), *once.errors])
+    longest_s = max(once.longest_call_s, *(record.longest_wait_s for record in outcome.records))
+    lines = [f"proxy clients: {errors.total()} errors, longest wait {1_000 * longest_s:.0f} ms"]
+    return "\n".join(lines + [f"{count:8}  {text}" for text, count in errors.most_common(ERRORS_SHOWN)])
 
 
 def _describe_coverage(outcome: Outcome) -> str:

@@ -253,6 +253,22 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     assert "no supervisor is running" in command_line.run("chaos").stderr
 
 
+def test_chaos_clients_without_retries_see_no_error_through_the_proxy(command_line: CommandLine) -> None:
+    port = find_free_port_range(8)
+    options = ("--consistency", "acknowledged", "--save", "")
+    command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "2", "--port", str(port), *options)
+    assert "--proxy needs a proxy port" in command_line.run("chaos", "--proxy").stderr
+    proxy_ports = ("--proxy-port", f"{port + 6},timeout=50", "--memcached-port", f"{port + 7}=cluster")
+    command_line.succeed("up", "--detach", *proxy_ports)
+    faults = ("--faults", "kill-primary", "--seconds", "15" if RUN_ALL else "3")
+    output = command_line.succeed("chaos", "--proxy", "--exactly-once", *faults)
+    assert "killed the primary" in output
+    assert all(f" at {kind} ports" in output for kind in ("proxy", "memcached"))
+    assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in output
+    assert " 0 lost or duplicated effects" in output
+    assert "proxy clients: 0 errors, longest wait" in output
+
+
 def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
