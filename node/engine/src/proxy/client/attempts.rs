@@ -135,7 +135,12 @@ impl Client {
             // These errors come from the command's handler or replace its reply, so they do not close the link.
             let Some(error) = error_text(reply) else { return false };
             let may_have_run = match error_code(error) {
-                b"NOACK" => true,
+                // A script or WAIT can return the same code as its result.
+                b"NOACK"
+                    if error.starts_with(b"NOACK the write ") || error.starts_with(b"NOACK the reply ") =>
+                {
+                    true
+                }
                 b"UNBLOCKED" if operation.blocking().is_some() && !error.ends_with(b"CLIENT UNBLOCK") => {
                     false
                 }

@@ -187,9 +187,11 @@ impl Client {
             self.output.queue.clear();
         }
         // A client may send its entire pipeline before it reads, so blocked output must not stop the reading.
+        // A blocked client is read too, or its EOF would go unnoticed.
         let is_backlogged =
             !self.needs_input && self.connection.input.len() - self.input_start > INPUT_PAUSE_BYTES;
-        let reads = !self.is_input_closed && (!is_backlogged || self.is_output_blocked());
+        let reads =
+            !self.is_input_closed && (!is_backlogged || self.is_output_blocked() || self.is_blocked());
         let has_output = !self.output.queue.is_empty();
         self.is_aborted |= self.connection.set_interest(backend.poll.as_fd(), reads, has_output).is_err();
         was_blocked && !self.is_output_blocked()

@@ -141,7 +141,9 @@ impl Worker {
             return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
         }
         // A subscription command is confirmed by pushes, and has a reply only if it fails.
-        if pending.leading_replies > 0 || (frame[0] == b'-' && link.lane == Lane::Subscription) {
+        let is_subscription_error =
+            frame[0] == b'-' && link.lane == Lane::Subscription && link.leading_error.is_none();
+        if pending.leading_replies > 0 || is_subscription_error {
             pending.leading_replies = pending.leading_replies.saturating_sub(1);
             if frame[0] == b'-' && link.leading_error.is_none() {
                 link.leading_error = Some(frame.to_vec());
