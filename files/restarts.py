@@ -19,7 +19,7 @@ class RestartRecord:
     Attributes:
         unix_ms: When the process exited.
         process: The process name: a node's port, or `bus`.
-        reason: Why it exited, such as `SIGKILL` or `as asked for`.
+        reason: Why it exited, such as `SIGKILL` or `as requested`.
     """
 
     unix_ms: int

@@ -187,7 +187,10 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
     address = (target.host, target.port)
     if port in proxy_ports:
         # A proxy cannot prove that it knows the cluster secret, so log in like an application.
-        return ([address], {"password": client_password(None)}), None
+        password = client_password(None)
+        if password is None and config.settings.get("requirepass"):
+            raise InputError(f"port {port} is a proxy port, which needs the password in REDISCLI_AUTH")
+        return ([address], {"password": password}), None
     return ([address], endpoints[min(endpoints)][1]), address
 
 

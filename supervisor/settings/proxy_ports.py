@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT, ProxyPort
+from pycluster.runtime.parsing.units import parse_duration_us
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import is_port, split_port_settings
 
@@ -58,6 +59,8 @@ def _parse_port(text: str) -> tuple[int, ProxyPort | None]:
     port, has_target, target = ports.partition("=")
     if is_port(port) and target == "0" and not given:
         return int(port), None
+    if target == "cluster":
+        has_target = target = ""
     if not is_port(port) or (has_target and not is_port(target)):
         raise InputError(f"{option}: {SYNTAX_HINT}")
     transactions = given.pop("transactions", TRANSACTION_MODES[0]).lower()
@@ -83,7 +86,8 @@ def parse_timeout_ms(option: str, given: Mapping[str, str], *, known: str) -> in
     if "timeout" not in given:
         return TIMEOUT_MS_DEFAULT
     try:
-        seconds = float(given["timeout"])
+        duration_us = parse_duration_us(given["timeout"])
+        seconds = float(given["timeout"]) if duration_us is None else duration_us / 1_000_000
     except ValueError:
         seconds = 0
     if not TIMEOUT_S_MIN <= seconds <= TIMEOUT_S_MAX:

@@ -115,7 +115,7 @@ class ChildManager:
 
     def _record_restart(self, child: Child) -> None:
         reason = (
-            "as asked for"
+            "as requested"
             if child.restart_requested
             else child.crash_reason or describe_exit_status(child.exit_status)
         )

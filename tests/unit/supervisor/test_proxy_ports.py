@@ -40,6 +40,7 @@ def test_port_syntax() -> None:
         ProxyPort(port=6381, splits_transactions=True),
     )
     assert (given.closed, given.closes_all) == ((6382,), False)
+    assert parse_proxy_ports(["6379=cluster,timeout=500ms"]).ports == (ProxyPort(port=6379, timeout_ms=500),)
     memcached = parse_memcached_ports(["11211=cluster/2,timeout=10"])
     assert memcached.proxied == (ProxyPort(port=11211, is_memcached=True, database=2, timeout_ms=10_000),)
     assert memcached.ports is None, "the other memcached ports must stay open"

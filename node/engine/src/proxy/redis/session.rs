@@ -82,7 +82,9 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
         (Some(error), Change::Select(..USUAL_DATABASES))
             if backend.options.is_sharded && error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes() =>
         {
-            client.output.error("ERR DB index is out of range; raise the cluster-databases setting");
+            client.output.error(
+                "ERR DB index is out of range; add databases with `pycluster up --cluster-databases 16`",
+            );
         }
         (Some(_), _) => client.output.raw(&reply),
         (None, Change::Auth(credentials)) => {
