@@ -12,7 +12,7 @@ Each line has one of these forms, where ``name`` is a letter that identifies a c
 """
 
 import difflib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from differential.pair import Pair
 from differential.server import Server
@@ -22,8 +22,27 @@ from support.waiting import attempts_until_timeout
 END = b"end of the conversation"
 
 
+BlockWaiter = Callable[[Server, bytes, int], None]
+"""Waits until a client is blocked, given its ID and the number of clients that should be blocked by then."""
+
+
+def wait_until_blocked(server: Server, client_id: bytes, _blocked_count: int) -> None:
+    """Wait until the client with this ID is blocked in a command."""
+    with server.connect() as observer:
+        for _ in attempts_until_timeout(f"client {client_id!r} to block"):
+            line = observer.call(b"CLIENT", b"LIST", b"ID", client_id).text
+            fields = dict(field.split(b"=", 1) for field in line.split() if b"=" in field)
+            if b"b" in fields[b"flags"]:
+                return
+
+
 def check_conversation(
-    pair: Pair, lines: Sequence[str], *, resp: int = 2, ignored: Collection[str] = ()
+    pair: Pair,
+    lines: Sequence[str],
+    *,
+    resp: int = 2,
+    ignored: Collection[str] = (),
+    wait: BlockWaiter = wait_until_blocked,
 ) -> None:
     """Flush both servers, run the conversation on each, and compare the transcripts.
 
@@ -32,12 +51,15 @@ def check_conversation(
         lines: The conversation.
         resp: Protocol version of all connections.
         ignored: Commands whose replies are not compared.
+        wait: How to detect that a client is blocked.
 
     Raises:
         AssertionError: the servers differ. The message is a diff of the transcripts.
     """
     pair.reset()
-    ours, theirs = (run_conversation(server, lines, resp=resp, ignored=ignored) for server in pair.servers)
+    ours, theirs = (
+        run_conversation(server, lines, resp=resp, ignored=ignored, wait=wait) for server in pair.servers
+    )
     if ours != theirs:
         difference = difflib.unified_diff(
             theirs, ours, pair.oracle.name, pair.subject.name, n=100, lineterm=""
@@ -46,7 +68,12 @@ def check_conversation(
 
 
 def run_conversation(
-    server: Server, lines: Sequence[str], *, resp: int = 2, ignored: Collection[str] = ()
+    server: Server,
+    lines: Sequence[str],
+    *,
+    resp: int = 2,
+    ignored: Collection[str] = (),
+    wait: BlockWaiter = wait_until_blocked,
 ) -> list[str]:
     """Run the conversation and return its transcript: each line followed by the frames received."""
     wires: dict[str, Wire] = {}
@@ -72,8 +99,8 @@ def run_conversation(
                     transcript += [] if command_line.split()[0] in ignored else reply
                 case "~":
                     wire.send_raw(encode(argv_of(command_line)))
-                    wait_until_blocked(server, ids[name])
                     waiting.add(name)
+                    wait(server, ids[name], len(waiting))
                 case "<":
                     transcript += read_frames(wire, int(command_line))
                     waiting.discard(name)
@@ -121,13 +148,3 @@ def drain(wire: Wire) -> list[str]:
     while not wire.closed and not (received and END in received[-1].encode()):
         received += read_frames(wire, 1)
     return received
-
-
-def wait_until_blocked(server: Server, client_id: bytes) -> None:
-    """Wait until the client with this ID is blocked in a command."""
-    with server.connect() as observer:
-        for _ in attempts_until_timeout(f"client {client_id!r} to block"):
-            line = observer.call(b"CLIENT", b"LIST", b"ID", client_id).text
-            fields = dict(field.split(b"=", 1) for field in line.split() if b"=" in field)
-            if b"b" in fields[b"flags"]:
-                return

@@ -1,15 +1,20 @@
-"""The runner and the settings module for Django's memcached backend tests. Used by `scripts/django-cache`."""
+"""The runner and the settings module for Django's cache backend tests. Used by `scripts/django-cache`."""
 
 import os
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
 from packages.memcached_server import MemcachedCluster, memcached
+from proxy.clusters import ProxiedCluster, proxied_cluster
 
 LOCATION_VARIABLE = "MEMCACHED_PLACE"
+REDIS_URL_VARIABLE = "REDIS_URL_UNDER_TEST"
+KILL_INTERVAL_S = 2.0
 BACKENDS = ("PyMemcacheCache", "PyLibMCCache")
 
 DATABASES = {name: {"ENGINE": "django.db.backends.sqlite3"} for name in ("default", "other")}
@@ -25,26 +30,60 @@ CACHES = {
         for name in BACKENDS
     },
 }
+if REDIS_URL_VARIABLE in os.environ:
+    CACHES["redis"] = {
+        "BACKEND": "django.core.cache.backends.redis.RedisCache",
+        "LOCATION": os.environ[REDIS_URL_VARIABLE],
+    }
 
 
 @contextmanager
-def _server(name: str) -> Iterator[int]:
+def _server(name: str) -> Iterator[dict[str, str]]:
+    """Run the named server, and yield the environment variables that hold its addresses."""
     if name == "memcached":
         with memcached() as port:
-            yield port
-        return
-    with MemcachedCluster() as cluster:
-        yield cluster.port
+            yield {LOCATION_VARIABLE: f"127.0.0.1:{port}"}
+    elif name == "proxy":
+        settings = {"consistency": "acknowledged"}
+        with proxied_cluster(nodes=6, replicas=1, settings=settings) as proxied, _killing_primaries(proxied):
+            yield {
+                LOCATION_VARIABLE: f"127.0.0.1:{proxied.memcached_port}",
+                REDIS_URL_VARIABLE: f"redis://127.0.0.1:{proxied.per_shard_port}/1",
+            }
+    else:
+        with MemcachedCluster() as cluster:
+            yield {LOCATION_VARIABLE: f"127.0.0.1:{cluster.port}"}
+
+
+@contextmanager
+def _killing_primaries(cluster: ProxiedCluster) -> Iterator[None]:
+    """Kill the primary of each shard in turn for the duration of the block."""
+    stopping = threading.Event()
+
+    def kill_repeatedly() -> int:
+        kills = 0
+        while not stopping.wait(KILL_INTERVAL_S):
+            primaries = sorted(cluster.primaries(), key=lambda node: node.slots)
+            cluster.kill(primaries[kills % len(primaries)])
+            kills += 1
+        return kills
+
+    with ThreadPoolExecutor(1) as pool:
+        killer = pool.submit(kill_repeatedly)
+        try:
+            yield
+        finally:
+            stopping.set()
+    print(f"killed {killer.result()} primaries during the tests")
 
 
 def main(suite: str, name: str = "pycluster") -> int:
     """Run the tests of a Django source distribution and return the exit status."""
+    backends = [*BACKENDS, "RedisCache"] if name == "proxy" else BACKENDS
     command = [sys.executable, str(Path(suite) / "tests/runtests.py"), "--settings", __spec__.name]
-    command += ["--parallel", "1", *(f"cache.tests.{backend}Tests" for backend in BACKENDS)]
-    with _server(name) as port:
-        return subprocess.run(
-            command, env={**os.environ, LOCATION_VARIABLE: f"127.0.0.1:{port}"}, check=False
-        ).returncode
+    command += ["--parallel", "1", *(f"cache.tests.{backend}Tests" for backend in backends)]
+    with _server(name) as addresses:
+        return subprocess.run(command, env={**os.environ, **addresses}, check=False).returncode
 
 
 if __name__ == "__main__":

@@ -1,0 +1,78 @@
+"""A shard that stays unavailable fails only the requests for its own keys, after a bounded wait."""
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager
+
+import pytest
+from differential.memcached_pair import MemcachedWire
+from differential.wire import Wire, encode
+from proxy.clusters import ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.comparison import commands
+from support.waiting import wait_until
+
+TIMEOUT_S = 2
+
+Outage = Callable[[ProxiedCluster, str], AbstractContextManager[None]]
+"""Makes the shard of a key unavailable for the duration of a block."""
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[ProxiedCluster]:
+    """Two shards without replicas."""
+    with proxied_cluster(nodes=2, timeout_s=TIMEOUT_S) as running:
+        yield running
+
+
+@contextmanager
+def crashed(cluster: ProxiedCluster, key: str) -> Iterator[None]:
+    """Kill the node while the supervisor, which would restart it, is suspended."""
+    primary = cluster.primary_of(key)
+    with suspended(cluster.cli.supervisor.pid):
+        kill_process(primary.pid)
+        yield
+
+
+def hung(cluster: ProxiedCluster, key: str) -> AbstractContextManager[None]:
+    return suspended(cluster.primary_of(key).pid)
+
+
+@pytest.mark.parametrize("outage", [crashed, hung])
+def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outage: Outage) -> None:
+    lost, healthy = cluster.key_per_shard("k")
+    lines = [f"INCR {healthy}", f"GET {lost}", f"INCR {healthy}", f"MGET {healthy} {lost}", f"SET {lost} v"]
+    lines += ["DBSIZE", "PING"]
+    with (
+        Wire(cluster.port) as wire,
+        connect(cluster.port) as bystander,
+        closing(MemcachedWire(cluster.memcached_port)) as cache,
+    ):
+        wire.exchange(commands(f"MSET {lost} old {healthy} 0"))
+        timeouts = cluster.stat("timeouts")
+        with outage(cluster, lost):
+            wire.send_raw(b"".join(map(encode, commands(*lines))))
+            assert bystander.set(f"{{{healthy}}}other", 1)
+            assert cache.exchange(f"get {lost}\r\n".encode()).startswith(b"SERVER_ERROR ")
+            codes = [frame.text.split()[0] for frame in wire.frames(len(lines))]
+            assert codes == b"1 CLUSTERDOWN 2 CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN PONG".split()
+            assert cache.exchange(f"incr {healthy} 1\r\n".encode()) == b"3\r\n"
+            with connect(cluster.port, db=1, client_name="new") as new_client:
+                assert new_client.set(healthy, 1)
+
+        # The node's late replies to the failed requests must not be taken for replies to these.
+        def is_recovered() -> bool:
+            reply = wire.call(b"SET", b"{%s}new" % lost.encode(), b"new")
+            assert reply.text.split()[0] in (b"OK", b"CLUSTERDOWN")
+            return not reply.is_error
+
+        wait_until(is_recovered, "the shard to serve again")
+        assert wire.exchange(commands(f"MGET {{{lost}}}new {healthy}"))[0].raw == encode([b"new", b"3"])
+    assert cluster.stat("timeouts") > timeouts
+
+
+def test_blocked_command_outlasts_the_timeout(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as blocked, Wire(cluster.port) as other:
+        blocked.send_raw(encode([b"BLPOP", b"jobs", b"0"]))
+        cluster.wait_for_blocked_clients(1)
+        assert other.call(b"BLPOP", b"none", b"%.1f" % (TIMEOUT_S + 0.3)).is_null
+        other.call(b"RPUSH", b"jobs", b"job")
+        assert blocked.frames(1)[0].raw == encode([b"jobs", b"job"])

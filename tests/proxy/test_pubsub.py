@@ -1,0 +1,159 @@
+"""Subscribers at a proxy port receive the same messages as from a standalone Valkey."""
+
+from collections.abc import Iterator
+
+import pytest
+from differential.conversations import check_conversation
+from differential.pair import Pair
+from differential.server import Server
+from differential.wire import Wire, encode
+from proxy.clusters import ProxiedCluster, connect, proxied_cluster
+from proxy.comparison import commands, proxy_pair
+from support.waiting import wait_until
+
+# Every message is read with `<`, because a message can arrive after the reply to PUBLISH.
+CONVERSATIONS = {
+    "channels and patterns": [
+        *("a: SUBSCRIBE one", "a: SUBSCRIBE one", "a: PSUBSCRIBE o*", "b: SUBSCRIBE one"),
+        *(
+            "c: PUBLISH one hello",
+            "a< 2",
+            "b< 1",
+            "c: PUBLISH other hello",
+            "a< 1",
+            "c: PUBLISH nobody hello",
+        ),
+        *("c: PUBSUB NUMSUB one other", "c: PUBSUB NUMPAT", "c: PUBSUB CHANNELS", "a: UNSUBSCRIBE one"),
+        *("c: PUBLISH one again", "a< 1", "b< 1", "a: PUNSUBSCRIBE", "a: PUNSUBSCRIBE", "a: UNSUBSCRIBE"),
+        *("c: PUBLISH one last", "b< 1", "a: GET k"),
+    ],
+    "several channels in one command": [
+        *("a: SUBSCRIBE a b c", "a< 2", "w: PUBLISH a 1", "a< 1", "w: PUBLISH b 2", "a< 1"),
+        *("a: UNSUBSCRIBE b none a", "a< 2", "w: PUBLISH b 3", "w: PUBLISH c 4", "a< 1"),
+    ],
+    "shard channels": [
+        *(
+            "a: SUBSCRIBE a",
+            "a: SSUBSCRIBE a",
+            "a: SSUBSCRIBE b",
+            "a: SSUBSCRIBE c",
+            "w: PUBLISH a 1",
+            "a< 1",
+        ),
+        *("w: SPUBLISH a 2", "a< 1", "w: SPUBLISH b 3", "a< 1", "w: SPUBLISH c 4", "a< 1"),
+        *(
+            "w: PUBSUB SHARDNUMSUB a b c d",
+            "w: PUBSUB SHARDCHANNELS b*",
+            "a: SUNSUBSCRIBE b",
+            "w: SPUBLISH b 5",
+        ),
+    ],
+    "commands in subscribed mode": [
+        *("a: SUBSCRIBE x", "a: PING", "a: PING hello", "a: PING too many", "a: GET k", "a: MGET a b"),
+        *("a: NOSUCH", "a: GET", "a: MULTI", "a: EXEC", "a: CLIENT GETNAME", "a: RESET", "a: GET k"),
+    ],
+    "protocol changed while subscribed": [
+        *("a: HELLO 3", "a: SUBSCRIBE x", "b: PUBLISH x 1", "a< 1", "a: HELLO 2", "b: PUBLISH x 2", "a< 1"),
+    ],
+    "publishing in a transaction": [
+        *("a: SUBSCRIBE x", "b: MULTI", "b: SET k 1", "b: PUBLISH x 1", "b: EXEC", "a< 1"),
+    ],
+    "invalid arguments": [
+        *("a: SUBSCRIBE", "a: PSUBSCRIBE", "a: SSUBSCRIBE", "a: PUBLISH x", "a: SPUBLISH x", "a: PUBSUB"),
+        *("a: PUBSUB NOSUCH", "a: PUBSUB NUMPAT x", "a: PUBSUB NUMSUB", "a: UNSUBSCRIBE x", "a: QUIT"),
+    ],
+}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[ProxiedCluster]:
+    settings = {"notify-keyspace-events": "KEA"}
+    with proxied_cluster(nodes=3, has_plain_port=True, workers=2, settings=settings) as running:
+        yield running
+
+
+@pytest.fixture(params=["cluster", "plain port"])
+def pair(request: pytest.FixtureRequest, cluster: ProxiedCluster, valkey: Server) -> Pair:
+    """A proxy port and Valkey, both without the subscribers of earlier tests."""
+    port = cluster.port if request.param == "cluster" else cluster.single_shard_port
+    wait_for_no_subscriptions(cluster)
+    with connect(valkey.port) as client:
+        wait_until(lambda: client.info()["pubsub_clients"] == 0, "Valkey's subscribers to disconnect")
+    return proxy_pair(cluster, port, valkey)
+
+
+def wait_for_no_subscriptions(cluster: ProxiedCluster) -> None:
+    wait_until(lambda: cluster.node_total("pubsub_clients") == 0, "the nodes to have no subscribers")
+
+
+@pytest.mark.parametrize("resp", [2, 3])
+@pytest.mark.parametrize("name", CONVERSATIONS)
+def test_pubsub_conversation_matches_valkey(pair: Pair, name: str, resp: int) -> None:
+    check_conversation(pair, CONVERSATIONS[name], resp=resp, ignored={"HELLO"})
+
+
+@pytest.mark.parametrize("resp", [2, 3])
+def test_keyspace_events_arrive_once_from_every_shard(cluster: ProxiedCluster, pair: Pair, resp: int) -> None:
+    with connect(pair.oracle.port) as client:
+        client.config_set("notify-keyspace-events", "KEA")
+    # The conversation syntax cannot express an underscore, so the patterns match it with `?`.
+    lines = ["a: PSUBSCRIBE ??keyspace@*", "b: PSUBSCRIBE ??keyevent@0??:del"]
+    for key in cluster.key_per_shard("k"):
+        lines += [f"w: SET {key} v", "a< 1", f"w: DEL {key}", "a< 1", "b< 1"]
+    check_conversation(pair, [*lines, "w: SELECT 1", "w: RPUSH l 1", "a< 1"], resp=resp)
+
+
+def test_expiry_events_arrive_from_every_shard(cluster: ProxiedCluster) -> None:
+    keys = cluster.key_per_shard("session")
+    with Wire(cluster.port) as subscriber, Wire(cluster.port) as writer:
+        subscriber.call(b"SUBSCRIBE", b"__keyevent@0__:expired")
+        writer.exchange(commands(*(f"SET {key} v PX 1" for key in keys)))
+        assert sorted(frame.items[2].text.decode() for frame in subscriber.frames(len(keys))) == sorted(keys)
+
+
+def test_messages_of_one_publisher_arrive_once_and_in_order(pair: Pair) -> None:
+    published = [(b"channel:%d" % (number % 7), b"%d" % number) for number in range(1_000)]
+    with pair.subject.connect() as subscriber, pair.subject.connect() as publisher:
+        subscriber.call(b"PSUBSCRIBE", b"channel:*")
+        publisher.exchange([(b"PUBLISH", *message) for message in published])
+        received = [(frame.items[2].text, frame.items[3].text) for frame in subscriber.frames(len(published))]
+    assert received == published
+
+
+def test_subscriber_can_read_what_was_written_before_the_message(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as subscriber, Wire(cluster.port) as writer, connect(cluster.port) as reader:
+        subscriber.call(b"SUBSCRIBE", b"changed")
+        for number in range(30):
+            key, value = b"page:%d" % number, b"x" * 200_000
+            writer.send_raw(encode([b"SET", key, value]) + encode([b"PUBLISH", b"changed", key]))
+            assert reader.strlen(subscriber.frames(1)[0].items[2].text) == len(value)
+
+
+def test_resp3_subscriber_receives_messages_between_pipelined_replies(cluster: ProxiedCluster) -> None:
+    cluster.flush()
+    with Wire(cluster.port, resp=3) as subscriber, Wire(cluster.port) as publisher:
+        subscriber.send_raw(encode([b"SUBSCRIBE", b"news"]))
+        subscriber.frames(1)
+        publisher.send_raw(encode([b"PUBLISH", b"news", b"text"]) * 500)
+        replies = subscriber.exchange(
+            [(b"INCRBY", b"n:%d" % number, b"%d" % number) for number in range(500)]
+        )
+        assert [int(reply.text) for reply in replies] == list(range(500))
+        messages = subscriber.pushes + subscriber.frames(500 - len(subscriber.pushes))
+    assert {message.raw for message in messages} == {b">" + encode([b"message", b"news", b"text"])[1:]}
+
+
+def test_messages_published_directly_on_any_node_reach_proxy_subscribers(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as subscriber:
+        subscriber.call(b"SUBSCRIBE", b"direct")
+        for node in cluster.primaries():
+            with connect(node.port) as publisher:
+                publisher.publish("direct", node.name)
+            assert subscriber.frames(1)[0].items[2].text == node.name.encode()
+
+
+def test_disconnected_subscriber_leaves_no_subscription_on_the_nodes(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as subscriber:
+        subscriber.exchange(commands("SUBSCRIBE a", "PSUBSCRIBE *", "SSUBSCRIBE b"))
+        assert cluster.node_total("pubsub_clients") > 0
+    wait_for_no_subscriptions(cluster)
