@@ -10,7 +10,6 @@ from typing import Any
 
 import cashews
 import django
-import django_redis.cache
 import flask
 import flask_caching
 import limits
@@ -18,6 +17,7 @@ import pytest
 from django.conf import settings
 from django.core.cache.backends.memcached import PyLibMCCache, PyMemcacheCache
 from django.core.cache.backends.redis import RedisCache
+from django.utils.module_loading import import_string
 from proxy.clusters import HOST, ProxiedCluster, proxied_cluster
 from proxy.load import Step, Workload, running_workloads
 from support.processes import running
@@ -25,6 +25,8 @@ from support.processes import running
 if not settings.configured:  # the tests of our own backend may have configured Django already
     settings.configure()
     django.setup()
+
+DjangoRedisCache = import_string("django_redis.cache.RedisCache")
 
 NAMES = [f"item{number}" for number in range(8)]
 
@@ -58,7 +60,7 @@ def django_cache(cache: Any) -> Iterator[Step]:
 @contextmanager
 def django_redis_extensions(url: str) -> Iterator[Step]:
     """Use django-redis's locks, which are scripts, and its key patterns, which use SCAN and KEYS."""
-    cache = django_redis.cache.RedisCache(url, {})
+    cache = DjangoRedisCache(url, {})
 
     def step(number: int) -> None:
         with cache.lock(f"lock{number}", timeout=600):
@@ -175,7 +177,7 @@ def test_python_libraries_see_no_error_and_no_duplicate(cluster: ProxiedCluster)
                 },
             )
         ),
-        "django-redis": django_cache(django_redis.cache.RedisCache(f"{url}/2", {})),
+        "django-redis": django_cache(DjangoRedisCache(f"{url}/2", {})),
         "django-redis extensions": django_redis_extensions(f"{url}/3"),
         "Flask-Caching": flask_cache({"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": f"{url}/4"}),
         "cashews": cashews_cache(f"{url}/5"),
