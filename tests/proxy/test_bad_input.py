@@ -87,7 +87,7 @@ def test_earlier_commands_are_answered_before_the_connection_closes(
     [
         *("MONITOR", "SYNC", "PSYNC ? -1", "REPLICAOF NO ONE", "SHUTDOWN NOSAVE", "DEBUG SLEEP 0", "SAVE"),
         *("BGSAVE", "FAILOVER", "CLUSTER SLOTS", "CLUSTER FAILOVER", "SWAPDB 0 1", "REPLCONF ACK 0"),
-        *("CLIENT TRACKING ON", "CLIENT KILL TYPE normal", "CLIENT PAUSE 100000", "ONCE token SET k v"),
+        *("CLIENT TRACKING ON", "CLIENT REPLY OFF", "FUNCTION STATS", "CLIENT KILL TYPE normal", "CLIENT PAUSE 100000", "ONCE token SET k v"),
     ],
 )
 def test_unsupported_command_gets_an_error_and_keeps_the_connection(
@@ -247,7 +247,6 @@ def random_request(rng: random.Random, identity: bytes, resp: int) -> tuple[list
             b":1\r\n" + encode([key + b":list", value]),
         ),
         ([(b"EVAL", b"return ARGV[1]", b"1", key, value)], bulk),
-        ([(b"CLIENT", b"REPLY", b"SKIP"), (b"SET", key, value), (b"GET", key)], bulk),
         ([(b"GET",)], b"-ERR wrong number of arguments for 'get' command\r\n"),
     ]
     return rng.choice(choices)

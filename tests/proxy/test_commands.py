@@ -77,7 +77,13 @@ NOT_COMPARED = frozenset(
         # A cluster cannot swap databases atomically.
         "SWAPDB",
         # The proxy refuses these commands.
-        *("CLIENT KILL", "CLIENT PAUSE", "CLIENT UNPAUSE", "CLIENT TRACKING"),
+        *("CLIENT KILL", "CLIENT PAUSE", "CLIENT UNPAUSE", "CLIENT TRACKING", "CLIENT TRACKINGINFO"),
+        *("CLIENT CACHING", "CLIENT GETREDIR", "CLIENT REPLY", "CLIENT NO-TOUCH", "CLIENT UNBLOCK"),
+        *("CLIENT IMPORT-SOURCE", "FUNCTION STATS"),
+        # The proxy reports fewer fields and only the client's own connection.
+        *("CLIENT INFO", "CLIENT LIST"),
+        # The proxy accepts these commands and ignores them.
+        *("READONLY", "READWRITE", "CLIENT NO-EVICT"),
     }
 )
 GENERATED = frozenset(name for group in GROUPS.values() for name in group) - NOT_COMPARED
@@ -230,8 +236,14 @@ def test_atomic_cross_slot_command_is_refused_with_a_remedy(wire: Wire, line: st
 
 # Transactions.
 
-# These conversations reconfigure or pause the server, or need two commands to run within a fixed time.
-UNSUPPORTED_TRANSACTIONS = {"out of memory", "paused", "expired while it was watched"}
+UNSUPPORTED_TRANSACTIONS = {
+    # These conversations reconfigure or pause the server, or need two commands to run within a fixed time.
+    *("out of memory", "paused", "expired while it was watched"),
+    # These conversations use SELECT or CLIENT inside MULTI.
+    *("null replies inside MULTI", "runtime errors inside MULTI", "commands not allowed inside MULTI"),
+    # SELECT after WATCH makes EXEC fail.
+    "watch of a key in another database",
+}
 
 
 @both_protocols
@@ -246,6 +258,11 @@ def test_watch_detects_changes_by_other_clients(any_pair: Pair, change: str) -> 
     transaction = ["a: MULTI", "a: INCR k", "a: EXEC"]
     lines = ["b: SET k 1", "a: WATCH k", "a: GET k", "a: GET j", f"b: {change}", *transaction, *transaction]
     check_conversation(any_pair, lines)
+
+
+def test_select_after_watch_fails_the_transaction(wire: Wire) -> None:
+    *_, executed, size = raw_replies(wire, "WATCH k", "SELECT 1", "MULTI", "SET k 1", "EXEC", "DBSIZE")
+    assert (executed, size) == (b"*-1\r\n", b":0\r\n")
 
 
 def test_cross_slot_transaction_is_refused_and_changes_nothing(wire: Wire) -> None:
@@ -280,7 +297,7 @@ def test_watched_transaction_is_never_split(per_shard_pair: Pair) -> None:
     assert size == b":0\r\n"
 
 
-@pytest.mark.parametrize("line", ["FLUSHALL", "DBSIZE", "KEYS *", "SCAN 0", "SELECT 1", "SUBSCRIBE news"])
+@pytest.mark.parametrize("line", ["FLUSHALL", "DBSIZE", "KEYS *", "SCAN 0", "SELECT 1", "SUBSCRIBE news", "CLIENT GETNAME"])
 def test_command_that_cannot_be_atomic_aborts_the_transaction(wire: Wire, line: str) -> None:
     *_, refused, executed, value = raw_replies(wire, "SET a 1", "MULTI", "INCR a", line, "EXEC", "GET a")
     assert refused.startswith(b"-ERR ")
@@ -325,12 +342,12 @@ def test_loaded_function_runs_on_every_shard(cluster: ProxiedCluster, pair: Pair
 
 @pytest.mark.parametrize("name", ["load", "list", "delete"])
 def test_function_management_matches_valkey(any_pair: Pair, name: str) -> None:
-    any_pair.check(function_cases.CONVERSATIONS[name])
+    any_pair.check([argv for argv in function_cases.CONVERSATIONS[name] if argv[:2] != (b"FUNCTION", b"STATS")])
 
 
 # Blocking commands.
 
-UNSUPPORTED_BLOCKING = {"paused", "blocked client disconnects"}
+UNSUPPORTED_BLOCKING = {"paused", "blocked client disconnects", "CLIENT REPLY ON"}
 
 
 @pytest.mark.parametrize("name", sorted(test_blocking.CONVERSATIONS.keys() - UNSUPPORTED_BLOCKING))
@@ -382,8 +399,8 @@ def test_disconnected_client_stops_blocking_and_consumes_nothing(cluster: Proxie
 
 
 @both_protocols
-@pytest.mark.parametrize("name", test_connection.CONVERSATIONS)
-def test_inline_commands_and_reply_modes_match_valkey(pair: Pair, name: str, resp: int) -> None:
+@pytest.mark.parametrize("name", [name for name, request in test_connection.CONVERSATIONS.items() if b"REPLY" not in request])
+def test_inline_and_unusual_commands_match_valkey(pair: Pair, name: str, resp: int) -> None:
     pair.reset()
     transcripts = []
     for server in pair.servers:
