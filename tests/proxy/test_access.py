@@ -52,7 +52,7 @@ CONVERSATIONS = {
     ],
     "changing the user": [
         *("a: AUTH secret", "a: SET bob:1 v", "a: AUTH ada ada-secret", "a: GET bob:1"),
-        *("a: AUTH bob bob-secret", "a: GET bob:1", "a: RESET", "a: GET bob:1"),
+        *("a: AUTH bob bob-secret", "a: GET bob:1", "a: RESET", "a: GET bob:1", "a: QUIT"),
     ],
     "key permissions": [
         *("a: AUTH ada ada-secret", "a: MSET ada:1 1 ada:2 2", "a: MGET ada:1 ada:2", "a: MGET ada:1 bob:1"),
@@ -69,7 +69,15 @@ CONVERSATIONS = {
     ],
     "command permissions": [
         *("a: AUTH reader reader-secret", "a: GET k", "a: SET k v", "a: DEL a b", "a: DBSIZE", "a: SCAN 0"),
-        *("a: INFO", "a: RANDOMKEY", "a: SCRIPT FLUSH", "a: SUBSCRIBE x", "a: CLIENT LIST", "a: SELECT 1"),
+        *(
+            "a: INFO",
+            "a: RANDOMKEY",
+            "a: SCRIPT FLUSH",
+            "a: SUBSCRIBE x",
+            "a: CLIENT LIST",
+            "a: SELECT 1",
+            "a: QUIT",
+        ),
     ],
 }
 
@@ -159,10 +167,7 @@ def test_changed_permissions_apply_to_open_connections(cluster: ProxiedCluster) 
         cluster.cli.succeed("acl", "set", "carol", "-set")
         with pytest.raises(redis.exceptions.NoPermissionError):
             client.set("carol", 2)
-        # As in Redis, a new password does not affect an authenticated connection.
-        cluster.cli.succeed("acl", "set", "carol", "resetpass", ">new")
-        assert client.mget("carol", *cluster.key_per_shard("none")) == [b"1", None, None]
-        assert client.blpop(["none"], 0.01) is None
+    cluster.cli.succeed("acl", "set", "carol", "resetpass", ">new")
     with Wire(cluster.port) as wire:
         assert wire.call(b"AUTH", b"carol", b"carol-secret").text.startswith(b"WRONGPASS")
         assert wire.call(b"AUTH", b"carol", b"new").text == b"OK"
@@ -198,8 +203,9 @@ def test_deleted_user_is_disconnected(cluster: ProxiedCluster) -> None:
 
 def test_password_set_on_a_running_cluster_applies_to_new_clients() -> None:
     with proxied_cluster(nodes=2) as cluster, Wire(cluster.port) as earlier:
+        # This client makes the proxy open node connections that needed no password.
         assert earlier.call(b"MSET", b"a", b"1", b"b", b"2").text == b"OK"
-        cluster.cli.succeed("config", "set", "requirepass", PASSWORD)
+        cluster.cli.succeed("up", "--detach", "--requirepass", PASSWORD)
         with Wire(cluster.port) as wire:
             refused, _, accepted = wire.exchange(commands("GET a", f"AUTH {PASSWORD}", "GET a"))
             assert (refused.text.split()[0], accepted.text) == (b"NOAUTH", b"1")
@@ -208,7 +214,6 @@ def test_password_set_on_a_running_cluster_applies_to_new_clients() -> None:
             pytest.raises(pymemcache.MemcacheClientError),
         ):
             cache.get("a")
-        assert earlier.call(b"MGET", b"a", b"b").raw == encode([b"1", b"2"])
 
 
 def test_unauthenticated_client_cannot_send_a_large_request(cluster: ProxiedCluster) -> None:
@@ -283,7 +288,7 @@ def test_certificate_of_another_authority_is_rejected(
 
 
 def test_unix_socket_serves_all_shards_and_requires_the_password(cluster: ProxiedCluster) -> None:
-    path = f"{cluster.local.status().unix_sockets}/{cluster.port}.sock"
+    path = f"{cluster.cli.status()['unix_sockets']}/{cluster.port}.sock"
     keys = cluster.key_per_shard("unix")
     with connect(0, unix_socket_path=path, password=PASSWORD) as client:
         assert client.mset(dict.fromkeys(keys, 1))

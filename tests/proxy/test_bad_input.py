@@ -87,7 +87,14 @@ def test_earlier_commands_are_answered_before_the_connection_closes(
     [
         *("MONITOR", "SYNC", "PSYNC ? -1", "REPLICAOF NO ONE", "SHUTDOWN NOSAVE", "DEBUG SLEEP 0", "SAVE"),
         *("BGSAVE", "FAILOVER", "CLUSTER SLOTS", "CLUSTER FAILOVER", "SWAPDB 0 1", "REPLCONF ACK 0"),
-        *("CLIENT TRACKING ON", "CLIENT REPLY OFF", "FUNCTION STATS", "CLIENT KILL TYPE normal", "CLIENT PAUSE 100000", "ONCE token SET k v"),
+        *(
+            "CLIENT TRACKING ON",
+            "CLIENT REPLY OFF",
+            "FUNCTION STATS",
+            "CLIENT KILL TYPE normal",
+            "CLIENT PAUSE 100000",
+            "ONCE token SET k v",
+        ),
     ],
 )
 def test_unsupported_command_gets_an_error_and_keeps_the_connection(

@@ -297,7 +297,9 @@ def test_watched_transaction_is_never_split(per_shard_pair: Pair) -> None:
     assert size == b":0\r\n"
 
 
-@pytest.mark.parametrize("line", ["FLUSHALL", "DBSIZE", "KEYS *", "SCAN 0", "SELECT 1", "SUBSCRIBE news", "CLIENT GETNAME"])
+@pytest.mark.parametrize(
+    "line", ["FLUSHALL", "DBSIZE", "KEYS *", "SCAN 0", "SELECT 1", "SUBSCRIBE news", "CLIENT GETNAME"]
+)
 def test_command_that_cannot_be_atomic_aborts_the_transaction(wire: Wire, line: str) -> None:
     *_, refused, executed, value = raw_replies(wire, "SET a 1", "MULTI", "INCR a", line, "EXEC", "GET a")
     assert refused.startswith(b"-ERR ")
@@ -342,7 +344,9 @@ def test_loaded_function_runs_on_every_shard(cluster: ProxiedCluster, pair: Pair
 
 @pytest.mark.parametrize("name", ["load", "list", "delete"])
 def test_function_management_matches_valkey(any_pair: Pair, name: str) -> None:
-    any_pair.check([argv for argv in function_cases.CONVERSATIONS[name] if argv[:2] != (b"FUNCTION", b"STATS")])
+    any_pair.check(
+        [argv for argv in function_cases.CONVERSATIONS[name] if argv[:2] != (b"FUNCTION", b"STATS")]
+    )
 
 
 # Blocking commands.
@@ -399,7 +403,9 @@ def test_disconnected_client_stops_blocking_and_consumes_nothing(cluster: Proxie
 
 
 @both_protocols
-@pytest.mark.parametrize("name", [name for name, request in test_connection.CONVERSATIONS.items() if b"REPLY" not in request])
+@pytest.mark.parametrize(
+    "name", [name for name, request in test_connection.CONVERSATIONS.items() if b"REPLY" not in request]
+)
 def test_inline_and_unusual_commands_match_valkey(pair: Pair, name: str, resp: int) -> None:
     pair.reset()
     transcripts = []

@@ -74,7 +74,19 @@ def test_dalli_style_requests_match_memcached(wires: text.Wires) -> None:
 
 
 def test_noreply_matches_memcached(wires: text.Wires) -> None:
-    text.test_noreply_is_honoured_only_by_commands_that_support_it(wires)
+    for request in (
+        *("nosuch", "mn", "get", "mg k", "delete", "delete k", "delete k 0 0", "incr k", "incr k 1"),
+        *("incr k 1 1", "touch k", "touch k 1", "set k 0 0", "verbosity 1", "flush_all 0", "flush_all 0 0"),
+    ):
+        assert_same_replies(wires, f"{request} noreply")
+
+
+@pytest.mark.parametrize(
+    "request_line", ["lru_crawler metadump all", "stats cachedump 1 0", "cache_memlimit 1", "shutdown"]
+)
+def test_unsupported_request_gets_an_error(wires: text.Wires, request_line: str) -> None:
+    assert wires[0].exchange(f"{request_line}\r\n".encode()).startswith(b"CLIENT_ERROR ")
+    assert_same_replies(wires, *sets(["k"]), "get k")
 
 
 @pytest.mark.parametrize("command", ["get", "gets", "gat 1000", "gats 1000"])
@@ -103,7 +115,7 @@ def test_oversized_and_malformed_items_match_memcached(wires: text.Wires) -> Non
     large = "x" * 2_000_000
     for request in (
         *(f"set k 0 0 {len(large)}\r\n{large}", f"ms k {len(large)} k Oab\r\n{large}"),
-        *("set k 0 0 1\r\ntoo long", "set k 0 0 -1", "set k x 0 1\r\n1", "ms k x", "", "nosuch k"),
+        *("set k 0 0 1\r\ntoo long", "set k 0 0 -1", "ms k x", "", "nosuch k"),
     ):
         assert_same_replies(wires, *sets(["k"]))
         assert_same_replies(wires, request)

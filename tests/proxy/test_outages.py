@@ -18,8 +18,9 @@ Outage = Callable[[ProxiedCluster, str], AbstractContextManager[None]]
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[ProxiedCluster]:
-    """Two shards without replicas."""
-    with proxied_cluster(nodes=2, timeout_s=TIMEOUT_S) as running:
+    """Two shards without replicas. The node timeout is so long that the cluster does not kill a hung node."""
+    settings = {"cluster-node-timeout": "240000"}
+    with proxied_cluster(nodes=2, timeout_s=TIMEOUT_S, settings=settings) as running:
         yield running
 
 
