@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from differential.pair import Pair
 from differential.server import Server
-from differential.wire import Argv, Wire, encode
+from differential.wire import CLOSED, Argv, Wire, encode
 from support.waiting import attempts_until_timeout
 
 END = b"end of the conversation"
@@ -144,7 +144,8 @@ def read_frames(wire: Wire, count: int) -> list[str]:
 def drain(wire: Wire) -> list[str]:
     """Send a PING and return all frames up to and including its reply, as transcript lines."""
     wire.send_raw(encode((b"PING", END)))
-    received: list[str] = []
-    while not wire.closed and not (received and END in received[-1].encode()):
+    received = read_frames(wire, 1)
+    # A closed connection always adds one `CLOSED` line, however early the close is noticed.
+    while END not in received[-1].encode() and repr(CLOSED.raw) not in received[-1]:
         received += read_frames(wire, 1)
     return received

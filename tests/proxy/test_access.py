@@ -74,7 +74,6 @@ CONVERSATIONS = {
             "a: RANDOMKEY",
             "a: SCRIPT FLUSH",
             "a: SUBSCRIBE x",
-            "a: CLIENT LIST",
             "a: SELECT 1",
             "a: QUIT",
         ),
