@@ -48,7 +48,7 @@ def _server(name: str) -> Iterator[dict[str, str]]:
         with proxied_cluster(nodes=6, replicas=1, settings=settings) as proxied, _killing_primaries(proxied):
             yield {
                 LOCATION_VARIABLE: f"127.0.0.1:{proxied.memcached_port}",
-                REDIS_URL_VARIABLE: f"redis://127.0.0.1:{proxied.per_shard_port}/1",
+                REDIS_URL_VARIABLE: f"redis://127.0.0.1:{proxied.per_shard_port}",
             }
     else:
         with MemcachedCluster() as cluster:
