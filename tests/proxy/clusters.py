@@ -167,7 +167,8 @@ def proxied_cluster(
 ) -> Iterator[ProxiedCluster]:
     """Run a cluster with proxy ports. The default timeout is long enough for a failover on a busy machine."""
     plain_port = 0 if has_plain_port else None
-    settings = {"cluster-databases": "16", **(settings or {})}
+    # With this node timeout, the cluster does not kill a node that a test has suspended.
+    settings = {"cluster-databases": "16", "cluster-node-timeout": "240000", **(settings or {})}
     with LocalCluster(nodes=nodes, replicas=replicas, plain_port=plain_port, settings=settings) as local:
         yield ProxiedCluster(local, timeout_s=timeout_s, workers=workers)
 

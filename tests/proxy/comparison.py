@@ -23,8 +23,9 @@ class ProxyPair(Pair):
     """A proxy port and a standalone Valkey."""
 
     def reset(self) -> None:
-        """Delete all keys, scripts and functions on both servers."""
+        """Delete all keys, scripts and functions on both servers, once no earlier client is blocked."""
         for server in self.servers:
+            wait_for_blocked_count(server, b"", 0)
             with server.connect() as wire:
                 replies = wire.exchange([(b"FLUSHALL",), (b"SCRIPT", b"FLUSH"), (b"FUNCTION", b"FLUSH")])
                 assert [reply.raw for reply in replies] == [b"+OK\r\n"] * 3

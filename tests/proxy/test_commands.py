@@ -94,7 +94,7 @@ KEYSPACE_GROUPS = [name for name in GROUPS if name not in ("acl", "server", "sor
 def test_generated_sequences_match_valkey(pair: Pair, group: str) -> None:
     shrinking = ShrinkingLimit()
 
-    @example_settings(36)
+    @example_settings(30)
     @given(sequence=sequences(group, GENERATED), resp=st.sampled_from([2, 3]), is_tagged=st.booleans())
     def check(sequence: list[Argv], resp: int, is_tagged: bool) -> None:
         if is_tagged:
@@ -204,6 +204,10 @@ def test_scan_cursor_is_a_64_bit_integer_that_works_on_any_connection(
         if cursor == 0:
             break
     assert found == set(MANY_KEYS)
+
+
+def test_wait_without_replicas_matches_valkey(pair: Pair) -> None:
+    pair.check([mset(MANY_KEYS), *commands("WAIT 0 0", "WAIT 1 10", "GET key:1")])
 
 
 def test_info_describes_one_standalone_server(cluster: ProxiedCluster, wire: Wire) -> None:

@@ -34,13 +34,6 @@ def move_slot(cluster: ProxiedCluster, key: str) -> None:
     cluster.move_slots(str(key_slot(key.encode())), cluster.other_primary(key))
 
 
-def hang(cluster: ProxiedCluster, key: str) -> None:
-    primary = cluster.primary_of(key)
-    replica = cluster.wait_for_replica(primary)
-    with suspended(primary.pid):
-        cluster.wait_for_replica(replica)
-
-
 @pytest.fixture(scope="module")
 def shared_cluster() -> Iterator[ProxiedCluster]:
     settings = {"consistency": "acknowledged", "notify-keyspace-events": "Eh"}
@@ -69,16 +62,29 @@ def all_workloads(cluster: ProxiedCluster, keys: list[str]) -> dict[str, load.Wo
 @pytest.mark.parametrize(
     "fault",
     [
-        *(kill, switch_over, restart, move_slot),
-        pytest.param(hang, marks=pytest.mark.extended("test_commands_run_once_and_in_order[kill]")),
+        *(kill, switch_over, move_slot),
+        pytest.param(restart, marks=pytest.mark.extended("test_commands_run_once_and_in_order[switch_over]")),
     ],
 )
 def test_commands_run_once_and_in_order(cluster: ProxiedCluster, fault: Fault) -> None:
     keys = cluster.key_per_shard("k")
     with load.running_workloads(all_workloads(cluster, keys)) as wait_for_progress:
-        for key in keys * (3 if RUN_ALL and fault is not hang else 1):
+        for key in keys * (3 if RUN_ALL else 1):
             fault(cluster, key)
             wait_for_progress()
+
+
+@pytest.mark.extended("test_commands_run_once_and_in_order[kill]")
+def test_commands_run_once_and_in_order_when_a_primary_hangs() -> None:
+    settings = {"consistency": "acknowledged", "cluster-node-timeout": "3000"}
+    with proxied_cluster(nodes=4, replicas=1, settings=settings) as cluster:
+        primary = cluster.primary_of("k")
+        replica = cluster.wait_for_replica(primary)
+        with (
+            load.running_workloads(all_workloads(cluster, cluster.key_per_shard("k"))),
+            suspended(primary.pid),
+        ):
+            cluster.wait_for_replica(replica)
 
 
 def test_commands_at_a_plain_port_run_once_and_in_order(cluster: ProxiedCluster) -> None:

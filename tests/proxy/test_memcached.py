@@ -155,6 +155,7 @@ def test_quit_and_malformed_frames_close_the_connection(binary_wires: binary.Wir
     binary.test_quit_and_malformed_frames_close_the_connection_identically(binary_wires, name)
 
 
+@pytest.mark.extended("the comparisons with memcached in this file")
 @pytest.mark.parametrize("protocol", ["-a", "-b"], ids=["text", "binary"])
 def test_memccapable_passes(cluster: ProxiedCluster, protocol: str) -> None:
     program = shutil.which("memccapable")

@@ -18,9 +18,8 @@ Outage = Callable[[ProxiedCluster, str], AbstractContextManager[None]]
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[ProxiedCluster]:
-    """Two shards without replicas. The node timeout is so long that the cluster does not kill a hung node."""
-    settings = {"cluster-node-timeout": "240000"}
-    with proxied_cluster(nodes=2, timeout_s=TIMEOUT_S, settings=settings) as running:
+    """Two shards without replicas."""
+    with proxied_cluster(nodes=2, timeout_s=TIMEOUT_S) as running:
         yield running
 
 
@@ -40,7 +39,7 @@ def hung(cluster: ProxiedCluster, key: str) -> AbstractContextManager[None]:
 @pytest.mark.parametrize("outage", [crashed, hung])
 def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outage: Outage) -> None:
     lost, healthy = cluster.key_per_shard("k")
-    lines = [f"INCR {healthy}", f"GET {lost}", f"INCR {healthy}", f"MGET {healthy} {lost}", f"SET {lost} v"]
+    lines = [f"INCR {healthy}", f"GET {lost}", f"INCR {healthy}", f"MGET {healthy} {lost}"]
     lines += ["DBSIZE", "PING"]
     with (
         Wire(cluster.port) as wire,
@@ -54,7 +53,7 @@ def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outa
             assert bystander.set(f"{{{healthy}}}other", 1)
             assert cache.exchange(f"get {lost}\r\n".encode()).startswith(b"SERVER_ERROR ")
             codes = [frame.text.split()[0] for frame in wire.frames(len(lines))]
-            assert codes == b"1 CLUSTERDOWN 2 CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN PONG".split()
+            assert codes == b"1 CLUSTERDOWN 2 CLUSTERDOWN CLUSTERDOWN PONG".split()
             assert cache.exchange(f"incr {healthy} 1\r\n".encode()) == b"3\r\n"
             with connect(cluster.port, db=1, client_name="new") as new_client:
                 assert new_client.set(healthy, 1)
@@ -62,12 +61,23 @@ def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outa
         # The node's late replies to the failed requests must not be taken for replies to these.
         def is_recovered() -> bool:
             reply = wire.call(b"SET", b"{%s}new" % lost.encode(), b"new")
-            assert reply.text.split()[0] in (b"OK", b"CLUSTERDOWN")
+            assert reply.text.split()[0] in (b"OK", b"CLUSTERDOWN", b"NOACK")
             return not reply.is_error
 
         wait_until(is_recovered, "the shard to serve again")
         assert wire.exchange(commands(f"MGET {{{lost}}}new {healthy}"))[0].raw == encode([b"new", b"3"])
     assert cluster.stat("timeouts") > timeouts
+
+
+def test_write_that_a_hung_node_may_still_execute_is_not_reported_as_clusterdown(
+    cluster: ProxiedCluster,
+) -> None:
+    with Wire(cluster.port) as wire, connect(cluster.primary_of("n").port) as node:
+        wire.call(b"SET", b"n", b"0")
+        with hung(cluster, "n"):
+            code = wire.call(b"INCR", b"n").text.split()[0]
+        assert code == b"NOACK"
+        assert node.get("n") in (b"0", b"1")
 
 
 def test_blocked_command_outlasts_the_timeout(cluster: ProxiedCluster) -> None:

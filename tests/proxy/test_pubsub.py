@@ -55,9 +55,6 @@ CONVERSATIONS = {
     "protocol changed while subscribed": [
         *("a: HELLO 3", "a: SUBSCRIBE x", "b: PUBLISH x 1", "a< 1", "a: HELLO 2", "b: PUBLISH x 2", "a< 1"),
     ],
-    "publishing in a transaction": [
-        *("a: SUBSCRIBE x", "b: MULTI", "b: SET k 1", "b: PUBLISH x 1", "b: EXEC", "a< 1"),
-    ],
     "invalid arguments": [
         *("a: SUBSCRIBE", "a: PSUBSCRIBE", "a: SSUBSCRIBE", "a: PUBLISH x", "a: SPUBLISH x", "a: PUBSUB"),
         *("a: PUBSUB NOSUCH", "a: PUBSUB NUMPAT x", "a: PUBSUB NUMSUB", "a: UNSUBSCRIBE x", "a: QUIT"),
@@ -90,6 +87,16 @@ def wait_for_no_subscriptions(cluster: ProxiedCluster) -> None:
 @pytest.mark.parametrize("name", CONVERSATIONS)
 def test_pubsub_conversation_matches_valkey(pair: Pair, name: str, resp: int) -> None:
     check_conversation(pair, CONVERSATIONS[name], resp=resp, ignored={"HELLO"})
+
+
+def test_message_published_in_a_transaction_arrives_from_any_shard(
+    cluster: ProxiedCluster, pair: Pair
+) -> None:
+    lines = ["a: SUBSCRIBE x"]
+    for key in cluster.key_per_shard("k"):
+        lines += ["b: MULTI", f"b: SET {key} 1", f"b: PUBLISH x {key}", "b: EXEC", "a< 1"]
+    # PUBLISH counts only the subscribers on the transaction's shard.
+    check_conversation(pair, lines, ignored={"EXEC"})
 
 
 @pytest.mark.parametrize("resp", [2, 3])
