@@ -44,10 +44,12 @@ class ProxiedCluster:
     def __init__(self, local: LocalCluster, *, timeout_s: int, workers: int) -> None:
         self.local = local
         self.cli = CommandLine(local.directory)
+        report = local.status()
+        self._node_ports = [node.port for node in report.nodes]
         first = find_free_port_range(4)
         self.port, self.per_shard_port, self.memcached_port, self.single_shard_port = range(first, first + 4)
         ports = [f"{self.port}", f"{self.per_shard_port},transactions=per-shard"]
-        ports += [f"{self.single_shard_port}={plain_port}" for plain_port in local.status().redis_ports]
+        ports += [f"{self.single_shard_port}={plain_port}" for plain_port in report.redis_ports]
         self.cli.succeed(
             *("up", "--detach", "--proxy-workers", str(workers)),
             *(arg for port in ports for arg in ("--proxy-port", f"{port},timeout={timeout_s}")),
@@ -82,8 +84,8 @@ class ProxiedCluster:
     def node_total(self, field: str) -> int:
         """Return the sum of an INFO field over all nodes, which are queried directly."""
         total = 0
-        for node in self.local.status().nodes:
-            with connect(node.port) as client:
+        for port in self._node_ports:
+            with connect(port) as client:
                 total += client.info()[field]
         return total
 
@@ -102,11 +104,10 @@ class ProxiedCluster:
             return psutil.Process(client.info("server")["process_id"])
 
     def flush(self) -> None:
-        """Delete all keys, scripts and functions on every primary, without using the proxy."""
-        for node in self.local.status().nodes:
-            if node.role == "primary":
-                with Wire(node.port) as wire:
-                    wire.exchange([(b"FLUSHALL",), (b"SCRIPT", b"FLUSH"), (b"FUNCTION", b"FLUSH")])
+        """Delete all keys and scripts without using the proxy. Replicas refuse and follow their primaries."""
+        for port in self._node_ports:
+            with Wire(port) as wire:
+                wire.exchange([(b"FLUSHALL",), (b"SCRIPT", b"FLUSH")])
 
     def kill(self, primary: NodeReport) -> None:
         """Kill a primary, and wait until it has rejoined its shard as a replica."""

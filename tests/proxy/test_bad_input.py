@@ -26,11 +26,16 @@ def cluster() -> Iterator[ProxiedCluster]:
         yield running
 
 
+@pytest.fixture(scope="module")
+def keys(cluster: ProxiedCluster) -> list[bytes]:
+    """The bystander's keys, one per shard."""
+    return [key.encode() for key in cluster.key_per_shard("bystander")]
+
+
 @pytest.fixture(autouse=True)
-def bystander(cluster: ProxiedCluster) -> Iterator[Callable[[], None]]:
+def bystander(cluster: ProxiedCluster, keys: list[bytes]) -> Iterator[Callable[[], None]]:
     """A function that checks that another client is served by every shard. It also runs after the test."""
     cluster.flush()
-    keys = [key.encode() for key in cluster.key_per_shard("bystander")]
     with Wire(cluster.port) as wire:
         wire.exchange([(b"SET", key, key) for key in keys])
 
