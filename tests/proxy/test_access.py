@@ -2,7 +2,7 @@
 
 import socket
 import ssl
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -205,6 +205,8 @@ def test_password_set_on_a_running_cluster_applies_to_new_clients() -> None:
         # This client makes the proxy open node connections that needed no password.
         assert earlier.call(b"MSET", b"a", b"1", b"b", b"2").text == b"OK"
         cluster.cli.succeed("up", "--detach", "--requirepass", PASSWORD)
+        replies = earlier.exchange(commands("GET a", "SUBSCRIBE news"))
+        assert [reply.text.split()[0] for reply in replies] == [b"NOAUTH"] * 2
         with Wire(cluster.port) as wire:
             refused, _, accepted = wire.exchange(commands("GET a", f"AUTH {PASSWORD}", "GET a"))
             assert (refused.text.split()[0], accepted.text) == (b"NOAUTH", b"1")
@@ -248,6 +250,29 @@ def test_memcached_binary_client_logs_in_with_sasl(cluster: ProxiedCluster) -> N
         client(password="bob-secret").set("ada:1", b"v")
     with pytest.raises(pylibmc.Error):
         client(password="wrong").set("bob:1", b"v")
+
+
+def test_command_that_arrives_with_the_end_of_the_tls_handshake_is_answered(
+    cluster: ProxiedCluster, authority: Authority
+) -> None:
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    context = ssl.create_default_context(cafile=authority.certificate)
+    context.check_hostname = False
+    tls = context.wrap_bio(incoming, outgoing)
+    with socket.create_connection((HOST, cluster.port), WAIT_TIMEOUT_S) as connection:
+
+        def complete(step: Callable[[], Any]) -> Any:
+            while True:
+                try:
+                    return step()
+                except ssl.SSLWantReadError:
+                    connection.sendall(outgoing.read())
+                    incoming.write(connection.recv(65_536))
+
+        # The client's last handshake message stays in `outgoing`, and is sent together with the command.
+        complete(tls.do_handshake)
+        tls.write(encode([b"AUTH", PASSWORD.encode()]))
+        assert complete(tls.read) == b"+OK\r\n"
 
 
 def test_tls_clients_transfer_large_values(cluster: ProxiedCluster, authority: Authority) -> None:

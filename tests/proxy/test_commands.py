@@ -336,6 +336,7 @@ def test_script_error_that_resembles_a_redirect_is_returned_after_one_execution(
     script = b"redis.call('INCR', KEYS[1]); return redis.error_reply(ARGV[1])"
     address = "{}:{}".format(*cluster.local.address)
     errors = [f"MOVED 1 {address}", f"ASK 1 {address}", "TRYAGAIN later", "CLUSTERDOWN no", "LOADING data"]
+    errors += ["NOACK no", "TOKENEXPIRED 1"]
     pair.check([(b"EVAL", script, b"1", b"runs", error.encode()) for error in errors])
 
 
@@ -395,9 +396,12 @@ def test_commands_after_a_blocked_command_wait_for_it(cluster: ProxiedCluster, w
     assert replies == [b"+OK\r\n", encode([b"a", b"other"]), b":2\r\n", b":1\r\n"]
 
 
-def test_disconnected_client_stops_blocking_and_consumes_nothing(cluster: ProxiedCluster, wire: Wire) -> None:
+@pytest.mark.parametrize("backlog_bytes", [0, 4_000_000])
+def test_disconnected_client_stops_blocking_and_consumes_nothing(
+    cluster: ProxiedCluster, wire: Wire, backlog_bytes: int
+) -> None:
     with Wire(cluster.port) as blocked:
-        blocked.send_raw(encode([b"BLPOP", b"jobs", b"0"]))
+        blocked.send_raw(encode([b"BLPOP", b"jobs", b"0"]) + b"PING\r\n" * (backlog_bytes // 6))
         cluster.wait_for_blocked_clients(1)
     cluster.wait_for_blocked_clients(0)
     assert raw_replies(wire, "RPUSH jobs 1", "LLEN jobs") == [b":1\r\n", b":1\r\n"]

@@ -141,6 +141,10 @@ class NearCache(NearState):
                     [TRACKING_COMMAND, *self._heartbeat_commands(None, now_ms)]
                 )
                 tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
+                if not tracks:
+                    log.warning(
+                        "%s sends no invalidations, so local copies can be stale for up to `bound`", node
+                    )
                 link = TrackingConnection(connection, TrackingHealth(tracks, now_ms))
                 self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
