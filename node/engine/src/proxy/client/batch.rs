@@ -14,7 +14,7 @@ use crate::proxy::backend::Lane;
 use crate::resp::{Args, Reply, push_i64};
 
 /// No further request is parsed once a batch has this many operations.
-const OPERATIONS_MAX: usize = 256;
+pub(super) const OPERATIONS_MAX: usize = 256;
 /// A buffer that has grown beyond this size is freed when the batch is reset.
 const RETAINED_BYTES_MAX: usize = 64 << 10;
 
@@ -118,7 +118,9 @@ impl Batch {
     pub fn push(&mut self, mut operation: Operation, start: usize, arg_count: usize) {
         (operation.body, operation.arg_count) = (start..self.position(), arg_count);
         let first = if operation.prefix.is_empty() { start } else { operation.prefix.start };
+        // Only a large request that has been split can take the buffer beyond twice the limit.
         let is_large = self.position() - first > SHARED_BYTES_MAX
+            || self.position() > 2 * SHARED_BYTES_MAX
             || self.large_args.last().is_some_and(|(at, _)| *at > first);
         if is_large && operation.lane == Lane::Shared {
             (operation.lane, self.is_closed) = (Lane::Private, true);

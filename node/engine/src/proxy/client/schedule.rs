@@ -12,13 +12,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::Client;
-use super::operation::{Kind, Scope, State};
+use super::batch::OPERATIONS_MAX;
+use super::operation::{Kind, Operation, Scope, State};
 use crate::once::TOKEN_ARGS;
 use crate::proxy::backend::{Backend, Lane, Pending};
 use crate::proxy::routes::{Destination, Route};
 use crate::proxy::shared::lock;
 use crate::proxy::table::Key;
 use crate::resp::Reply;
+use crate::slot::SlotSet;
 
 /// The delay before the second retry. The first is immediate, and each later delay is twice the previous one.
 const BACKOFF_FIRST_US: u64 = 500;
@@ -89,19 +91,22 @@ impl Client {
         }
         schedule.retries += 1;
         // A later read must not return an older value than a repeated one, so it is repeated too.
-        let mut repeated: Vec<Scope> = Vec::new();
-        let mut mask = 0;
+        let mut repeated = SlotSet::default();
+        let (mut repeats_any, mut repeats_all) = (false, false);
         for operation in self.batch.operations[self.batch.head..]
             .iter_mut()
             .filter(|operation| operation.kind == Kind::Read)
         {
-            if operation.state == State::Waiting {
-                repeated.push(operation.scope);
-                mask |= operation.scope.mask();
-            } else if mask & operation.scope.mask() != 0
-                && repeated.iter().any(|scope| scope.overlaps(operation.scope))
-            {
-                operation.state = State::Waiting;
+            match (operation.state, operation.scope) {
+                (_, Scope::None) => {}
+                (State::Waiting, Scope::Slot(slot)) => {
+                    repeated.insert(slot);
+                    repeats_any = true;
+                }
+                (State::Waiting, Scope::All) => (repeats_any, repeats_all) = (true, true),
+                (_, Scope::Slot(slot)) if !repeats_all && !repeated.contains(slot) => {}
+                _ if repeats_any => operation.state = State::Waiting,
+                _ => {}
             }
         }
     }
@@ -161,13 +166,16 @@ impl Client {
             Kind::Publish => {
                 !schedule.is_only_publishing || self.batch.operations[index - 1].route != operation.route
             }
+            Kind::Write | Kind::Idempotent if schedule.read_mask & operation.scope.mask() == 0 => false,
             Kind::Write | Kind::Idempotent => {
-                schedule.read_mask & operation.scope.mask() != 0
-                    && self.batch.operations[self.batch.head..index].iter().any(|earlier| {
-                        earlier.kind == Kind::Read
-                            && earlier.state != State::Done
-                            && earlier.scope.overlaps(operation.scope)
-                    })
+                let earlier = &self.batch.operations[self.batch.head..index];
+                let conflicts = |other: &Operation| {
+                    other.kind == Kind::Read
+                        && other.state != State::Done
+                        && other.scope.overlaps(operation.scope)
+                };
+                // Waiting is always safe, and avoids a quadratic search in a request with thousands of parts.
+                earlier.len() > OPERATIONS_MAX || earlier.iter().any(conflicts)
             }
         }
     }
