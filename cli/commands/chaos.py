@@ -112,9 +112,8 @@ def chaos(
 
     \b
     Examples:
-      pycluster chaos --seconds 30
+      pycluster chaos --seconds 30 --proxy
       pycluster chaos --faults kill-primary,stop --seed 7 --html run.html
-      pycluster chaos --proxy --exactly-once
       pycluster chaos --hosts 3 --scenario host_cut_off
     """
     plan = RunOptions(
