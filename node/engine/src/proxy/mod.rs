@@ -120,7 +120,7 @@ impl Proxy {
         run: impl FnOnce(Arc<Shared>) -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
-        let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
             let failure = match catch_unwind(AssertUnwindSafe(|| run(Arc::clone(&shared)))) {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),
@@ -128,8 +128,9 @@ impl Proxy {
             };
             lock(&shared.failure).get_or_insert(failure);
             shared.stop_accepting();
-        })?;
-        lock(&self.threads).push(thread);
+        });
+        // Without an acceptor, nothing else would stop the workers that have already started.
+        lock(&self.threads).push(spawned.inspect_err(|_| self.shared.stop_accepting())?);
         Ok(())
     }
 }
