@@ -128,6 +128,24 @@ def test_value_larger_than_half_of_maxmemory_can_be_restored(cache, policy):
     assert client.llen("list") == 17_000
 
 
+def test_memory_of_flushed_keys_is_available_before_it_is_freed(cache):
+    client, values = cache.redis, random.Random(1)
+    client.flushall()
+    for _ in range(170):
+        client.rpush("list", *(values.randbytes(1_000) for _ in range(100)))
+    payload = client.dump("list")
+    # Keys are freed in timer ticks, which are now too rare to precede the RESTORE.
+    hz = client.config_get("hz")["hz"]
+    client.config_set("hz", 1)
+    try:
+        for _ in range(3):
+            client.flushall()
+            client.execute_command("WAIT", 1, 0)
+            assert client.restore("list", 0, payload)
+    finally:
+        client.config_set("hz", hz)
+
+
 def test_client_connections_cause_no_evictions(cache):
     before = cache.evicted()
     with ExitStack() as stack:

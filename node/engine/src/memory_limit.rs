@@ -161,9 +161,13 @@ fn client_eviction_bytes_max(server: &Server) -> u64 {
     if server.config.maxmemory_policy == Policy::NoEviction {
         return limit_bytes;
     }
-    let backlog_bytes = server.stream.log.len().min(backlog_bytes_max(server));
-    let fixed_bytes = server.memory.startup_bytes + backlog_bytes + server.memory.pressure.unevictable_bytes;
+    let fixed_bytes = overhead_bytes(server) + server.memory.pressure.unevictable_bytes;
     limit_bytes.saturating_sub(fixed_bytes).min(limit_bytes >> REQUEST_EVICTION_SHIFT)
+}
+
+/// Returns the memory that remains in use without any keys.
+fn overhead_bytes(server: &Server) -> u64 {
+    server.memory.startup_bytes + server.stream.log.len().min(backlog_bytes_max(server))
 }
 
 fn backlog_bytes_max(server: &Server) -> u64 {
@@ -190,7 +194,12 @@ pub fn request_bytes_max(
     if limit_bytes == 0 {
         return u64::MAX;
     }
-    let free_bytes = (limit_bytes + received_bytes).saturating_sub(charged_bytes(keyspace, server));
+    // Right after a flush, the memory of the old keys is available although it has not been freed yet.
+    let free_bytes = if keyspace.has_lazy_free_pending() && keyspace.total_len() == 0 {
+        limit_bytes.saturating_sub(overhead_bytes(server))
+    } else {
+        (limit_bytes + received_bytes).saturating_sub(charged_bytes(keyspace, server))
+    };
     let displaced_bytes = client_eviction_bytes_max(server).saturating_sub(queued_bytes);
     free_bytes.max(displaced_bytes).max(ALWAYS_ALLOWED_REQUEST_BYTES)
 }
