@@ -4,7 +4,7 @@ import string
 
 _ALPHABET = string.ascii_uppercase + string.ascii_lowercase + string.digits + "-_"
 SKIPPED_INDEXES = "skipped search index definitions of module type ft_index0"
-REFUSED_VALUE = "key 'doc' is a value of a module (type ReJSON-RL)"
+REFUSED_VALUE = "key 'series' is a value of a module (type TSDB-TYPE)"
 
 
 def dump_with_index() -> bytes:
@@ -15,6 +15,11 @@ def dump_with_index() -> bytes:
 def dump_with_json() -> bytes:
     """The JSON document `doc`."""
     return _dump(b"\x07\x03doc" + _type_id("ReJSON-RL") + b"\x05\x02{}\x00")
+
+
+def dump_with_time_series() -> bytes:
+    """The key `series`, whose type is not supported."""
+    return _dump(b"\x07\x06series" + _type_id("TSDB-TYPE") + b"\x02\x01\x00")
 
 
 def _dump(records: bytes) -> bytes:

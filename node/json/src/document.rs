@@ -52,9 +52,7 @@ impl Document {
     /// Applies a patch that was planned for the current content of this document.
     pub fn apply(&mut self, patch: &Patch) {
         if patch.splices().len() > IN_PLACE_SPLICES_MAX {
-            let mut text = Vec::with_capacity(patch.new_len());
-            patch.write_result(&self.text, &mut text);
-            *self = Self::from_normalized(text);
+            *self = patch.to_document(self.root());
             return;
         }
         for (range, replacement) in patch.splices().rev() {

@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use crate::merge::merge_into;
 use crate::patch::{PatchBuilder, keep_outermost};
-use crate::{DEPTH_MAX, EditError, Kind, Match, Number, Patch, Path, PathBudget, ValueRef, output_bytes_max};
+use crate::{
+    DEPTH_MAX, EditError, Kind, Match, Number, Patch, Path, PathBudget, PathError, ValueRef, output_bytes_max,
+};
 
 /// A patch with one result for each matched value. The result is `None` for a value of the wrong type.
 pub type Planned<T> = Result<(Patch, Vec<Option<T>>), EditError>;
@@ -174,13 +176,17 @@ pub fn insert_elements(
 
 /// Removes the element nearest to `index` from the matched arrays. The results are the removed elements, or
 /// `None` for an empty array.
-pub fn pop_element<'a>(root: ValueRef<'a>, path: &Path, index: i64) -> Planned<Option<ValueRef<'a>>> {
+pub fn pop_element(root: ValueRef<'_>, path: &Path, index: i64) -> Planned<Option<Vec<u8>>> {
+    let mut remaining_bytes = output_bytes_max(root.text.len());
     for_each_match(root, path, &[Kind::Array], 0, |builder, found| {
         let len = found.value.child_count();
-        let popped =
-            (len > 0).then(|| element(found.value, from_end(index, len).clamp(0, len as i64 - 1) as usize));
-        popped.inspect(|popped| builder.remove(*popped, 0));
-        Ok(popped)
+        if len == 0 {
+            return Ok(None);
+        }
+        let popped = element(found.value, from_end(index, len).clamp(0, len as i64 - 1) as usize);
+        remaining_bytes = remaining_bytes.checked_sub(popped.text.len()).ok_or(PathError::TooManyMatches)?;
+        builder.remove(popped, 0);
+        Ok(Some(popped.text.to_vec()))
     })
 }
 

@@ -5,7 +5,7 @@ use crate::scan::{string_end, value_end};
 
 /// A value of at least this length has an outline.
 pub const OUTLINED_BYTES_MIN: usize = 4 << 10;
-/// The distance between the marks of small children.
+/// The minimum distance between the marks of small children.
 const MARK_SPACING_BYTES: usize = 1 << 10;
 
 /// The outline of a string, array or object. Offsets are relative to the value's first byte.
@@ -112,9 +112,7 @@ impl Outline {
                 cursor = Cursor { offset, index, last_mark_offset };
             }
         }
-        let mut after = self.marks.partition_point(|mark| (mark.offset as usize) < change.old_end);
-        // Replacing the next mark too keeps repeated insertions at one position from adding a mark each.
-        after += usize::from(self.marks.get(after).is_some_and(|mark| mark.outline.is_none()));
+        let after = self.marks.partition_point(|mark| (mark.offset as usize) < change.old_end);
         let (stop, old_index) = match self.marks.get(after) {
             Some(mark) => (change.moved(mark.offset as usize), mark.index as usize),
             None => (usize::MAX, self.child_count),
@@ -147,7 +145,9 @@ impl Cursor {
         while self.offset < stop && !matches!(text[self.offset], b']' | b'}') {
             let value_offset = if text[0] == b'{' { string_end(text, self.offset) + 1 } else { self.offset };
             let (length, outline) = Outline::build(&text[value_offset..]);
-            if outline.is_some() || self.offset >= self.last_mark_offset + MARK_SPACING_BYTES {
+            // Without the distance to `stop`, repeated insertions at one position would each add a mark.
+            let is_due = (self.offset - self.last_mark_offset).min(stop - self.offset) >= MARK_SPACING_BYTES;
+            if outline.is_some() || is_due {
                 let (index, offset) = (self.index as u32, self.offset as u32);
                 marks.push(Mark { index, offset, value_offset: value_offset as u32, outline });
                 self.last_mark_offset = self.offset;

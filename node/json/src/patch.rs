@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::{DOCUMENT_BYTES_MAX, EditError, Match, ValueRef, output_bytes_max};
+use crate::{DOCUMENT_BYTES_MAX, Document, EditError, Match, ValueRef, output_bytes_max};
 
 /// A validated modification of one document.
 #[derive(Debug, Default)]
@@ -30,15 +30,16 @@ impl Patch {
         self.new_len
     }
 
-    /// Appends the normalised text that results from patching `text`.
-    pub fn write_result(&self, text: &[u8], out: &mut Vec<u8>) {
-        let mut copied = 0;
+    /// Returns a patched copy of the document for which this patch was planned.
+    pub fn to_document(&self, root: ValueRef<'_>) -> Document {
+        let (text, mut out, mut copied) = (root.text, Vec::with_capacity(self.new_len), 0);
         for (range, replacement) in self.splices() {
             out.extend_from_slice(&text[copied..range.start]);
             out.extend_from_slice(replacement);
             copied = range.end;
         }
         out.extend_from_slice(&text[copied..]);
+        Document::from_normalized(out)
     }
 
     pub(crate) fn splices(

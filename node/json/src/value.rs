@@ -117,21 +117,35 @@ impl<'a> ValueRef<'a> {
         children.skip(index - skipped).map(|child| child.value)
     }
 
+    /// Compares structurally. The order of members is ignored, but `1` differs from `1.0`.
+    pub fn is_identical(self, other: ValueRef<'_>) -> bool {
+        self.text.len() == other.text.len() && self.equals(other, |_, _| false)
+    }
+
     /// Compares structurally. The order of members is ignored, and `1` equals `1.0`.
-    pub fn is_equivalent(self, other: ValueRef<'_>) -> bool {
+    pub(crate) fn is_equivalent(self, other: ValueRef<'_>) -> bool {
+        self.equals(other, |left, right| {
+            left.as_number().and_then(|left| left.compare(right.as_number()?)) == Some(Ordering::Equal)
+        })
+    }
+
+    /// `fallback` compares values whose text differs, unless both are arrays or both are objects.
+    fn equals(self, other: ValueRef<'_>, fallback: fn(ValueRef<'_>, ValueRef<'_>) -> bool) -> bool {
         match (self.text[0], other.text[0]) {
             _ if self.text == other.text => true,
             (b'[', b'[') => {
                 let mut others = other.elements();
-                self.elements().all(|left| others.next().is_some_and(|right| left.is_equivalent(right)))
+                self.elements().all(|left| others.next().is_some_and(|right| left.equals(right, fallback)))
                     && others.next().is_none()
             }
-            (b'{', b'{') if self.child_count() == other.child_count() => {
-                let others: HashMap<_, _> = other.children().map(|child| (child.name, child.value)).collect();
-                self.children()
-                    .all(|left| others.get(left.name).is_some_and(|right| left.value.is_equivalent(*right)))
+            (b'{', b'{') => {
+                let mut others: HashMap<_, _> =
+                    other.children().map(|child| (child.name, child.value)).collect();
+                self.children().all(|left| {
+                    others.remove(left.name).is_some_and(|right| left.value.equals(right, fallback))
+                }) && others.is_empty()
             }
-            _ => self.as_number().and_then(|left| left.compare(other.as_number()?)) == Some(Ordering::Equal),
+            _ => fallback(self, other),
         }
     }
 

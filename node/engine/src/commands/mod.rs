@@ -16,7 +16,7 @@ mod comparison;
 mod control;
 mod edit_outcome;
 mod expiry;
-mod help;
+pub(crate) mod help;
 mod multi_pop;
 mod nested;
 mod options;

@@ -57,7 +57,7 @@ pub fn is_module_value(type_code: u8) -> bool {
     matches!(type_code, opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE)
 }
 
-/// Describes a key whose value has an unsupported type: `key 'k' is a value of a module (type ReJSON-RL)`.
+/// Describes a key whose value has an unsupported type: `key 'k' is a value of a module (type TSDB-TYPE)`.
 pub fn describe_unsupported(key: &[u8], type_code: u8, valkey: bool, module_id: Option<u64>) -> String {
     let description = match module_id {
         Some(id) if type_code == opcode::TYPE_MODULE && registered_type(id).is_some() => {

@@ -29,8 +29,9 @@ const SETUP_COMMANDS: &[&str] = &[
     "XADD stream 1-1 y 2",
     "XGROUP CREATE stream x 0",
     "XREADGROUP GROUP x x COUNT 1 STREAMS stream >",
+    r#"JSON.SET json $ {"array":[1,2],"flag":true,"number":2,"text":"x"}"#,
 ];
-const KEYS: &[&str] = &["string", "{string}2", "hll", "list", "set", "zset", "hash", "stream"];
+const KEYS: &[&str] = &["string", "{string}2", "hll", "list", "set", "zset", "hash", "stream", "json"];
 const LIBRARY_SOURCE: &str = "#!lua name=x\nredis.register_function{function_name='x', flags={'no-writes'}, callback=function() return 1 end}";
 
 /// Valid forms of certain commands. For these commands, arguments generated from the usage line are rarely
@@ -53,6 +54,21 @@ const EXAMPLE_COMMANDS: &[&str] = &[
     "GEORADIUSBYMEMBER zset x 100 km STORE {zset}2",
     "GEOSEARCHSTORE {zset}2 zset FROMMEMBER x BYRADIUS 100 km",
     "HPERSIST hash FIELDS 1 y",
+    "JSON.ARRAPPEND json $.array 3",
+    "JSON.ARRINSERT json $.array 0 3",
+    "JSON.ARRPOP json $.array",
+    "JSON.ARRTRIM json $.array 0 0",
+    "JSON.CLEAR json",
+    "JSON.DEL json $.flag",
+    "JSON.FORGET json",
+    "JSON.MERGE json $.number 3",
+    "JSON.MSET json $.number 3",
+    "JSON.NUMINCRBY json $.number 1",
+    "JSON.NUMMULTBY json $.number 2",
+    "JSON.NUMPOWBY json $.number 2",
+    "JSON.SET json $ 1",
+    "JSON.STRAPPEND json $.text \"y\"",
+    "JSON.TOGGLE json $.flag",
     "PFDEBUG TODENSE hll",
     "RESTORE-ASKING {string}3 0 DUMPED",
     "RESTORE {string}3 0 DUMPED",
@@ -215,6 +231,7 @@ fn generate_invocations(spec: &'static CommandSpec, migration_port: u16) -> impl
             Group::SortedSet | Group::Geo => "zset",
             Group::Hash => "hash",
             Group::Stream => "stream",
+            Group::Module => "json",
             _ => KEYS[rng.next_below(KEYS.len() as u64) as usize],
         };
         let bytes: Vec<u8> = (0..128).map(|_| rng.next_u64() as u8).collect();
