@@ -29,7 +29,9 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Timeout => out.write_str("Timeout limit was reached: narrow the query, or raise its TIMEOUT"),
+            Self::Timeout => {
+                out.write_str("Timeout limit was reached: narrow the query, or raise its TIMEOUT")
+            }
             Self::NoSuchIndex(name) => write!(out, "{name}: no such index"),
             Self::Invalid(message) => out.write_str(message),
         }

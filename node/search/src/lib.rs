@@ -2,10 +2,24 @@
 
 mod arguments;
 mod budget;
+mod definition;
+mod document;
 mod error;
+mod index;
+mod info;
+mod query;
 mod reply;
+#[cfg(test)]
+mod testing;
+mod text;
 
 pub use arguments::Arguments;
 pub use budget::Budget;
+pub use definition::{Definition, Field, FieldKind, KeyType, Source, VamanaOptions, VectorField};
+pub use document::{Document, Documents, HashFields};
 pub use error::{Error, Result};
+pub use index::{DocId, Index, IndexStats, SortValue};
+pub use info::info_reply;
+pub use query::{Hit, Knn, Matches, QueryOptions, Scorer};
 pub use reply::{Protocol, Reply};
+pub use text::Language;
