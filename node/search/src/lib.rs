@@ -2,19 +2,24 @@
 
 mod arguments;
 mod budget;
+mod cursors;
 mod definition;
 mod document;
 mod error;
+mod expression;
 mod index;
 mod info;
+mod pipeline;
 mod query;
 mod reply;
+mod request;
 #[cfg(test)]
 mod testing;
 mod text;
 
 pub use arguments::Arguments;
 pub use budget::Budget;
+pub use cursors::{CursorOptions, CursorRows, Cursors};
 pub use definition::{Definition, Field, FieldKind, KeyType, Source, VamanaOptions, VectorField};
 pub use document::{Document, Documents, HashFields};
 pub use error::{Error, Result};
@@ -22,4 +27,5 @@ pub use index::{DocId, Index, IndexStats, SortValue};
 pub use info::info_reply;
 pub use query::{Hit, Knn, Matches, QueryOptions, Scorer};
 pub use reply::{Protocol, Reply};
+pub use request::{Command, Output, Partial, Request};
 pub use text::Language;
