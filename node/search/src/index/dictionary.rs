@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::DocId;
 use super::slab::Slab;
 use super::sorted_set::SortedSet;
+use super::{DocId, allocation_bytes};
 
 pub type TermId = u32;
 
-/// The estimated cost of a term in addition to its text: its B-tree entry and its allocation's headers.
-const TERM_OVERHEAD_BYTES: usize = 64;
+/// The mean cost of an entry of `Dictionary::ids`, whose nodes are a little more than half full.
+const ID_ENTRY_BYTES: usize = 38;
 
 /// The words of all TEXT fields, or the values of one TAG field. A term exists while a document contains it.
 #[derive(Default)]
@@ -55,7 +55,7 @@ impl Dictionary {
     pub fn intern(&mut self, text: &[u8]) -> TermId {
         self.find(text).unwrap_or_else(|| {
             let text = Arc::<[u8]>::from(text);
-            self.term_bytes += text.len() + TERM_OVERHEAD_BYTES;
+            self.term_bytes += text_bytes(&text);
             let id = self.terms.insert(Term { text: text.clone(), postings: SortedSet::Empty });
             self.ids.insert(text, id);
             id
@@ -75,7 +75,7 @@ impl Dictionary {
         term.postings.remove(doc);
         self.term_bytes += term.postings.heap_bytes();
         if term.postings.is_empty() {
-            self.term_bytes -= term.text.len() + TERM_OVERHEAD_BYTES;
+            self.term_bytes -= text_bytes(&term.text);
             self.ids.remove(&term.text);
             self.terms.remove(id);
         }
@@ -92,4 +92,9 @@ impl Dictionary {
         }
         false
     }
+}
+
+/// The memory of a term's text, with the two reference counts of its `Arc` and its B-tree entry.
+fn text_bytes(text: &[u8]) -> usize {
+    allocation_bytes(2 * size_of::<usize>() + text.len()) + ID_ENTRY_BYTES
 }

@@ -76,7 +76,9 @@ struct Totals {
     length: u128,
     postings: usize,
     occurrences: usize,
+    /// The keys and entries.
     record_bytes: usize,
+    occurrence_bytes: usize,
     sort_value_bytes: usize,
 }
 
@@ -220,4 +222,9 @@ impl Index {
         let same_hash = self.key_hashes.range((hash, 0), (hash, DocId::MAX)).flatten();
         same_hash.map(|&(_, doc)| doc).find(|&doc| self.key(doc) == key)
     }
+}
+
+/// The memory that an allocation occupies, including the header and padding of `malloc`.
+fn allocation_bytes(size: usize) -> usize {
+    if size == 0 { 0 } else { (size + 8).next_multiple_of(16) }
 }

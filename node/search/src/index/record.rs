@@ -3,6 +3,7 @@
 //! A record lets a document be removed without its old value, and lets a query test a candidate without
 //! reading posting lists. Word positions and frequencies are stored only here.
 
+use super::allocation_bytes;
 use super::dictionary::TermId;
 
 /// The positions of a document's words must be below this number.
@@ -85,8 +86,9 @@ impl Record {
     pub fn sort_value_bytes(&self) -> usize {
         let text_bytes = |(_, value): &(u16, SortValue)| match value {
             SortValue::Number(_) => 0,
-            SortValue::Text(text) => text.len(),
+            SortValue::Text(text) => allocation_bytes(text.len()),
         };
-        size_of_val(&*self.sort_values) + self.sort_values.iter().map(text_bytes).sum::<usize>()
+        allocation_bytes(size_of_val(&*self.sort_values))
+            + self.sort_values.iter().map(text_bytes).sum::<usize>()
     }
 }

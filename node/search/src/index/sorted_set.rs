@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::allocation_bytes;
+
 /// No operation moves or reallocates more elements than this.
 const BLOCK_LEN_MAX: usize = 128;
 /// The estimated cost of a block in addition to its elements: its B-tree entry and the allocator's header.
@@ -43,7 +45,7 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
     pub fn heap_bytes(&self) -> usize {
         match self {
             Self::Empty | Self::One(_) => 0,
-            Self::Small(block) => block.capacity() * size_of::<T>(),
+            Self::Small(block) => allocation_bytes(block.capacity() * size_of::<T>()),
             Self::Large(large) => large.capacity * size_of::<T>() + large.blocks.len() * BLOCK_OVERHEAD_BYTES,
         }
     }

@@ -1,6 +1,6 @@
 //! The statistics of an index, which can be sent to another node and summed across shards.
 
-use super::{FieldIndex, Index, Occurrence};
+use super::{FieldIndex, Index};
 use crate::error::excerpt;
 use crate::{Error, Result};
 
@@ -58,7 +58,7 @@ impl Index {
         [
             inverted_bytes,
             vector_bytes,
-            self.totals.occurrences * size_of::<Occurrence>(),
+            self.totals.occurrence_bytes,
             self.records.heap_bytes() + self.totals.record_bytes,
             self.totals.sort_value_bytes,
             self.key_hashes.heap_bytes(),

@@ -3,7 +3,9 @@
 use pycluster_vector::Vector;
 
 use super::extract::{Extracted, Failure, extract};
-use super::{DocId, Entry, FieldIndex, Index, Occurrence, OrderedEntry, Record, TermId, Totals};
+use super::{
+    DocId, Entry, FieldIndex, Index, Occurrence, OrderedEntry, Record, TermId, Totals, allocation_bytes,
+};
 use crate::definition::KeyType;
 use crate::document::Document;
 
@@ -35,12 +37,12 @@ impl Index {
             (None, Some(extracted)) => {
                 let doc = self.records.insert(Record { key: key.into(), ..Record::default() });
                 self.key_hashes.insert((hash, doc));
-                self.totals.record_bytes += key.len();
+                self.totals.record_bytes += allocation_bytes(key.len());
                 self.replace(doc, extracted);
             }
             (Some(doc), None) => {
                 self.replace(doc, Extracted::default());
-                self.totals.record_bytes -= key.len();
+                self.totals.record_bytes -= allocation_bytes(key.len());
                 self.key_hashes.remove((hash, doc));
                 self.records.remove(doc);
             }
@@ -130,7 +132,8 @@ impl Totals {
             length: (f64::from(record.length) * Self::LENGTH_SCALE) as u128,
             postings: record.entries.len() + record.terms().count(),
             occurrences: record.occurrences.len(),
-            record_bytes: size_of_val(&*record.entries),
+            record_bytes: allocation_bytes(size_of_val(&*record.entries)),
+            occurrence_bytes: allocation_bytes(size_of_val(&*record.occurrences)),
             sort_value_bytes: record.sort_value_bytes(),
         }
     }
@@ -140,6 +143,7 @@ impl Totals {
         self.postings = self.postings - old.postings + new.postings;
         self.occurrences = self.occurrences - old.occurrences + new.occurrences;
         self.record_bytes = self.record_bytes - old.record_bytes + new.record_bytes;
+        self.occurrence_bytes = self.occurrence_bytes - old.occurrence_bytes + new.occurrence_bytes;
         self.sort_value_bytes = self.sort_value_bytes - old.sort_value_bytes + new.sort_value_bytes;
     }
 }
