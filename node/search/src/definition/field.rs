@@ -81,7 +81,7 @@ impl Field {
             indexes_empty: false,
             has_suffix_trie: false,
         };
-        while field.parse_kind_option(args)? || field.parse_flag(args) {}
+        while field.parse_kind_option(args, key_type)? || field.parse_flag(args) {}
         if field.is_sortable && matches!(field.kind, FieldKind::Vector(_)) {
             return Err(Error::invalid(format!("The VECTOR field `{}` cannot be SORTABLE", excerpt(name))));
         }
@@ -131,7 +131,7 @@ impl Field {
     }
 
     /// Consumes one option that is specific to the field's type, if there is one.
-    fn parse_kind_option(&mut self, args: &mut Arguments<'_>) -> Result<bool> {
+    fn parse_kind_option(&mut self, args: &mut Arguments<'_>, key_type: KeyType) -> Result<bool> {
         match &mut self.kind {
             FieldKind::Text { weight, .. } if eat_option(args, "WEIGHT") => {
                 *weight = args.parse("WEIGHT")?;
@@ -144,10 +144,12 @@ impl Field {
                 return Err(Error::invalid("PHONETIC matching is not supported"));
             }
             FieldKind::Tag { separator, .. } if eat_option(args, "SEPARATOR") => {
-                let &[byte] = args.bytes("SEPARATOR")? else {
-                    return Err(Error::invalid("Tag separator must be a single character"));
+                *separator = match args.bytes("SEPARATOR")? {
+                    &[byte] => Some(byte),
+                    // `FT.INFO` reports the default of a JSON index in this form.
+                    [] if key_type == KeyType::Json => None,
+                    _ => return Err(Error::invalid("Tag separator must be a single character")),
                 };
-                *separator = Some(byte);
             }
             FieldKind::Tag { is_case_sensitive, .. } if eat_option(args, "CASESENSITIVE") => {
                 *is_case_sensitive = true;
@@ -187,6 +189,6 @@ fn eat_option(args: &mut Arguments<'_>, option: &str) -> bool {
             .any(|k| arg.eq_ignore_ascii_case(k.as_bytes()))
     };
     // In `SORTABLE text TEXT`, the first keyword is itself the name of a field.
-    let starts_field = is_keyword(1) && (option == "WEIGHT" || !is_keyword(2));
+    let starts_field = is_keyword(1) && (["WEIGHT", "SEPARATOR"].contains(&option) || !is_keyword(2));
     !starts_field && args.eat(option)
 }

@@ -59,11 +59,7 @@ pub struct Definition {
 impl Definition {
     /// Parses the arguments of `FT.CREATE` that follow the index name.
     pub fn parse(args: &[&[u8]]) -> Result<Self> {
-        check_size(args)?;
-        let mut args = Arguments::new(args);
-        let mut definition = Self::parse_options(&mut args)?;
-        definition.add_fields(&mut args)?;
-        Ok(definition)
+        Self::parse_unchecked(args)?.check_round_trip()
     }
 
     /// Returns this definition with the fields of an `FT.ALTER`, given the arguments after the index name.
@@ -77,7 +73,7 @@ impl Definition {
         }
         let mut definition = self.clone();
         definition.add_fields(&mut args)?;
-        Ok(definition)
+        definition.check_round_trip()
     }
 
     /// Returns the canonical arguments from which [`Self::parse`] builds an equal definition.
@@ -127,6 +123,27 @@ impl Definition {
             Some(words) => words.binary_search_by(|other| other.as_slice().cmp(word)).is_ok(),
             None => DEFAULT_STOPWORDS.binary_search_by(|other| other.as_bytes().cmp(word)).is_ok(),
         }
+    }
+
+    fn parse_unchecked(args: &[&[u8]]) -> Result<Self> {
+        check_size(args)?;
+        let mut args = Arguments::new(args);
+        let mut definition = Self::parse_options(&mut args)?;
+        definition.add_fields(&mut args)?;
+        Ok(definition)
+    }
+
+    /// The canonical form is what is persisted and replicated, so it must parse to the same definition.
+    fn check_round_trip(self) -> Result<Self> {
+        let args = self.to_args();
+        let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
+        check_size(&args)?;
+        if Self::parse_unchecked(&args).as_ref() != Ok(&self) {
+            return Err(Error::invalid(
+                "The schema is ambiguous, because fields are named like its keywords",
+            ));
+        }
+        Ok(self)
     }
 
     /// Parses everything up to and including `SCHEMA`.
@@ -215,8 +232,7 @@ impl Definition {
         if self.text_fields().count() > TEXT_FIELDS_MAX {
             return Err(Error::invalid(format!("Schema is limited to {TEXT_FIELDS_MAX} TEXT fields")));
         }
-        // The canonical form is what is persisted and replicated, so it must be accepted again.
-        check_size(&self.to_args())
+        Ok(())
     }
 
     /// The TEXT fields, in the order of their ordinals.
@@ -233,8 +249,8 @@ fn bounded_list<'a>(args: &mut Arguments<'a>, what: &str, count_max: usize) -> R
     Ok(list)
 }
 
-fn check_size(args: &[impl AsRef<[u8]>]) -> Result<()> {
-    if args.iter().map(|arg| arg.as_ref().len() + 1).sum::<usize>() > DEFINITION_BYTES_MAX {
+fn check_size(args: &[&[u8]]) -> Result<()> {
+    if args.iter().map(|arg| arg.len() + 1).sum::<usize>() > DEFINITION_BYTES_MAX {
         return Err(Error::invalid(format!(
             "An index definition is limited to {DEFINITION_BYTES_MAX} bytes"
         )));
