@@ -57,8 +57,10 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn select_default_fields(&mut self) -> Result<()> {
+        let unstemmed =
+            self.text_fields(|field| matches!(field.kind, FieldKind::Text { is_stemmed: false, .. }));
         self.stemmed_fields =
-            self.text_fields(|field| matches!(field.kind, FieldKind::Text { is_stemmed: true, .. }));
+            if unstemmed == 0 { TextFields::MAX } else { self.text_fields(|_| true) & !unstemmed };
         if let Some(names) = self.options.in_fields.as_ref().filter(|names| !names.is_empty()) {
             self.count_bytes(names.iter().map(|name| name.len() + 1).sum())?;
             self.default_fields = self.text_fields(|field| names.contains(&field.name));
