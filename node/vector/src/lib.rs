@@ -1,8 +1,22 @@
 //! Vector indexes: SIMD distances, exact scans and HNSW. This crate does not depend on the engine.
+//!
+//! The indexes serve a cache on one thread. Removal frees memory at once and repairs the graph, and no
+//! operation copies or rehashes a table. The same sequence of operations always builds the same graph on the
+//! same kind of CPU.
 
+mod distance;
+mod element;
 mod error;
+mod hnsw;
 mod index;
+mod kernels;
 mod params;
+mod query;
+mod ranking;
+mod scan;
+mod storage;
+#[cfg(test)]
+mod tests;
 mod vector;
 
 pub use error::{Interrupted, VectorError};

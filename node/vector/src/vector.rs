@@ -2,42 +2,69 @@
 
 use crate::{ElementType, VectorError, VectorParams};
 
-/// A vector with finite elements.
+/// The size of the trailer that follows the elements in a row.
+pub(crate) const TRAILER_BYTES: usize = size_of::<f64>();
+
+/// A vector with finite elements, for indexes with the element type and dimensions that it was built for.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Vector(pub(crate) Vec<f64>);
+pub struct Vector {
+    /// The stored form: the little-endian elements, and then the inverse of the norm (0 for a zero vector).
+    pub(crate) row: Vec<u8>,
+}
 
 impl VectorParams {
     /// Read a vector from its little-endian elements.
+    ///
+    /// # Errors
+    /// The blob has the wrong size, or contains NaN, infinity or a `FLOAT64` beyond 1e150.
     pub fn decode(&self, blob: &[u8]) -> Result<Vector, VectorError> {
-        if blob.len() != self.blob_bytes() {
-            return Err(VectorError::WrongBlobSize {
-                actual_bytes: blob.len(),
-                expected_bytes: self.blob_bytes(),
-            });
+        let expected_bytes = self.blob_bytes();
+        if blob.len() != expected_bytes {
+            return Err(VectorError::WrongBlobSize { actual_bytes: blob.len(), expected_bytes });
         }
-        let read = |b: &[u8]| match self.element_type {
-            ElementType::Float16 => {
-                let bits = u32::from(u16::from_le_bytes([b[0], b[1]]));
-                f64::from(f32::from_bits((bits & 0x8000) << 16 | (bits & 0x7fff) << 13)) * 2f64.powi(112)
-            }
-            ElementType::BFloat16 => f32::from_le_bytes([0, 0, b[0], b[1]]).into(),
-            ElementType::Float32 => f32::from_le_bytes([b[0], b[1], b[2], b[3]]).into(),
-            ElementType::Float64 => f64::from_le_bytes(std::array::from_fn(|i| b[i])),
-            ElementType::Int8 => (b[0] as i8).into(),
-            ElementType::Uint8 => b[0].into(),
-        };
-        self.convert(&blob.chunks(self.element_type.size_bytes()).map(read).collect::<Vec<_>>())
+        let squared_norm = self.squared_norm(blob);
+        // NaN and infinity propagate to the sum, so only `FLOAT64` always needs a check of each element.
+        if !squared_norm.is_finite() || self.element_type == ElementType::Float64 {
+            self.element_type.values(blob).try_for_each(|number| self.check_element(number))?;
+        }
+        let inverse_norm = if squared_norm < f64::MIN_POSITIVE { 0.0 } else { squared_norm.sqrt().recip() };
+        Ok(Vector { row: [blob, &inverse_norm.to_le_bytes()].concat() })
     }
 
-    /// Build a vector from numbers, such as those of a JSON array.
+    /// Build a vector from numbers, such as those of a JSON array. Floats are rounded to the element type.
+    ///
+    /// # Errors
+    /// The count is wrong, or a number is not finite, out of range, or a fraction for an integer type.
     pub fn convert(&self, numbers: &[f64]) -> Result<Vector, VectorError> {
         if numbers.len() != self.dimensions {
             return Err(VectorError::WrongDimensions { actual: numbers.len(), expected: self.dimensions });
         }
-        if numbers.iter().all(|x| x.is_finite()) {
-            Ok(Vector(numbers.to_vec()))
-        } else {
+        let mut blob = Vec::with_capacity(self.blob_bytes());
+        for &number in numbers {
+            self.check_element(number)?;
+            self.element_type.write(number, &mut blob);
+        }
+        self.decode(&blob)
+    }
+
+    fn squared_norm(&self, blob: &[u8]) -> f64 {
+        self.element_type.values(blob).map(|number| number * number).sum()
+    }
+
+    fn check_element(&self, number: f64) -> Result<(), VectorError> {
+        if !number.is_finite() {
             Err(VectorError::NotFinite)
+        } else if self.element_type.can_represent(number) {
+            Ok(())
+        } else {
+            Err(VectorError::NotRepresentable(self.element_type))
         }
     }
+}
+
+/// Split a row into its elements and the inverse of its norm.
+#[inline]
+pub(crate) fn split_row(row: &[u8]) -> (&[u8], f64) {
+    let (elements, trailer) = row.split_last_chunk::<TRAILER_BYTES>().expect("a row ends with its trailer");
+    (elements, f64::from_le_bytes(*trailer))
 }
