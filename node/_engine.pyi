@@ -794,8 +794,18 @@ class RdbSplitter:
         Raises `ValueError` if a library has no valid header line.
         """
 
+    @property
+    def search_catalog(self) -> bytes | None:
+        """The encoded definitions of the search indexes, once they have been read. They precede the keys."""
+
     def take_trailing_bytes(self) -> bytes:
         """Return the bytes that were fed after the end of the snapshot."""
+
+def search_catalog_commands(catalog: bytes) -> list[list[bytes]]:
+    """Return the `FT.CREATE` and `FT.ALIASUPDATE` commands that recreate an encoded search catalog.
+
+    Raises `ValueError` if the catalog is invalid.
+    """
 
 def check_aof(path: PathLike[str] | str, fix: bool) -> list[AofFileReport]:
     """Check an append-only file, or all files in a manifest (``*.manifest``), with the GIL released.

@@ -46,6 +46,7 @@ pub mod replication;
 pub mod resp;
 pub mod scheduling;
 pub mod scripts;
+pub mod search;
 pub mod segmented;
 pub mod server;
 pub mod slot;

@@ -538,6 +538,7 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(aof::check_aof, module)?)?;
     module.add_function(wrap_pyfunction!(aof::rdb_position, module)?)?;
     module.add_function(wrap_pyfunction!(rdb::check_rdb, module)?)?;
+    module.add_function(wrap_pyfunction!(rdb::search_catalog_commands, module)?)?;
     module.add_function(wrap_pyfunction!(has_log_lines, module)?)?;
     module.add_function(wrap_pyfunction!(take_log_lines, module)?)?;
     module.add_function(wrap_pyfunction!(settings::settings, module)?)?;

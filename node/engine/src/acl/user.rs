@@ -124,6 +124,16 @@ impl User {
         self.is_unrestricted || self.all_selectors().any(may)
     }
 
+    /// Returns whether a single selector both allows the request and grants `access` to every key that starts
+    /// with one of `prefixes`. No prefixes stand for all keys.
+    pub fn allows_with_prefixes(&self, request: &Request<'_>, prefixes: &[Vec<u8>], access: Access) -> bool {
+        let may = |selector: &Selector| {
+            let covers = |prefix: &Vec<u8>| selector.covers_prefix(prefix, access);
+            !prefixes.is_empty() && prefixes.iter().all(covers) && selector.check(request).is_ok()
+        };
+        self.allows_with_all_keys(request, access) || self.all_selectors().any(may)
+    }
+
     /// Returns whether the user may read `key`, regardless of command permissions.
     pub fn may_read(&self, db: usize, key: &[u8]) -> bool {
         self.is_unrestricted || self.all_selectors().any(|selector| selector.allows_key_read(db, key))

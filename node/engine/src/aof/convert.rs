@@ -12,6 +12,7 @@ use super::value_commands::KeyWriter;
 use crate::clock::random_seeds;
 use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, LoadTarget, LoadedKey, Loader};
+use crate::search::MERGE_CATALOG_COMMAND;
 use crate::replication::{loaded_position, write_command};
 
 /// The size of each read, and the amount of output to buffer before each write.
@@ -90,6 +91,10 @@ impl Converter {
         keyspace
             .once
             .encode(None, |message| write_command(commands, [b"ECHO".as_slice(), message].into_iter()));
+        let catalog = keyspace.search.catalog();
+        if !catalog.is_unused() {
+            write_command(commands, [MERGE_CATALOG_COMMAND, &catalog.encode()].into_iter());
+        }
         if let Some(position) = loaded_position(&loader) {
             self.commands.extend(PositionMarker { position, skipped_bytes: 0 }.encode());
         }

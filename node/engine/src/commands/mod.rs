@@ -37,6 +37,7 @@ pub mod memcached;
 mod pubsub;
 mod replication;
 mod scripting;
+mod search;
 mod sentinel;
 mod server;
 mod set;
@@ -74,6 +75,7 @@ const TABLES: &[&[&[Command]]] = &[
     pubsub::TABLES,
     replication::TABLES,
     scripting::TABLES,
+    search::TABLES,
     &[sentinel::TABLE],
     server::TABLES,
     set::TABLES,
