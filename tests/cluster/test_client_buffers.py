@@ -134,11 +134,11 @@ def test_memory_of_flushed_keys_is_available_before_it_is_freed(cache):
     for _ in range(170):
         client.rpush("list", *(values.randbytes(1_000) for _ in range(100)))
     payload = client.dump("list")
-    # Keys are freed in timer ticks, which are now too rare to precede the RESTORE.
+    # Timer ticks free the keys and trim the replication log. They are now too rare to precede the RESTORE.
     hz = client.config_get("hz")["hz"]
     client.config_set("hz", 1)
     try:
-        for _ in range(3):
+        for _ in range(10):
             client.flushall()
             client.execute_command("WAIT", 1, 0)
             assert client.restore("list", 0, payload)

@@ -198,7 +198,7 @@ pub fn request_bytes_max(
     let free_bytes = if keyspace.has_lazy_free_pending() && keyspace.total_len() == 0 {
         limit_bytes.saturating_sub(overhead_bytes(server))
     } else {
-        (limit_bytes + received_bytes).saturating_sub(charged_bytes(keyspace, server))
+        (limit_bytes + received_bytes).saturating_sub(counted_bytes(keyspace, server))
     };
     let displaced_bytes = client_eviction_bytes_max(server).saturating_sub(queued_bytes);
     free_bytes.max(displaced_bytes).max(ALWAYS_ALLOWED_REQUEST_BYTES)
@@ -221,7 +221,12 @@ pub fn may_queue(keyspace: &Keyspace, server: &Server, queued_bytes: u64) -> boo
         || queued_bytes <= ALWAYS_ALLOWED_REQUEST_BYTES
         || queued_bytes <= client_eviction_bytes_max(server)
         // More memory is free than the eviction for the last request would have left.
-        || charged_bytes(keyspace, server) + ALWAYS_ALLOWED_REQUEST_BYTES <= limit_bytes
+        || counted_bytes(keyspace, server) + ALWAYS_ALLOWED_REQUEST_BYTES <= limit_bytes
+}
+
+/// Returns the bytes in use that count towards the limit.
+fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
+    keyspace.used_bytes().saturating_sub(uncounted_bytes(keyspace, server))
 }
 
 /// Returns the bytes in use that do not count towards the limit.
@@ -315,8 +320,7 @@ fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
         return false;
     }
     let limit_bytes = server.config.maxmemory;
-    let counted_bytes = keyspace.used_bytes().saturating_sub(uncounted_bytes(keyspace, server));
-    let excess_bytes = counted_bytes.saturating_sub(limit_bytes);
+    let excess_bytes = counted_bytes(keyspace, server).saturating_sub(limit_bytes);
     let is_tolerated = excess_bytes <= (limit_bytes >> READ_OVERHEAD_SHIFT).min(READ_OVERHEAD_BYTES_MAX);
     if is_tolerated {
         server.memory.pressure.read_overhead_bytes = excess_bytes;
