@@ -68,6 +68,8 @@ def test_acl_category_contents_match_valkey(subject: Server, oracle: Server) -> 
     ours, theirs = _categories(subject), _categories(oracle)
     for category, prefix in MODULE_CATEGORIES.items():
         expected = {name for commands in ours.values() for name in commands if name.startswith(prefix)}
+        # The commands between shards are administrative, so that `+@search` does not grant them.
+        expected -= {name for name in ours[b"admin"] if name.startswith(b"ft._")}
         # A container command has no category of its own.
         assert ours.pop(category) == expected - {name.split(b"|")[0] for name in expected if b"|" in name}
     assert ours.keys() == theirs.keys()

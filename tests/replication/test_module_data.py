@@ -53,7 +53,7 @@ def test_import_reports_index_definitions_split_across_reads() -> None:
         dump_with_index(),
     )
     keys = [key for byte in b"$%d\r\n%s" % (len(dump), dump) for key in stream.feed(bytes([byte]))]
-    assert (len(keys), stream.warnings) == (1, [f"{SKIPPED_INDEXES}: modules are not supported"])
+    assert (len(keys), stream.warnings) == (1, [f"{SKIPPED_INDEXES}: create them with FT.CREATE"])
 
 
 def test_module_value_error_names_the_key_and_type(tmp_path: Path) -> None:

@@ -30,6 +30,8 @@ const SETUP_COMMANDS: &[&str] = &[
     "XGROUP CREATE stream x 0",
     "XREADGROUP GROUP x x COUNT 1 STREAMS stream >",
     r#"JSON.SET json $ {"array":[1,2],"flag":true,"number":2,"text":"x"}"#,
+    "FT.CREATE index PREFIX 1 hash SCHEMA x TAG",
+    "FT.ALIASADD alias index",
 ];
 const KEYS: &[&str] = &["string", "{string}2", "hll", "list", "set", "zset", "hash", "stream", "json"];
 const LIBRARY_SOURCE: &str = "#!lua name=x\nredis.register_function{function_name='x', flags={'no-writes'}, callback=function() return 1 end}";
@@ -47,6 +49,17 @@ const EXAMPLE_COMMANDS: &[&str] = &[
     "EVAL_RO return(redis.call('GET',KEYS[1])) 1 string",
     "FCALL x 0",
     "FCALL_RO x 0",
+    "FT._MERGECATALOG CATALOG",
+    "FT.AGGREGATE index * GROUPBY 1 @x REDUCE COUNT 0",
+    "FT.ALIASADD other index",
+    "FT.ALIASDEL alias",
+    "FT.ALIASUPDATE other index",
+    "FT.ALTER index SCHEMA ADD y TAG",
+    "FT.CREATE other SCHEMA x TAG",
+    "FT.DROPINDEX index",
+    "FT.INFO index",
+    "FT.SEARCH index * NOCONTENT",
+    "FT.TAGVALS index x",
     "FUNCTION DELETE x",
     "FUNCTION LOAD #!lua\tname=y\nredis.register_function('y',function()end)",
     "GEOADD zset 14 38 z",
@@ -199,10 +212,18 @@ impl Shard {
 }
 
 fn split_args(line: &str) -> Command {
-    let word = |word: &str| {
-        if word == "DUMPED" { DUMP_PAYLOAD.to_vec() } else { word.replace('\t', " ").into_bytes() }
+    let word = |word: &str| match word {
+        "DUMPED" => DUMP_PAYLOAD.to_vec(),
+        "CATALOG" => encoded_catalog(),
+        _ => word.replace('\t', " ").into_bytes(),
     };
     line.split(' ').map(word).collect()
+}
+
+fn encoded_catalog() -> Vec<u8> {
+    let mut catalog = pycluster_search::Catalog::default();
+    catalog.apply(&["FT.CREATE", "other", "SCHEMA", "x", "TAG"].map(str::as_bytes)).expect("it is valid");
+    catalog.encode()
 }
 
 fn format_commands(commands: &[Command]) -> String {
@@ -319,7 +340,7 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
                     split_args(&format!("PEXPIRETIME {key}")),
                 ]);
             }
-            for line in ["DBSIZE", "KEYS *", "FUNCTION LIST"] {
+            for line in ["DBSIZE", "KEYS *", "FUNCTION LIST", "FT._LIST", "FT.SEARCH index * NOCONTENT"] {
                 shard.send(vec![split_args(line)]);
             }
             let released = shard.fail_over(false, trial == index % 6);

@@ -62,9 +62,10 @@ fn cursor(call: &mut Call<'_>) -> CommandResult {
     }
     // The user's permissions may have changed since the query.
     local::check_access(call, call.keys.keyspace.search.catalog().resolve(name)?.1)?;
+    let protocol = local::protocol(call);
     let (cursors, user) = (&mut call.keys.keyspace.search.cursors, call.session.user.name());
     let reply = if is_read {
-        cursors.read(name, user, id, count, call.now.unix_ms())?
+        cursors.read(name, user, id, count, protocol, call.now.unix_ms())?
     } else {
         cursors.delete(name, user, id)?;
         search::Reply::Simple("OK")
