@@ -173,7 +173,8 @@ impl Catalog {
         if !args.rest().iter().all(|arg| arg.is_empty()) {
             return Err(args.unknown());
         }
-        let dropped = self.live_names().filter(|other| *other == name || self.alias_target(other) == Some(name));
+        let dropped =
+            self.live_names().filter(|other| *other == name || self.alias_target(other) == Some(name));
         Ok(dropped.map(|name| (name.to_vec(), Item::Tombstone)).collect())
     }
 

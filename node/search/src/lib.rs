@@ -2,6 +2,7 @@
 
 mod arguments;
 mod budget;
+mod catalog;
 mod cursors;
 mod definition;
 mod document;
@@ -19,6 +20,7 @@ mod text;
 
 pub use arguments::Arguments;
 pub use budget::Budget;
+pub use catalog::{Catalog, Change};
 pub use cursors::{CursorOptions, CursorRows, Cursors};
 pub use definition::{Definition, Field, FieldKind, KeyType, Source, VamanaOptions, VectorField};
 pub use document::{Document, Documents, HashFields};

@@ -124,8 +124,9 @@ impl Selector {
 
     /// Returns whether one pattern grants `access` for every key that starts with `prefix`.
     pub(super) fn covers_prefix(&self, prefix: &[u8], access: Access) -> bool {
-        let covers =
-            |known: &KeyPattern| known.access.contains(access) && known.pattern.matches_all_with_prefix(prefix);
+        let covers = |known: &KeyPattern| {
+            known.access.contains(access) && known.pattern.matches_all_with_prefix(prefix)
+        };
         self.keys.patterns().iter().any(covers)
     }
 

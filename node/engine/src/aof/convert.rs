@@ -12,8 +12,8 @@ use super::value_commands::KeyWriter;
 use crate::clock::random_seeds;
 use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, LoadTarget, LoadedKey, Loader};
-use crate::search::MERGE_CATALOG_COMMAND;
 use crate::replication::{loaded_position, write_command};
+use crate::search::MERGE_CATALOG_COMMAND;
 
 /// The size of each read, and the amount of output to buffer before each write.
 const READ_CHUNK_BYTES: usize = 256 << 10;

@@ -47,7 +47,8 @@ impl SkippedModuleData {
             }
         });
         let count = self.keys_with_metadata;
-        let metadata = (count > 0).then(|| format!("skipped module metadata of keys ({count}): {MODULES_UNSUPPORTED}"));
+        let metadata =
+            (count > 0).then(|| format!("skipped module metadata of keys ({count}): {MODULES_UNSUPPORTED}"));
         aux.chain(metadata).collect()
     }
 }

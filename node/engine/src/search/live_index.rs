@@ -63,7 +63,11 @@ impl LiveIndex {
         retired.extend(previous.take_if(|index| {
             cause == BackfillCause::ReplacedKeys || !definition.extends(index.definition())
         }));
-        Self { name: self.name, index: Index::new(definition), backfill: Some(Backfill::new(cause, previous)) }
+        Self {
+            name: self.name,
+            index: Index::new(definition),
+            backfill: Some(Backfill::new(cause, previous)),
+        }
     }
 
     pub(super) fn retire(self, retired: &mut Vec<Index>) {
@@ -92,9 +96,10 @@ impl LiveIndex {
     pub fn stats(&self) -> IndexStats {
         let mut stats = self.index.stats();
         stats.is_indexing = self.is_backfilling();
-        stats.scanned_share = self.backfill.as_ref().map_or(1.0, |backfill| {
-            (backfill.cursor % u64::from(SLOT_COUNT)) as f64 / f64::from(SLOT_COUNT)
-        });
+        stats.scanned_share = self
+            .backfill
+            .as_ref()
+            .map_or(1.0, |backfill| (backfill.cursor % u64::from(SLOT_COUNT)) as f64 / f64::from(SLOT_COUNT));
         stats
     }
 

@@ -77,7 +77,9 @@ impl Item {
 
 /// Returns the 64-bit FNV-1a hash. Unlike the standard library's hasher, it is the same in every build.
 pub(super) fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+    bytes
+        .iter()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 fn write_string(string: &[u8], out: &mut Vec<u8>) {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use pycluster_search::{self as search, Budget, Definition, Error, Index, IndexStats, Output, Partial, Request};
+use pycluster_search::{
+    self as search, Budget, Definition, Error, Index, IndexStats, Output, Partial, Request,
+};
 
 use crate::acl::{self, Access};
 use crate::clients::WaitReason;
@@ -49,7 +51,8 @@ fn check_prefixes(call: &Call<'_>, definition: &Definition, access: Access) -> C
     let is_allowed = user.is_unrestricted()
         || call.keys.is_replaying()
         || call.server.commands.registry.find(call.spec.name.as_bytes()).is_some_and(|entry| {
-            let request = acl::Request::new(entry, call.args, call.keys.db, call.keys.keyspace.database_count());
+            let request =
+                acl::Request::new(entry, call.args, call.keys.db, call.keys.keyspace.database_count());
             user.allows_with_prefixes(&request, &definition.prefixes, access)
         });
     if is_allowed { Ok(()) } else { Err(NO_ACCESS) }

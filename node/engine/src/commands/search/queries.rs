@@ -82,9 +82,11 @@ pub(super) const TABLE: &[Command] = &[
     row("ft.search", -3, Flags::READONLY, |call| route(call, |call| query(call, search::Command::Search)))
         .usage("index query [NOCONTENT] [SORTBY field [ASC | DESC]] [LIMIT offset count] [option ...]")
         .with_docs("8.0.0", "Return the documents that match a query."),
-    row("ft.aggregate", -3, Flags::READONLY, |call| route(call, |call| query(call, search::Command::Aggregate)))
-        .usage("index query [step ...]")
-        .with_docs("8.0.0", "Group, transform and sort the documents that match a query."),
+    row("ft.aggregate", -3, Flags::READONLY, |call| {
+        route(call, |call| query(call, search::Command::Aggregate))
+    })
+    .usage("index query [step ...]")
+    .with_docs("8.0.0", "Group, transform and sort the documents that match a query."),
     row("ft.hybrid", -7, Flags::READONLY, |call| route(call, |call| query(call, search::Command::Hybrid)))
         .usage("index SEARCH query VSIM field vector [option ...]")
         .with_docs("8.4.0", "Combine the rankings of a text query and a vector query."),

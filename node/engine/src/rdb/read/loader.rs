@@ -15,8 +15,8 @@ use crate::once::{self, OnceLimits};
 use crate::rdb::crc64::Crc64;
 use crate::rdb::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
-use crate::search::{BackfillCause, CATALOG_AUX_FIELD};
 use crate::rdb::{opcode, versions};
+use crate::search::{BackfillCause, CATALOG_AUX_FIELD};
 use compressed::Envelope;
 
 /// The first RDB version that has a checksum.

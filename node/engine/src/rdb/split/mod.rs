@@ -365,8 +365,8 @@ impl Splitter {
         let done = self.copy_to_payload()?;
         if done {
             let encoded = std::mem::take(&mut self.payload);
-            let (head, _) =
-                decode_string_header(&encoded)?.ok_or(SplitError::Malformed("function library or search catalog is empty"))?;
+            let (head, _) = decode_string_header(&encoded)?
+                .ok_or(SplitError::Malformed("function library or search catalog is empty"))?;
             let text = decode_string(&encoded[..head], &encoded[head..])?;
             match self.state {
                 State::Library => self.libraries.push(text),

@@ -7,7 +7,10 @@ use crate::version::MODULES;
 
 pub(super) fn write(context: &InfoContext<'_>, fields: &mut Fields) {
     for (name, version) in MODULES {
-        fields.add("module", format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"));
+        fields.add(
+            "module",
+            format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"),
+        );
     }
     let indexes = context.keyspace.search.indexes();
     let built = indexes.iter().flat_map(|live| live.previous().into_iter().chain([&live.index]));
