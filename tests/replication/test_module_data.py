@@ -32,7 +32,7 @@ def test_start_logs_skipped_index_definitions(start: StartPeer, tmp_path: Path, 
 @pytest.mark.parametrize(
     ("dump", "message"),
     [(dump_with_index(), f"full sync: {SKIPPED_INDEXES}"), (dump_with_time_series(), REFUSED_VALUE)],
-    ids=["index", "json"],
+    ids=["index", "time series"],
 )
 def test_full_sync_logs_module_data(start: StartPeer, dump: bytes, message: str) -> None:
     replica = start()
