@@ -9,6 +9,8 @@ use crate::index::{Dictionary, DocId, Entry, Point, Record, TermId};
 
 /// A range search in a graph costs about as much as computing this many distances directly.
 const GRAPH_SEARCH_COST: usize = 2_000;
+/// Testing a record misses the CPU cache, and costs about as much as reading this many postings.
+const RECORD_TEST_COST: usize = 16;
 
 impl Evaluator<'_> {
     /// The matching documents in ascending order.
@@ -18,6 +20,16 @@ impl Evaluator<'_> {
         self.collect(node, &mut found)?;
         self.budget.charge(found.bitmap.len() / 16)?;
         Ok(found.into_sorted())
+    }
+
+    /// All documents in ascending order.
+    pub fn all(&mut self) -> Result<Vec<DocId>> {
+        let mut docs = Vec::with_capacity(self.index.len());
+        for (doc, _) in self.index.records.iter() {
+            self.budget.charge(1)?;
+            docs.push(doc);
+        }
+        Ok(docs)
     }
 
     /// Retains the documents that `accept` accepts.
@@ -43,12 +55,13 @@ impl Evaluator<'_> {
         let index = self.index;
         match node {
             Node::Nothing => {}
-            Node::All | Node::Optional(_) | Node::Not(_) => {
-                for (doc, record) in index.records.iter() {
-                    if self.matches(node, doc, record)? {
-                        found.extend([doc]);
-                    }
+            Node::All | Node::Optional(_) => found.extend(self.all()?),
+            Node::Not(_) => {
+                let mut docs = self.all()?;
+                if !self.narrow_by_postings(&mut docs, node)? {
+                    docs = self.filter(docs, |this, doc, record| this.matches(node, doc, record))?;
                 }
+                found.extend(docs);
             }
             Node::Text { fields, terms, .. } => self.collect_words(node, *fields, &terms.ids, found)?,
             Node::Tag { field, terms } => {
@@ -80,12 +93,51 @@ impl Evaluator<'_> {
 
     fn intersect(&mut self, children: &[Node], proximity: Proximity) -> Result<Vec<DocId>> {
         let driver = self.cheapest(children)?;
-        let candidates = self.find(&children[driver])?;
-        self.filter(candidates, |this, doc, record| {
-            Ok(this.matches_each(&children[..driver], doc, record)?
-                && this.matches_each(&children[driver + 1..], doc, record)?
+        let mut docs = self.find(&children[driver])?;
+        let mut untested = Vec::new();
+        for child in children[..driver].iter().chain(&children[driver + 1..]) {
+            if !child.matches_all() && !self.narrow_by_postings(&mut docs, child)? {
+                untested.push(child);
+            }
+        }
+        if untested.is_empty() && proximity == Proximity::default() {
+            return Ok(docs);
+        }
+        self.filter(docs, |this, doc, record| {
+            Ok(this.matches_each(untested.iter().copied(), doc, record)?
                 && this.is_near(children, proximity, doc, record)?)
         })
+    }
+
+    /// Retains the `docs` that match `node`, and returns true, if posting lists are cheaper to read than records.
+    fn narrow_by_postings(&mut self, docs: &mut Vec<DocId>, node: &Node) -> Result<bool> {
+        let (node, is_negated) = if let Node::Not(child) = node { (&**child, true) } else { (node, false) };
+        let limit = docs.len() * RECORD_TEST_COST;
+        if !self.needs_only_postings(node) || self.cost(node, limit)? >= limit {
+            return Ok(false);
+        }
+        let mut listed = self.find(node)?.into_iter().peekable();
+        self.budget.charge(docs.len() / 16)?;
+        docs.retain(|doc| {
+            while listed.next_if(|other| other < doc).is_some() {}
+            (listed.peek() == Some(doc)) != is_negated
+        });
+        Ok(true)
+    }
+
+    fn needs_only_postings(&self, node: &Node) -> bool {
+        match node {
+            Node::Nothing | Node::Tag { .. } | Node::Numeric { .. } | Node::Missing { .. } => true,
+            Node::Text { fields, .. } => self.includes_all(*fields),
+            Node::Or(_) | Node::Weighted(..) => {
+                node.children().iter().all(|child| self.needs_only_postings(child))
+            }
+            _ => false,
+        }
+    }
+
+    fn includes_all(&self, fields: TextFields) -> bool {
+        fields.trailing_ones() as usize >= self.index.text_weights.len()
     }
 
     /// The position of the node with the lowest cost. The limit grows geometrically, so that the time to
@@ -159,7 +211,7 @@ impl Evaluator<'_> {
         found: &mut DocSet,
     ) -> Result<()> {
         let words = &self.index.words;
-        if fields.trailing_ones() as usize >= self.index.text_weights.len() {
+        if self.includes_all(fields) {
             return self.collect_postings(words, terms, found);
         }
         // Posting lists do not distinguish between TEXT fields.

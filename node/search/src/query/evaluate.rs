@@ -147,7 +147,7 @@ impl Evaluator<'_> {
     }
 
     fn visible(&mut self, among: Option<Vec<DocId>>, documents: &dyn Documents) -> Result<Vec<DocId>> {
-        let docs = among.map_or_else(|| self.find(&Node::All), Ok)?;
+        let docs = among.map_or_else(|| self.all(), Ok)?;
         if !documents.has_invisible() {
             return Ok(docs);
         }

@@ -55,7 +55,12 @@ impl Evaluator<'_> {
         })
     }
 
-    pub fn matches_each(&mut self, nodes: &[Node], doc: DocId, record: &Record) -> Result<bool> {
+    pub fn matches_each<'n>(
+        &mut self,
+        nodes: impl IntoIterator<Item = &'n Node>,
+        doc: DocId,
+        record: &Record,
+    ) -> Result<bool> {
         for node in nodes {
             if !self.matches(node, doc, record)? {
                 return Ok(false);

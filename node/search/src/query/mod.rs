@@ -1,7 +1,7 @@
 //! The query language: parsing, evaluation and scoring.
 //!
 //! Evaluation reads the posting lists of the most selective clause of an intersection, and tests the other
-//! clauses against the records of those candidates.
+//! clauses against the records of those candidates, or against further posting lists where that is cheaper.
 
 mod candidates;
 mod evaluate;
