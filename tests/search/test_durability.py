@@ -65,7 +65,7 @@ def test_promoted_replica_answers_queries(tmp_path, received_in):
 def test_query_gets_an_error_instead_of_a_partial_result_until_a_loaded_index_is_rebuilt(tmp_path):
     with running_node(tmp_path) as node:
         fill(node, 20_000)
-        limit_bytes = node.client.info("memory")["used_memory"]
+        limit_bytes = node.client.info("memory")["used_memory"] // 4
         run(node, "FT.CREATE idx SCHEMA tag TAG n NUMERIC")
         node.client.save()
         node.options |= {"maxmemory": str(limit_bytes), "maxmemory_policy": "noeviction"}

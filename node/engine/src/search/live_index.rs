@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pycluster_search::{Definition, Document, Index, IndexStats};
 
+use crate::memory::disable_deferred_coalescing;
 use crate::slot::SLOT_COUNT;
 
 /// Queries wait for a backfill until it has run for this long, so that small indexes are always complete.
@@ -37,6 +38,7 @@ pub struct LiveIndex {
 
 impl LiveIndex {
     pub(super) fn new(name: &[u8], definition: Arc<Definition>, cause: BackfillCause) -> Self {
+        disable_deferred_coalescing();
         let is_skipped = definition.skips_initial_scan && cause == BackfillCause::NewDefinition;
         let backfill = (!is_skipped).then(|| Backfill::new(cause, None));
         Self { name: name.to_vec(), index: Index::new(definition), backfill }
