@@ -1,7 +1,7 @@
 //! A large document's outline stays consistent with its text through any sequence of edits.
 
 use pycluster_json::edit::{self, Condition};
-use pycluster_json::{Document, EditError, Kind, Patch, PathBudget, ValueRef};
+use pycluster_json::{EditError, Kind, Patch, PathBudget, ValueRef};
 
 use crate::{Rng, document, path, text_of};
 

@@ -54,7 +54,9 @@ fn paths_with_exponential_cost_are_stopped() {
     let select = |text: &str| path(text).select(deep.root()).map(|values| values.len());
     assert_eq!(select("$..*"), Ok(DEPTH_MAX - 1));
     let unions = path(&format!("${}", "[*,*,*,*]".repeat(40)));
-    assert_eq!(unions.select(deep.root()).err(), Some(PathError::TooManyMatches));
+    // Short values are cheap to visit, so the number of matches reaches its limit before the work does.
+    assert_eq!(unions.select(document(&nested(20)).root()).err(), Some(PathError::TooManyMatches));
+    assert_eq!(unions.select(deep.root()).err(), Some(PathError::TooExpensive));
     assert_eq!(select("$..[?$..[?$..[?$..[?$..x]]]]"), Err(PathError::TooExpensive));
 }
 
