@@ -525,6 +525,7 @@ class Engine:
         down_reason: str | None,
         importing: bytes | None = None,
         open_slots: Sequence[tuple[int, int, bool]] = (),
+        primaries: Sequence[tuple[str, int]] = (),
     ) -> None:
         """Set the mapping from slots to nodes.
 
@@ -545,6 +546,8 @@ class Engine:
                 means that the shard's slots are unknown, so nothing is hidden or deleted.
             open_slots: Slots being migrated key by key from or to this shard. Each entry holds the slot, the
                 other side's endpoint index, and whether it is an import.
+            primaries: The hosts and ports to which search commands are sent: those of the primaries that own
+                slots, ordered by their first slot.
 
         Raises:
             EngineError: an argument is malformed.

@@ -47,6 +47,7 @@ pub mod resp;
 pub mod scheduling;
 pub mod scripts;
 pub mod search;
+mod search_coordinator;
 pub mod segmented;
 pub mod server;
 pub mod slot;

@@ -259,7 +259,8 @@ impl Engine {
     }
 
     #[pyo3(signature = (
-        *, slot_owners, endpoints, mine, replica, down_reason, importing = None, open_slots = Vec::new()
+        *, slot_owners, endpoints, mine, replica, down_reason, importing = None, open_slots = Vec::new(),
+        primaries = Vec::new()
     ))]
     #[expect(clippy::too_many_arguments, reason = "these are keyword arguments in Python")]
     fn set_topology(
@@ -271,6 +272,7 @@ impl Engine {
         down_reason: Option<String>,
         importing: Option<&[u8]>,
         open_slots: Vec<(u16, usize, bool)>,
+        primaries: Vec<(String, u16)>,
     ) -> PyResult<()> {
         let mut topology = Topology::new(slot_owners, endpoints, mine, replica, down_reason)
             .and_then(|topology| topology.with_open_slots(&open_slots))
@@ -278,6 +280,7 @@ impl Engine {
         if let Some(importing) = importing {
             topology = topology.with_imports(export::slots(importing)?);
         }
+        self.core().set_primaries(primaries);
         self.core().set_topology(topology).map_err(to_py_err)
     }
 

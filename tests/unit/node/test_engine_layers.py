@@ -25,7 +25,7 @@ LAYERS = (
     # Independent components of a node's state other than its keys.
     "access changes hot_keys links observe ownership scripts tracking",
     "pubsub replication",
-    "aof migration snapshot",
+    "aof migration search_coordinator snapshot",
     "export",
     # The server state that combines all of these.
     "memory_limit server",

@@ -210,7 +210,12 @@ impl User {
         for hash in self.password_hashes() {
             text.push_str(&format!("#{hash} "));
         }
-        let mut text = text.into_bytes();
+        [text.into_bytes(), self.permission_rules()].concat()
+    }
+
+    /// Returns the rules for this user's permissions, without its passwords.
+    pub fn permission_rules(&self) -> Vec<u8> {
+        let mut text = Vec::new();
         self.root.write(&mut text);
         for selector in &self.selectors {
             text.extend_from_slice(b" (");
@@ -218,6 +223,16 @@ impl User {
             text.push(b')');
         }
         text
+    }
+
+    /// Creates a nameless user from the result of [`User::permission_rules`].
+    pub fn from_permission_rules(text: &[u8], context: RuleContext) -> Option<Self> {
+        let words: Vec<&[u8]> = text.split(|byte| *byte == b' ').collect();
+        let mut user = Self::new(b"", context.all_channels);
+        for rule in super::rules::merge_selectors(&words).ok()? {
+            user.apply(&rule, context).ok()?;
+        }
+        Some(user)
     }
 
     fn all_selectors(&self) -> impl Iterator<Item = &Selector> {

@@ -314,7 +314,7 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
     const ATTEMPTS_MAX: usize = 400;
     let writes = || registry().all().filter(|spec| spec.flags.contains(Flags::WRITE));
     // Without a reactor, MIGRATE never reaches the point where it deletes the key. FUNCTION RESTORE needs a
-    // payload from this exact build.
+    // payload from this exact build. FT._SHARD* need another node's login, and wrap FT commands that are tested.
     let mut ineffective: BTreeSet<&str> = writes().map(|spec| spec.name).collect();
     for (index, spec) in writes().enumerate().filter(|(_, spec)| spec.name != "migrate") {
         for (trial, port) in [Port::Cluster, Port::Plain].repeat(3).into_iter().enumerate() {
@@ -351,7 +351,10 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
             );
         }
     }
-    assert_eq!(ineffective, BTreeSet::from(["function|restore", "migrate"]));
+    assert_eq!(
+        ineffective,
+        BTreeSet::from(["ft._shardchange", "ft._sharddelete", "function|restore", "migrate"])
+    );
 }
 
 #[test]

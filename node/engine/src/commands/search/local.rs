@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pycluster_search::{
-    self as search, Budget, Definition, Error, Index, IndexStats, Output, Partial, Request,
+    self as search, Budget, Catalog, Change, Definition, Error, Index, IndexStats, Output, Partial, Request,
 };
 
 use crate::acl::{self, Access};
@@ -129,12 +129,19 @@ pub(super) fn stats(call: &Call<'_>, name: &[u8]) -> Result<IndexStats, CommandE
     Ok(call.keys.keyspace.search.index(name)?.stats())
 }
 
-/// Applies and replicates a command that changes the catalog. `args` starts with that command's name.
-pub(super) fn change_catalog(call: &mut Call<'_>, args: &[&[u8]]) -> CommandResult {
+/// Checks a command that changes the catalog, and returns the catalog that would result. `args` starts with
+/// that command's name.
+pub(super) fn check_change(call: &Call<'_>, args: &[&[u8]]) -> Result<(Catalog, Change), CommandError> {
     let mut catalog = call.keys.keyspace.search.catalog().clone();
     let change = catalog.apply(args)?;
     let access = if change.documents_of.is_some() { Access::READ | Access::WRITE } else { Access::READ };
     change.definitions.iter().try_for_each(|definition| check_prefixes(call, definition, access))?;
+    Ok((catalog, change))
+}
+
+/// Applies and replicates a command that changes the catalog. `args` starts with that command's name.
+pub(super) fn change_catalog(call: &mut Call<'_>, args: &[&[u8]]) -> CommandResult {
+    let (catalog, change) = check_change(call, args)?;
     match &change.documents_of {
         Some(name) => {
             delete_documents(call, name)?;

@@ -3,6 +3,7 @@
 mod definitions;
 mod local;
 mod queries;
+mod shard_part;
 mod sharded;
 
 use super::call::{Call, CommandResult};
@@ -10,7 +11,7 @@ use super::{Command, Handler};
 use crate::command_table::{Category, Flags, Group};
 
 /// The command tables of all submodules.
-pub(super) const TABLES: &[&[Command]] = &[definitions::TABLE, queries::TABLE];
+pub(super) const TABLES: &[&[Command]] = &[definitions::TABLE, queries::TABLE, shard_part::TABLE];
 
 const fn row(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> Command {
     Command::new(name, arity, Group::Module, handler).flags(flags).with_categories(Category::SEARCH)

@@ -34,7 +34,6 @@ fn tag_values(call: &mut Call<'_>) -> CommandResult {
 
 /// FT.EXPLAIN and FT.EXPLAINCLI index query [PARAMS ...] [DIALECT dialect]
 fn explain(call: &mut Call<'_>) -> CommandResult {
-    local::check_database(call)?;
     check_index_access(call)?;
     let request = Request::parse(search::Command::Search, &call.args.iter_from(2).collect::<Vec<_>>())?;
     let plan = request.explain(&call.keys.keyspace.search.index(call.args.get(1))?.index)?;
@@ -49,6 +48,17 @@ fn explain(call: &mut Call<'_>) -> CommandResult {
 
 /// FT.CURSOR <READ | DEL> index cursor [COUNT count]
 fn cursor(call: &mut Call<'_>) -> CommandResult {
+    check_cursor_access(call)?;
+    use_cursor(call)
+}
+
+/// Checks the user's permissions for `FT.CURSOR`, because they may have changed since the query.
+pub(super) fn check_cursor_access(call: &Call<'_>) -> CommandResult {
+    local::check_access(call, call.keys.keyspace.search.catalog().resolve(call.args.get(2))?.1)
+}
+
+/// Runs `FT.CURSOR` after the permission check.
+pub(super) fn use_cursor(call: &mut Call<'_>) -> CommandResult {
     let args: Vec<&[u8]> = call.args.iter_from(1).collect();
     let mut args = Arguments::new(&args);
     let is_read = args.eat("READ");
@@ -60,8 +70,6 @@ fn cursor(call: &mut Call<'_>) -> CommandResult {
     if !args.is_empty() {
         return Err(args.unknown().into());
     }
-    // The user's permissions may have changed since the query.
-    local::check_access(call, call.keys.keyspace.search.catalog().resolve(name)?.1)?;
     let protocol = local::protocol(call);
     let (cursors, user) = (&mut call.keys.keyspace.search.cursors, call.session.user.name());
     let reply = if is_read {
@@ -93,13 +101,13 @@ pub(super) const TABLE: &[Command] = &[
     row("ft.tagvals", 3, Flags::READONLY, |call| route(call, tag_values))
         .usage("index field")
         .with_docs("8.0.0", "Return the distinct values of a tag field."),
-    row("ft.explain", -3, Flags::READONLY, explain)
+    row("ft.explain", -3, Flags::READONLY, |call| route(call, explain))
         .usage("index query [DIALECT dialect]")
         .with_docs("8.0.0", "Return the parsed form of a query."),
-    row("ft.explaincli", -3, Flags::READONLY, explain)
+    row("ft.explaincli", -3, Flags::READONLY, |call| route(call, explain))
         .usage("index query [DIALECT dialect]")
         .with_docs("8.0.0", "Return the parsed form of a query, as one string per line."),
-    row("ft.cursor", -4, Flags::READONLY, cursor)
+    row("ft.cursor", -4, Flags::READONLY, |call| route(call, cursor))
         .usage("<READ | DEL> index cursor [COUNT count]")
         .with_docs("8.0.0", "Read the next rows of an aggregation, or delete its cursor."),
 ];
