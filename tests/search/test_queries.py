@@ -2,6 +2,8 @@
 
 import json
 import struct
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 import redis
@@ -18,13 +20,14 @@ from redis.commands.search.hybrid_query import (
     VectorSearchMethods,
 )
 from redis.commands.search.query import GeoFilter, NumericFilter, Query
+from replication.servers import Peer
 from search.standalone import fill, run, running_node, wait_until_indexed
 
 # redis-py marks its hybrid API as experimental.
 pytestmark = pytest.mark.filterwarnings("ignore:.*experimental:UserWarning")
 
 VECTOR_FIELD = "VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2"
-PRODUCTS = [
+PRODUCTS: list[dict[Any, Any]] = [
     {"title": "red shoes", "color": "red", "price": 10, "place": "13.4,52.5"},
     {"title": "blue shoes for running", "color": "blue", "price": 2.5, "place": "2.3,48.8"},
     {"title": "red dress", "color": "red", "price": 30},
@@ -33,20 +36,20 @@ PRODUCTS = [
 CHECKPOINT = {"thread": "t1", "step": 3, "state": {"messages": ["hi"]}, "v": [1, 0]}
 
 
-def vector(x):
+def vector(x: float) -> bytes:
     return struct.pack("<2f", x, 0)
 
 
-def ids(result):
+def ids(result: Any) -> list[str]:
     return [document.id for document in result.docs]
 
 
-def rows(result):
+def rows(result: Any) -> list[dict[str, Any]]:
     return [dict(zip(row[::2], row[1::2], strict=True)) for row in result.rows]
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory):
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Peer]:
     with running_node(tmp_path_factory.mktemp("node"), search_timeout="0") as peer:
         schema = f"title TEXT color TAG price NUMERIC SORTABLE place GEO v {VECTOR_FIELD}"
         run(peer, f"FT.CREATE shop PREFIX 1 p: SCHEMA {schema}")
@@ -62,14 +65,14 @@ def node(tmp_path_factory):
 
 
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
-def client(node, request):
+def client(node: Peer, request: pytest.FixtureRequest) -> Iterator[redis.Redis]:
     with redis.Redis(
         port=node.port, protocol=request.param, legacy_responses=False, decode_responses=True
     ) as client:
         yield client
 
 
-def test_search_sorts_pages_and_returns_the_requested_fields(client):
+def test_search_sorts_pages_and_returns_the_requested_fields(client: Any) -> None:
     query = Query("@color:{red}").sort_by("price", asc=False).paging(1, 5)
     result = client.ft("shop").search(query.return_field("price", as_field="cost").return_field("title"))
     assert (result.total, ids(result)) == (3, ["p:0", "p:3"])
@@ -77,7 +80,7 @@ def test_search_sorts_pages_and_returns_the_requested_fields(client):
     assert not hasattr(result.docs[1], "cost")
 
 
-def test_search_ranks_by_score(client):
+def test_search_ranks_by_score(client: Any) -> None:
     result = client.ft("shop").search(Query("shoes").with_scores().no_content())
     assert ids(result) == ["p:0", "p:1"]
     assert result.docs[0].score > result.docs[1].score > 0
@@ -96,12 +99,14 @@ def test_search_ranks_by_score(client):
         (Query("*").add_filter(GeoFilter("place", 13, 52, 100)), 1, ["p:0"]),
     ],
 )
-def test_search_options_restrict_the_matches(client, query, total, expected):
+def test_search_options_restrict_the_matches(
+    client: Any, query: Query, total: int, expected: list[str]
+) -> None:
     result = client.ft("shop").search(query.no_content())
     assert (result.total, ids(result)) == (total, expected)
 
 
-def test_knn_returns_distances_and_binary_fields(client):
+def test_knn_returns_distances_and_binary_fields(client: Any) -> None:
     query = Query("(@color:{red})=>[KNN 2 @v $q AS distance]").sort_by("distance")
     query.return_field("distance").return_field("v", decode_field=False)
     result = client.ft("shop").search(query, {"q": vector(2)})
@@ -109,7 +114,7 @@ def test_knn_returns_distances_and_binary_fields(client):
     assert (result.total, found) == (2, [("p:2", "0", vector(2)), ("p:3", "1", vector(3))])
 
 
-def test_json_search_returns_the_document_or_its_paths(client):
+def test_json_search_returns_the_document_or_its_paths(client: Any) -> None:
     index = client.ft("checkpoints")
     assert json.loads(index.search("@thread:{t1}").docs[0].json) == CHECKPOINT
     (document,) = index.search(Query("*").return_fields("thread", "step", "$.state")).docs
@@ -118,7 +123,7 @@ def test_json_search_returns_the_document_or_its_paths(client):
     assert index.search(Query("*").return_fields("thread").dialect(3)).docs[0].thread == '["t1"]'
 
 
-def test_aggregate_groups_filters_and_sorts(client):
+def test_aggregate_groups_filters_and_sorts(client: Any) -> None:
     request = AggregateRequest("*").group_by(
         "@color",
         reducers.count().alias("n"),
@@ -126,7 +131,7 @@ def test_aggregate_groups_filters_and_sorts(client):
         reducers.tolist("@price").alias("prices"),
         reducers.first_value("@title", Desc("@price")).alias("dearest"),
     )
-    request.apply(label="format('%s:%s', upper(@color), @n)").filter("@mean > 1").sort_by(Desc("@n"), max=1)
+    request.apply(label="format('%s:%s', upper(@color), @n)").filter("@mean > 1").sort_by("@n", "DESC", max=1)
     assert rows(client.ft("shop").aggregate(request)) == [
         {
             "color": "red",
@@ -139,14 +144,14 @@ def test_aggregate_groups_filters_and_sorts(client):
     ]
 
 
-def test_aggregate_combines_text_scores_with_vector_distances(client):
+def test_aggregate_combines_text_scores_with_vector_distances(client: Any) -> None:
     request = AggregateRequest("(~@title:(dress))=>[KNN 3 @v $q AS distance]").scorer("BM25STD").add_scores()
-    request.load("__key").apply(rank="10 * @__score - @distance").sort_by(Desc("@rank"), max=10)
+    request.load("__key").apply(rank="10 * @__score - @distance").sort_by("@rank", "DESC", max=10)
     found = rows(client.ft("shop").aggregate(request, {"q": vector(0)}))
     assert [(row["__key"], row["distance"]) for row in found] == [("p:2", "4"), ("p:0", "0"), ("p:1", "1")]
 
 
-def test_cursor_returns_each_row_once(client):
+def test_cursor_returns_each_row_once(client: Any) -> None:
     index = client.ft("numbers")
     batches = [index.aggregate(AggregateRequest("*").load("@__key").cursor(count=100, max_idle=60.0))]
     while batches[-1].cursor.cid:
@@ -155,25 +160,23 @@ def test_cursor_returns_each_row_once(client):
     assert [row["__key"] for batch in batches for row in rows(batch)] == [f"doc:{n}" for n in range(250)]
 
 
-def test_deleted_cursor_cannot_be_read(client):
+def test_deleted_cursor_cannot_be_read(client: Any) -> None:
     cursor = client.ft("numbers").aggregate(AggregateRequest("*").cursor(count=1)).cursor
     client.execute_command("FT.CURSOR", "DEL", "numbers", cursor.cid)
     with pytest.raises(redis.ResponseError, match="Cursor not found"):
         client.ft("numbers").aggregate(cursor)
 
 
-def test_hybrid_fuses_ranks_by_default(client):
+def test_hybrid_fuses_ranks_by_default(client: Any) -> None:
     similar = HybridVsimQuery("@v", "$q", VectorSearchMethods.KNN, {"K": 2})
     query = HybridQuery(HybridSearchQuery("dress"), similar)
     result = client.ft("shop").hybrid_search(query, params_substitution={"q": vector(3)})
     assert (result.total_results, result.warnings) == (2, [])
-    assert [(row["__key"], float(row["__score"])) for row in result.results] == [
-        (b"p:2", pytest.approx(1 / 61 + 1 / 62)),
-        (b"p:3", pytest.approx(1 / 61)),
-    ]
+    assert [row["__key"] for row in result.results] == [b"p:2", b"p:3"]
+    assert [float(row["__score"]) for row in result.results] == pytest.approx([1 / 61 + 1 / 62, 1 / 61])
 
 
-def test_hybrid_combines_scores_linearly_and_runs_its_steps(client):
+def test_hybrid_combines_scores_linearly_and_runs_its_steps(client: Any) -> None:
     similar = HybridVsimQuery(
         "@v", "$q", VectorSearchMethods.RANGE, {"RADIUS": 4}, HybridFilter("@price:[0 +inf]")
     )
@@ -186,7 +189,7 @@ def test_hybrid_combines_scores_linearly_and_runs_its_steps(client):
     assert [(row["color"], float(row["score"])) for row in result.results] == [("red", 5), ("blue", 3)]
 
 
-def test_replies_have_the_shapes_of_redis_on_the_wire(node):
+def test_replies_have_the_shapes_of_redis_on_the_wire(node: Peer) -> None:
     search = "FT.SEARCH shop dress RETURN 1 color WITHSCORES SCORER DOCSCORE"
     aggregate = "FT.AGGREGATE shop dress LOAD 1 @color WITHCURSOR"
     assert run(node, search) == [1, b"p:2", b"1", [b"color", b"red"]]
@@ -201,12 +204,12 @@ def test_replies_have_the_shapes_of_redis_on_the_wire(node):
         assert client.execute_command(*aggregate.split()) == [{**envelope, "results": [row]}, 0]
 
 
-def test_unsupported_option_is_an_error(client):
+def test_unsupported_option_is_an_error(client: Any) -> None:
     with pytest.raises(redis.ResponseError, match="HIGHLIGHT is not supported"):
         client.ft("shop").search(Query("shoes").highlight())
 
 
-def test_endless_aggregation_stops_at_its_timeout(node):
+def test_endless_aggregation_stops_at_its_timeout(node: Peer) -> None:
     lists = [f"APPLY split('{'a,' * 1000}') AS {name}" for name in "abcd"]
     with pytest.raises(redis.ResponseError, match="Timeout limit was reached"):
         run(node, f"FT.AGGREGATE shop * {' '.join(lists)} GROUPBY 4 @a @b @c @d TIMEOUT 10")
