@@ -6,7 +6,7 @@ the results of all shards.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Literal
 
@@ -24,7 +24,7 @@ from pycluster.client.commands.search_results import AggregateResult, SearchResu
 from pycluster.client.commands.search_schema import SchemaField
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
-from pycluster.client.protocol.search_cursors import pin_cursor_request
+from pycluster.client.protocol.search_routing import route_by_name
 
 
 class SearchCommands(CommandSet[V]):
@@ -58,29 +58,29 @@ class SearchCommands(CommandSet[V]):
             words = flatten_args(stopwords)
             args += ("STOPWORDS", len(words), *words)
         args += (*flag_args(skipinitialscan=skip_initial_scan), "SCHEMA", *_schema_args(fields))
-        return request("FT.CREATE", self.index_name, *args, decode=replies.as_bool)
+        return _request("FT.CREATE", self.index_name, *args, decode=replies.as_bool)
 
     @command
     def alter_schema_add(self, fields: Iterable[SchemaField]) -> Request[bool]:
         """Add fields to the index and return True."""
         args = _schema_args(fields)
-        return request("FT.ALTER", self.index_name, "SCHEMA", "ADD", *args, decode=replies.as_bool)
+        return _request("FT.ALTER", self.index_name, "SCHEMA", "ADD", *args, decode=replies.as_bool)
 
     @command
     def dropindex(self, delete_documents: bool = False) -> Request[bool]:
         """Drop the index and return True. With ``delete_documents``, also delete the indexed keys."""
         args = flag_args(dd=delete_documents)
-        return request("FT.DROPINDEX", self.index_name, *args, decode=replies.as_bool)
+        return _request("FT.DROPINDEX", self.index_name, *args, decode=replies.as_bool)
 
     @command
     def info(self) -> Request[dict[str, Any]]:
         """Return the definition and the statistics of the index, such as ``num_docs`` and ``indexing``."""
-        return request("FT.INFO", self.index_name, decode=search_results.index_info)
+        return _request("FT.INFO", self.index_name, decode=search_results.index_info)
 
     @command
     def list_indexes(self) -> Request[list[str]]:
         """Return the sorted names of all indexes."""
-        return request("FT._LIST", decode=search_results.index_names)
+        return _request("FT._LIST", decode=search_results.index_names)
 
     @command
     def search(
@@ -122,7 +122,7 @@ class SearchCommands(CommandSet[V]):
             args += ("SORTBY", sort_by, "ASC" if asc else "DESC")
         args += ("LIMIT", offset, limit, *_params(query_params), "DIALECT", dialect)
         decode = partial(search_results.search_result, with_scores=with_scores, with_content=fields != ())
-        return request("FT.SEARCH", self.index_name, query, *args, decode=decode)
+        return _request("FT.SEARCH", self.index_name, query, *args, decode=decode)
 
     @command
     def aggregate(
@@ -148,22 +148,20 @@ class SearchCommands(CommandSet[V]):
         args += (*(arg for step in steps for arg in flatten_args(step)), *_params(query_params))
         args += ("DIALECT", dialect)
         if cursor_count is None:
-            return request(*args, decode=search_results.aggregate_result)
+            return _request(*args, decode=search_results.aggregate_result)
         args += ("WITHCURSOR", "COUNT", cursor_count)
-        return pin_cursor_request(request(*args, decode=search_results.cursor_result))
+        return _request(*args, decode=search_results.cursor_result)
 
     @command
     def cursor_read(self, cursor: int, count: int | None = None) -> Request[AggregateResult]:
         """Return the next rows of a cursor. This is not retried after a lost reply, which would skip rows."""
         args = ("READ", self.index_name, cursor, *options(count=count))
-        return pin_cursor_request(request("FT.CURSOR", *args, decode=search_results.cursor_result))
+        return _request("FT.CURSOR", *args, decode=search_results.cursor_result)
 
     @command
     def cursor_delete(self, cursor: int) -> Request[bool]:
         """Release a cursor that has unread rows, and return True."""
-        return pin_cursor_request(
-            request("FT.CURSOR", "DEL", self.index_name, cursor, decode=replies.as_bool)
-        )
+        return _request("FT.CURSOR", "DEL", self.index_name, cursor, decode=replies.as_bool)
 
     @command
     def hybrid_search(
@@ -187,33 +185,37 @@ class SearchCommands(CommandSet[V]):
         args += ("COMBINE", "RRF", 2, "WINDOW", window)
         args += _counted("LOAD", [f"@{name!s}" for name in ("__key", "__score", *flatten_args(load))])
         args += ("LIMIT", 0, limit, *_params({"vector": vector}), *options(timeout=timeout_ms))
-        return request("FT.HYBRID", self.index_name, *args, decode=search_results.hybrid_result)
+        return _request("FT.HYBRID", self.index_name, *args, decode=search_results.hybrid_result)
 
     @command
     def explain(self, query: str, query_params: Mapping[str, Argument] | None = None) -> Request[str]:
         """Return the execution plan of a query."""
         args = (*_params(query_params), "DIALECT", 2)
-        return request("FT.EXPLAIN", self.index_name, query, *args, decode=replies.as_str)
+        return _request("FT.EXPLAIN", self.index_name, query, *args, decode=replies.as_str)
 
     @command
     def tagvals(self, tagfield: str) -> Request[list[V]]:
         """Return the distinct values of a tag field."""
-        return request("FT.TAGVALS", self.index_name, tagfield, decode=list)
+        return _request("FT.TAGVALS", self.index_name, tagfield, decode=list)
 
     @command
     def aliasadd(self, alias: str) -> Request[bool]:
         """Add an alias for the index and return True. Raises ``ResponseError`` if the alias exists."""
-        return request("FT.ALIASADD", alias, self.index_name, decode=replies.as_bool)
+        return _request("FT.ALIASADD", alias, self.index_name, decode=replies.as_bool)
 
     @command
     def aliasupdate(self, alias: str) -> Request[bool]:
         """Point a new or existing alias at the index, and return True."""
-        return request("FT.ALIASUPDATE", alias, self.index_name, decode=replies.as_bool)
+        return _request("FT.ALIASUPDATE", alias, self.index_name, decode=replies.as_bool)
 
     @command
     def aliasdel(self, alias: str) -> Request[bool]:
         """Delete an alias and return True."""
-        return request("FT.ALIASDEL", alias, decode=replies.as_bool)
+        return _request("FT.ALIASDEL", alias, decode=replies.as_bool)
+
+
+def _request(*args: Argument, decode: Callable[[Any], Any]) -> Request[Any]:
+    return route_by_name(request(*args, decode=decode))
 
 
 def _schema_args(fields: Iterable[SchemaField]) -> CommandArgs:
