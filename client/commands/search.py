@@ -55,7 +55,7 @@ class SearchCommands(CommandSet[V]):
         """
         args: CommandArgs = ("ON", on, *_counted("PREFIX", flatten_args(prefix)), *options(language=language))
         if stopwords is not None:
-            words = flatten_args(stopwords)
+            words: CommandArgs = flatten_args(stopwords)
             args += ("STOPWORDS", len(words), *words)
         args += (*flag_args(skipinitialscan=skip_initial_scan), "SCHEMA", *_schema_args(fields))
         return _request("FT.CREATE", self.index_name, *args, decode=replies.as_bool)
