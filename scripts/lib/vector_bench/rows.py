@@ -53,7 +53,7 @@ def compare_queries(libraries: Sequence[Library], truth: Integers) -> int:
     ]
     names = [library.name for library in libraries]
     compare(f"KNN {K}", names, np.sum(times_ns, axis=0) / (QUERY_COUNT * QUERY_ROUNDS))
-    return efs[0]
+    return int(efs[0])
 
 
 def measure_recall(crate: Crate, vectors: Vectors, initial_rows: range, ef: int) -> None:
