@@ -21,11 +21,13 @@ ALL_KEYS = [b"doc:%d" % number for number in range(DOCUMENT_COUNT)]
 
 
 @contextmanager
-def search_cluster(**options: Any) -> Iterator[ProxiedCluster]:
+def search_cluster(consistency: str | None = None, **options: Any) -> Iterator[ProxiedCluster]:
     """Run a cluster with proxy ports. Its supervisor is forked, which saves the import time."""
+    # The longest time limit also extends the wait for a failover on a busy machine.
+    settings = {"search-timeout": "0"} | ({"consistency": consistency} if consistency else {})
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(local_cluster, "start_with_lifeline", fork_with_lifeline)
-        with proxied_cluster(**options) as cluster:
+        with proxied_cluster(settings=settings, **options) as cluster:
             yield cluster
 
 

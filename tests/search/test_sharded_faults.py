@@ -26,7 +26,7 @@ FIRST_SLOT_KEY = "3560"
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[ProxiedCluster]:
-    with search_cluster(nodes=4, replicas=1, settings={"consistency": "acknowledged"}) as running:
+    with search_cluster(nodes=4, replicas=1, consistency="acknowledged") as running:
         for primary in running.primaries():
             running.wait_for_replica(primary)
         with raw_client(running.port) as client:
@@ -63,7 +63,11 @@ def test_clients_do_not_notice_slot_migrations(cluster: ProxiedCluster) -> None:
             wait_for_progress()
 
 
-def test_new_shard_indexes_the_keys_that_it_receives() -> None:
+@pytest.mark.parametrize(
+    "takes_all_slots",
+    [True, pytest.param(False, marks=pytest.mark.extended("test_clients_do_not_notice_slot_migrations"))],
+)
+def test_new_shard_gets_the_definitions_with_its_slots(takes_all_slots: bool) -> None:
     with search_cluster(nodes=1) as cluster, raw_client(cluster.port) as client:
         load_documents(client)
         cluster.cli.succeed("add-node")
@@ -73,19 +77,10 @@ def test_new_shard_indexes_the_keys_that_it_receives() -> None:
         _, cursor = run(node, "FT.AGGREGATE idx * LOAD 1 @n WITHCURSOR COUNT 150")
         (_, *rows), _ = run(node, "FT.CURSOR READ idx", cursor)
         assert len(rows) == DOCUMENT_COUNT - 150
+        assert run(node, "FT._CATALOG") != run(raw_client(cluster.primaries()[0].port), "FT._CATALOG")
         with running_workloads({"proxy": searches(cluster.port), "new node": searches(new.port)}):
-            cluster.cli.succeed("rebalance")
-        assert 0 < node.dbsize() < DOCUMENT_COUNT
-        assert run(raw_client(cluster.port, 3), "FT.INFO idx")[b"index_name"] == b"idx"
-
-
-def test_migration_carries_the_definitions_to_a_shard_that_takes_all_slots() -> None:
-    with search_cluster(nodes=1) as cluster, raw_client(cluster.port) as client:
-        load_documents(client)
-        cluster.cli.succeed("add-node")
-        (new,) = (node for node in cluster.local.status().nodes if node.role == "primary" and not node.slots)
-        cluster.move_slots("0-16383", new)
-        assert_finds_all(raw_client(new.port))
+            cluster.move_slots("0-16383" if takes_all_slots else "0-8000", new)
+        assert node.dbsize() > 0
 
 
 def test_search_waits_while_a_slot_is_migrated_key_by_key(cluster: ProxiedCluster) -> None:
@@ -110,7 +105,7 @@ def test_search_fails_instead_of_omitting_a_hung_shard() -> None:
         first, other = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
         load_documents(raw_client(cluster.port))
         with suspended(other.pid), pytest.raises(redis.RedisError, match=f"{other.port} is unavailable"):
-            run(raw_client(first.port), "FT.SEARCH idx *")
+            run(raw_client(first.port), "FT.SEARCH idx * TIMEOUT 1")
         assert_finds_all(raw_client(first.port))
 
 

@@ -14,7 +14,7 @@ use crate::keyspace::ValueType;
 use crate::once::session_id;
 use crate::search_coordinator::{Credentials, Job, Outcome, Task};
 
-/// How long a command waits for an unavailable shard, in addition to the time limit of its query.
+/// How long a command waits for an unavailable shard, in addition to its `TIMEOUT` or `search-timeout`.
 const RETRY_PERIOD: Duration = Duration::from_secs(5);
 
 const IN_TRANSACTION_ERROR: CommandError = CommandError::from_static(
@@ -97,7 +97,7 @@ fn start(call: &mut Call<'_>, task: Task) -> CommandResult {
     if !call.server.ownership.search.knows_primaries() {
         return Err(NO_SHARDS_ERROR);
     }
-    let time_limit = if let Task::Query(_, time_limit) = &task { *time_limit } else { Duration::ZERO };
+    let time_limit = if let Task::Query(_, limit) = &task { *limit } else { local::time_limit(call, None) };
     let user = &call.session.user;
     let job = Job {
         task,
