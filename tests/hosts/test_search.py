@@ -30,7 +30,12 @@ def test_search_uses_tls_between_hosts_and_survives_a_lost_host(lan: Lan, hosts:
                 assert primary.wait(1, 0) == 1
         with connect(second.machine.address, PORT, password="secret", **tls) as admin:
             admin.execute_command("ACL SETUSER", "ada", "on", ">ada", "~doc:*", "+@all")
-        login: dict[str, Any] = {"username": "ada", "password": "ada", "retry": NO_RETRY, "socket_timeout": 30}
+        login: dict[str, Any] = {
+            "username": "ada",
+            "password": "ada",
+            "retry": NO_RETRY,
+            "socket_timeout": 30,
+        }
         with redis.Redis(second.machine.address, PORT, decode_responses=True, **login, **tls) as ada:
             ada.response_callbacks.clear()
             query = ("*", "NOCONTENT", "SORTBY", "n", "LIMIT", 0, 100)

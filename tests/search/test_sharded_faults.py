@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import redis
-from proxy.clusters import ProxiedCluster, kill_process, suspended
+from proxy.clusters import ProxiedCluster, connect, kill_process, suspended
 from proxy.load import Workload, running_workloads
 from search.sharded import (
     DOCUMENT_COUNT,
@@ -85,9 +85,9 @@ def test_new_shard_gets_the_definitions_with_its_slots(takes_all_slots: bool) ->
 
 def test_search_waits_while_a_slot_is_migrated_key_by_key(cluster: ProxiedCluster) -> None:
     source, target = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
-    node = redis.Redis(port=source.port)
+    node = connect(source.port)
     node.execute_command("CLUSTER SETSLOT", 0, "MIGRATING", target.node_id)
-    waiting = redis.Connection(port=target.port, protocol=2, socket_timeout=30)
+    waiting = raw_client(target.port).connection_pool.make_connection()
     try:
         wait_until(lambda: b"[0->-" in run(raw_client(source.port), "CLUSTER NODES"), "the slot to open")
         calls = node.info("commandstats").get("cmdstat_ft._shardread", {"calls": 0})["calls"]
@@ -114,6 +114,6 @@ def test_search_continues_when_a_hung_primary_is_replaced(cluster: ProxiedCluste
     first, other = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
     replica = cluster.wait_for_replica(other)
     with running_workloads(workloads(cluster, first)), suspended(other.pid):
-        wait_until(lambda: redis.Redis(port=first.port).info()["blocked_clients"] == 4, "blocked commands")
+        wait_until(lambda: connect(first.port).info()["blocked_clients"] == 4, "blocked commands")
         kill_process(other.pid)
         cluster.wait_for_replica(replica)
