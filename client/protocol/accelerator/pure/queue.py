@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import weakref
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from typing import Any, Generic, Self, TypeVar
 
 from pycluster.client.errors import NotExecutedError, PipelineFullError
@@ -30,7 +29,7 @@ class CommandList:
         self.pipeline = pipeline
         self.operations: list[Any] = []
         self.outcomes: list[Any] = []
-        self._handles: list[weakref.ref[Queued[Any]]] = []
+        self._handles: list[Queued[Any]] = []
 
     def __len__(self) -> int:
         return len(self.operations)
@@ -42,21 +41,20 @@ class CommandList:
             raise PipelineFullError(self._depth_max)
         self.operations.append(operation)
         queued: Queued[Any] = Queued()  # an `__init__` method would double the cost of the handle
-        queued._commands = self
+        queued._pipeline = self.pipeline
+        queued._operation = operation
+        queued._outcomes = self.outcomes
         queued._position = position
-        self._handles.append(weakref.ref(queued))
+        self._handles.append(queued)
         return queued
 
     def detach_handles(self) -> None:
-        """Give each remaining handle a list of its own, so that it retains no other command's data. Call this
+        """Give each handle a copy of its own outcome, so that it retains no other command's data. Call this
         once the outcomes are final.
         """
-        for reference in self._handles:
-            if (queued := reference()) is not None:
-                own = CommandList(1, self.pipeline, self._request_type)
-                own.operations.append(self.operations[queued._position])
-                own.outcomes.append(self.outcomes[queued._position])
-                queued._commands, queued._position = own, 0
+        for queued, outcome in zip(self._handles, self.outcomes, strict=False):
+            queued._outcomes = (outcome,)
+            queued._position = 0
         self._handles.clear()
 
     def pack(self) -> PackedRequests | None:
@@ -70,17 +68,17 @@ class Queued(Generic[R]):
     Commands can be chained: calling a command on a handle forwards it to the pipeline.
     """
 
-    # The list refers to its handles only weakly, because most callers discard them at once.
-    __slots__ = ("__weakref__", "_commands", "_position")
+    __slots__ = ("__weakref__", "_operation", "_outcomes", "_pipeline", "_position")
 
-    _commands: CommandList
+    _pipeline: Any
+    _operation: Any
+    _outcomes: Sequence[Any]
     _position: int
 
     @property
     def outcome(self) -> Any:
         """The result or exception, as it appears in the pipeline's results."""
-        outcomes = self._commands.outcomes
-        return outcomes[self._position] if outcomes else UNANSWERED
+        return self._outcomes[self._position] if self._outcomes else UNANSWERED
 
     def result(self) -> R:
         """Return the result or raise the command's error. Raises NotExecutedError before the pipeline has
@@ -96,7 +94,7 @@ class Queued(Generic[R]):
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
-        return getattr(self._commands.pipeline, name)
+        return getattr(self._pipeline, name)
 
     def __copy__(self) -> Self:
         return self
@@ -110,7 +108,7 @@ class Queued(Generic[R]):
     @property
     def name(self) -> str:
         """The command's name."""
-        name: str = self._commands.operations[self._position].display_name()
+        name: str = self._operation.display_name()
         return name
 
     def __repr__(self) -> str:

@@ -132,6 +132,16 @@ impl CommandList {
 }
 
 impl CommandList {
+    /// Returns the operation at `position`, without constructing the other operations.
+    fn operation_at<'py>(&self, py: Python<'py>, position: usize) -> PyResult<Object<'py>> {
+        match (&self.operations, self.requests.get(position)) {
+            (Some(operations), _) => operations.bind(py).get_item(position),
+            (None, Some(request)) => request.to_request(self.request_type.bind(py)),
+            // The garbage collector has cleared the list.
+            (None, None) => Ok(py.None().into_bound(py)),
+        }
+    }
+
     /// Returns a list of only the operation at `position` and its outcome.
     fn extract_one(&self, py: Python<'_>, position: usize) -> Self {
         let slice = |list: &Py<PyList>| list.bind(py).get_slice(position, position + 1).unbind();
@@ -218,7 +228,10 @@ impl Queued {
         static QUEUED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
         let twin = QUEUED.import(py, PURE, "Queued")?.call0()?;
         let Target { commands, position } = self.target(py);
-        twin.setattr(intern!(py, "_commands"), commands)?;
+        let commands = commands.try_borrow(py)?;
+        twin.setattr(intern!(py, "_pipeline"), &commands.pipeline)?;
+        twin.setattr(intern!(py, "_operation"), commands.operation_at(py, position)?)?;
+        twin.setattr(intern!(py, "_outcomes"), &commands.outcomes)?;
         twin.setattr(intern!(py, "_position"), position)?;
         Ok(twin)
     }
