@@ -129,8 +129,12 @@ class ClosedLoop(Benchmark):
 class OpenLoop(Benchmark):
     """Our load generator at a fixed rate against a standalone server. ``reads`` and ``writes`` are
     weights.
+
+    The laps are long, because a periodic stall of a few milliseconds would determine the p99 of each short
+    lap that contains it.
     """
 
+    laps: int = 2
     rate: float
     key_size: int
     value_size: int
@@ -138,7 +142,7 @@ class OpenLoop(Benchmark):
     keys: int = KEY_RANGE
     reads: int = 10
     writes: int = 1
-    lap_s: float = 0.2
+    lap_s: float = 1.0
 
 
 @attrs.frozen(kw_only=True)
