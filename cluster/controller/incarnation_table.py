@@ -135,6 +135,10 @@ class IncarnationTable:
         """Whether a host has sent a report and is reachable."""
         return host_id in self._hosts and not self.is_host_down(host_id)
 
+    def awaits_first_report(self, host_id: HostId) -> bool:
+        """Whether a host that is not known to be down has yet to report, as is usual after an election."""
+        return host_id not in self._hosts and not self.is_host_down(host_id)
+
     def is_host_down(self, host_id: HostId) -> bool:
         """Whether a host is unreachable, or is fenced with an expired lease."""
         return host_id in self.unreachable or host_id in self.lease_expired

@@ -95,7 +95,7 @@ class Switchover:
             if (
                 not up_to_date
                 and now_ms < candidate_deadline_ms
-                and self._expects_candidate(shard, incarnations)
+                and self._expects_candidate(shard, members, incarnations)
             ):
                 # The primary keeps accepting writes until there is a candidate.
                 return Decision(wake_ms=candidate_deadline_ms)
@@ -140,10 +140,16 @@ class Switchover:
         )
         return Decision(directives=directives, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
 
-    def _expects_candidate(self, shard: ShardRecord, incarnations: IncarnationTable) -> bool:
+    def _expects_candidate(
+        self, shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
+    ) -> bool:
         """Whether the in-sync set has a live, promotable replica, even if it has not yet reconnected to the
-        primary.
+        primary, or a replica whose host has not yet reported to this coordinator.
         """
+        in_sync = {incarnation.node_id for incarnation in shard.in_sync_set}
+        hosts = {member.host_id for member in members if member.node_id in in_sync}
+        if any(map(incarnations.awaits_first_report, hosts)):
+            return True
         replicas = (incarnations.live_report(incarnation) for incarnation in shard.in_sync_set)
         return any(replica is not None and self._is_promotable(replica) for replica in replicas)
 

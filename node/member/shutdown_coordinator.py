@@ -110,6 +110,9 @@ class ShutdownCoordinator:
                     problem == SwitchoverOutcome.NO_REPLICA.value and self._is_sending_full_sync
                 ):
                     last_progress_s = now_s
+                elif self._has_up_to_date_replica:
+                    # A just-elected coordinator of release 36cf50a3 may lack the replica's report.
+                    last_progress_s = max(last_progress_s, began_s)
                 should_retry = problem in _TRANSIENT_ERRORS and now_s < min(
                     last_progress_s + CATCH_UP_TIMEOUT_S, began_s + REPLICA_SYNC_TIMEOUT_S
                 )
@@ -131,6 +134,12 @@ class ShutdownCoordinator:
     def _is_sending_full_sync(self) -> bool:
         """Whether a replica is receiving a full sync from this node."""
         return any(replica["state"] != "online" for replica in self._engine.replication()["replicas"])
+
+    @property
+    def _has_up_to_date_replica(self) -> bool:
+        """Whether this node has a connected replica and regards one of its replicas as up to date."""
+        replication = self._engine.replication()
+        return bool(replication["replicas"] and replication["counting"])
 
     async def _try_switchover(self) -> str:
         """Try one switchover to a replica that has nearly caught up. The result is as for

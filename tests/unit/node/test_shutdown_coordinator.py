@@ -30,6 +30,8 @@ class FakeShard(EngineStandIn):
     load_s: float = 0
     sync_s: float = 0
     catches_up: bool = True
+    has_up_to_date_replica: bool = False
+    """Whether the node has an up-to-date replica, regardless of the coordinator's answers."""
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
     changed: trio.Event = attrs.field(factory=trio.Event)
@@ -40,7 +42,10 @@ class FakeShard(EngineStandIn):
         return trio.current_time() - self.started_s
 
     def replication(self) -> dict[str, Any]:
-        return {"replicas": [{"state": "send_bulk"}] if self.now_s >= self.load_s and self.sync_s else []}
+        if self.has_up_to_date_replica:
+            return {"replicas": [{"state": "online"}], "counting": ["a" * 40]}
+        is_syncing = self.now_s >= self.load_s and self.sync_s
+        return {"replicas": [{"state": "send_bulk"}] if is_syncing else [], "counting": []}
 
     def set_failover_state(self, state: str) -> None:
         self.states.append(state)
@@ -68,6 +73,14 @@ async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
     assert shard.states == ["waiting-for-sync", "no-failover"]
 
 
+async def test_shutdown_retries_until_the_coordinator_knows_of_an_up_to_date_replica(
+    tmp_path: Path, autojump_clock: trio.testing.MockClock
+) -> None:
+    shard = FakeShard(sync_s=0.25, has_up_to_date_replica=True)
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
+    assert shard.now_s < 0.5
+
+
 @pytest.mark.parametrize(
     ("shard", "expected_wait_s"),
     [
@@ -76,6 +89,7 @@ async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
         # The replica has loaded its files but never connects.
         ({"load_s": 5, "catches_up": False}, 5 + CATCH_UP_TIMEOUT_S),
         ({"catches_up": False}, 0),
+        ({"catches_up": False, "has_up_to_date_replica": True}, CATCH_UP_TIMEOUT_S),
     ],
 )
 async def test_wait_for_a_replica_is_bounded(

@@ -1,0 +1,65 @@
+"""A switchover that starts before a newly elected coordinator has a report from every host."""
+
+import attrs
+import pytest
+from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map, run_id
+
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.switchover import (
+    CANDIDATE_WAIT_MS,
+    SWITCHOVER_TIMEOUT_MS,
+    Switchover,
+    SwitchoverOutcome,
+)
+from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective, ReplicationState
+from pycluster.cluster.messages.peers import HostReport
+
+REMOTE_HOST = "f" * 40
+PRIMARY, REPLICA = incarnation_of(0), incarnation_of(1)
+
+
+class NewCoordinator:
+    """Has a report from the primary's host, but none from the host of the in-sync replica."""
+
+    def __init__(self) -> None:
+        cluster_map = planned_cluster_map(2, 1)
+        primary, replica = cluster_map.members
+        self.members = (primary, attrs.evolve(replica, host_id=REMOTE_HOST))
+        self.shard = attrs.evolve(
+            cluster_map.shards[0], primary_run_id=run_id(0), in_sync_set=(REPLICA,), is_new=False
+        )
+        self.incarnations = IncarnationTable()
+        report = IncarnationReport(incarnation=PRIMARY, is_connected=True, data=ReplicationState())
+        self.incarnations.handle_report(HOST_ID, HostReport(seq=1, incarnations=(report,), exited=()))
+        self.switchover = Switchover(old_primary=PRIMARY, target=None, deadline_ms=SWITCHOVER_TIMEOUT_MS)
+
+    def decide(self, now_ms):
+        decision = self.switchover.decide(self.shard, self.members, self.incarnations, now_ms=now_ms)
+        return self.switchover.outcome, decision.directives
+
+
+def test_switchover_waits_for_the_first_report_from_the_host_of_an_in_sync_replica():
+    coordinator = NewCoordinator()
+    assert coordinator.decide(0) == (None, ())
+    state = ReplicationState(upstream_run_id=run_id(0))
+    report = IncarnationReport(incarnation=REPLICA, is_connected=True, data=state)
+    coordinator.incarnations.handle_report(REMOTE_HOST, HostReport(seq=1, incarnations=(report,), exited=()))
+    pause = NodeDirective(incarnation=PRIMARY, pause_version=coordinator.shard.entry_version)
+    assert coordinator.decide(10) == (None, (pause,))
+
+
+def test_wait_for_the_first_report_is_bounded():
+    coordinator = NewCoordinator()
+    assert coordinator.decide(CANDIDATE_WAIT_MS - 1) == (None, ())
+    assert coordinator.decide(CANDIDATE_WAIT_MS) == (SwitchoverOutcome.NO_REPLICA, ())
+
+
+@pytest.mark.parametrize("cause", ["host unreachable", "replica exited"])
+def test_switchover_fails_immediately_if_the_replica_is_known_to_be_down(cause):
+    coordinator = NewCoordinator()
+    if cause == "host unreachable":
+        coordinator.incarnations.unreachable = frozenset({REMOTE_HOST})
+    else:
+        report = HostReport(seq=1, incarnations=(), exited=(REPLICA,))
+        coordinator.incarnations.handle_report(REMOTE_HOST, report)
+    assert coordinator.decide(0) == (SwitchoverOutcome.NO_REPLICA, ())
