@@ -28,6 +28,10 @@ REPLICA_SYNC_TIMEOUT_S = 60.0
 """How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
 CATCH_UP_TIMEOUT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
+REDIRECT_QUIET_S = 0.1
+"""After a switchover, the node keeps running until it has redirected no command for this long."""
+REDIRECT_TIMEOUT_S = 1.0
+"""The limit of that wait, because some clients never update their slot table."""
 RETRY_DELAY_S = 0.1
 POLL_INTERVAL_S = 0.02
 CLUSTER_STOP_POLLS_MAX = 15
@@ -99,12 +103,14 @@ class ShutdownCoordinator:
         """Switch over to a replica. Return an error message, or an empty string on success.
 
         With ``wait_for_sync``, the node keeps serving while a replica syncs. Writes pause once the replica
-        has nearly caught up.
+        has nearly caught up. After a switchover, this method waits for clients to move to the new primary.
         """
         began_s, last_progress_s, is_waiting = trio.current_time(), -inf, False
         try:
             while True:
                 problem = await self._try_switchover()
+                if not problem:
+                    break
                 now_s = trio.current_time()
                 if problem == SwitchoverOutcome.LOADING.value or (
                     problem == SwitchoverOutcome.NO_REPLICA.value and self._is_sending_full_sync
@@ -129,6 +135,22 @@ class ShutdownCoordinator:
         finally:
             if is_waiting:
                 self._engine.set_failover_state("no-failover")
+        await self._wait_until_redirects_end()
+        return ""
+
+    async def _wait_until_redirects_end(self) -> None:
+        """Keep redirecting clients that have a stale slot table. If a command arrived while the node closed
+        its connections, the client could not tell whether that command had run.
+        """
+        previous = self._moved_stats()
+        with trio.move_on_after(REDIRECT_TIMEOUT_S):
+            while not self.is_cluster_stopping:
+                await trio.sleep(REDIRECT_QUIET_S)
+                if previous == (previous := self._moved_stats()):
+                    return
+
+    def _moved_stats(self) -> str | None:
+        return self._engine.info("errorstats").get("errorstat_MOVED")
 
     @property
     def _is_sending_full_sync(self) -> bool:

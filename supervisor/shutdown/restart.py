@@ -1,8 +1,8 @@
 """Shuts a node down for a restart without losing its data.
 
-A node of this version switches over or saves its data by itself. A legacy version needs help. It closes
-connections whose writes still await acknowledgement, so the switchover comes first. It also writes no restart
-snapshot, so its RDB file takes that role.
+A node of this version switches over or saves its data by itself. Earlier versions close their connections
+while clients are still using them, so the supervisor performs the switchover first. A legacy version also
+writes no restart snapshot, so its RDB file takes that role.
 """
 
 import contextlib
@@ -13,6 +13,7 @@ from pathlib import Path
 import hiredis
 
 from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -34,6 +35,11 @@ def runs_legacy_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
     return RESTART_FILE_NAME not in read_record(directory.node_record_file(plan)).get("formats", ())
 
 
+def runs_other_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
+    """True if the node's version differs from the supervisor's, as it does during an upgrade."""
+    return bool(read_record(directory.node_record_file(plan)).get("version") != VERSION)
+
+
 def needs_restart_snapshot(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:
     """True if the node would lose its data in a restart without a replica, unless it is made to save."""
     return runs_legacy_version(directory, plan) and not config.has_persistence
@@ -53,7 +59,7 @@ def shut_down_for_restart(
     Raises:
         StartError: the node cannot preserve its data, so it keeps serving.
     """
-    needs_switchover = runs_legacy_version(directory, plan) and not (has_no_replica or is_forced)
+    needs_switchover = runs_other_version(directory, plan) and not (has_no_replica or is_forced)
     if needs_switchover and switch_over_early(directory, config, plan):
         time.sleep(REDIRECT_GRACE_S)
     if error := request_shutdown(Target.for_local_node(config, plan), saves=saves, is_forced=is_forced):

@@ -13,6 +13,8 @@ from pycluster.cluster.messages.incarnations import CleanShutdown
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.node.member.shutdown_coordinator import (
     CATCH_UP_TIMEOUT_S,
+    REDIRECT_QUIET_S,
+    REDIRECT_TIMEOUT_S,
     REPLICA_SYNC_TIMEOUT_S,
     ShutdownCoordinator,
 )
@@ -32,6 +34,7 @@ class FakeShard(EngineStandIn):
     catches_up: bool = True
     has_up_to_date_replica: bool = False
     """Whether the node has an up-to-date replica, regardless of the coordinator's answers."""
+    redirects_until_s: float = 0
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
     changed: trio.Event = attrs.field(factory=trio.Event)
@@ -46,6 +49,11 @@ class FakeShard(EngineStandIn):
             return {"replicas": [{"state": "online"}], "counting": ["a" * 40]}
         is_syncing = self.now_s >= self.load_s and self.sync_s
         return {"replicas": [{"state": "send_bulk"}] if is_syncing else [], "counting": []}
+
+    def info(self, *sections: str) -> dict[str, str]:
+        assert sections == ("errorstats",)
+        redirects = round(min(self.now_s, self.redirects_until_s) * 1_000)
+        return {"errorstat_MOVED": f"count={redirects}"} if redirects else {}
 
     def set_failover_state(self, state: str) -> None:
         self.states.append(state)
@@ -79,6 +87,18 @@ async def test_shutdown_retries_until_the_coordinator_knows_of_an_up_to_date_rep
     shard = FakeShard(sync_s=0.25, has_up_to_date_replica=True)
     assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
     assert shard.now_s < 0.5
+
+
+@pytest.mark.parametrize(
+    ("redirects_until_s", "expected_wait_s"),
+    [(0, REDIRECT_QUIET_S), (0.25, 0.3 + REDIRECT_QUIET_S), (1_000, REDIRECT_TIMEOUT_S)],
+)
+async def test_former_primary_keeps_running_while_it_redirects_clients(
+    redirects_until_s: float, expected_wait_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
+) -> None:
+    shard = FakeShard(redirects_until_s=redirects_until_s)
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
+    assert shard.now_s == pytest.approx(expected_wait_s)
 
 
 @pytest.mark.parametrize(
