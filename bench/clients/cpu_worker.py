@@ -73,7 +73,9 @@ def main(port: int) -> None:
     with Cluster("127.0.0.1", port) as client, asyncio.Runner() as runner:
         client.mset(VALUES)
         async_client = AsyncCluster("127.0.0.1", port)
-        gc.collect()  # otherwise, a lap would pay for the full collection that the imports have made due
+        # Otherwise, an arbitrary lap would pay for a full collection of the imported modules.
+        gc.collect()
+        gc.freeze()
         for line in sys.stdin:
             start_s = time.process_time()
             count = _run_lap(line.strip(), client, async_client, runner)

@@ -1,6 +1,8 @@
 """Laps of closed-loop or open-loop load against a running server."""
 
 import contextlib
+import os
+import signal
 from collections.abc import Callable, Iterator
 
 from pycluster.bench import _loadgen, processes, redis_benchmark
@@ -31,8 +33,8 @@ def steady_laps(benchmark: SteadyLoad, server: Server) -> Iterator[Lap]:
             execute(server.port, *benchmark.prepare)
             yield lambda _turn: measure_request_load(benchmark, server)
         case OpenLoop():
-            run = _connect_open_loop(benchmark, server)
-            yield lambda _turn: run()
+            with _paused_between_laps(server, _connect_open_loop(benchmark, server)) as lap:
+                yield lap
         case ClosedLoop():
             if benchmark.rules:
                 user, password = ACL_CREDENTIALS
@@ -55,6 +57,27 @@ def floor_laps(benchmark: ClosedLoop, core: int | None) -> Iterator[Lap]:
     reply = f"${size}\r\n{'v' * size}\r\n" if benchmark.command[-1] == "get" else "+OK\r\n"
     with running_floor_server(reply, core=core) as server, _closed_loop_laps(benchmark, server) as lap:
         yield lap
+
+
+@contextlib.contextmanager
+def _paused_between_laps(server: Server, run: Callable[[], Measurements]) -> Iterator[Lap]:
+    """Yield a lap that is the only time at which the server runs.
+
+    All servers share a core, so the periodic work of an idle server would add to the others' tail latency.
+    """
+
+    def lap(_turn: int) -> Measurements:
+        os.kill(server.pid, signal.SIGCONT)
+        processes.wait_until_idle(server.pid)
+        measurements = run()
+        os.kill(server.pid, signal.SIGSTOP)
+        return measurements
+
+    try:
+        os.kill(server.pid, signal.SIGSTOP)
+        yield lap
+    finally:
+        os.kill(server.pid, signal.SIGCONT)
 
 
 def _connect_open_loop(benchmark: OpenLoop, server: Server) -> Callable[[], Measurements]:
