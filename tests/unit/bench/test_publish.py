@@ -48,6 +48,11 @@ def publish(root: Path, names: tuple[str, ...], machine: str) -> str:
     return (root / PAGE).read_text()
 
 
+def generated_block(page: str, name: str) -> str:
+    """Return one generated block of the page. The hand-written sections have tables with the same row names."""
+    return page[page.index(f"<!-- generated: {name} -->") : page.index(f"<!-- end: {name} -->")]
+
+
 def test_headline_rows_update_the_goals_and_the_chart(tmp_path: Path) -> None:
     page = publish(tmp_path, HEADLINE_ROWS, "first machine")
     assert "| `get-100-p16` | the floor server | 1.25x (1.25 to 1.25) | 1.3x | 1.2x | floor |" in page
@@ -61,11 +66,12 @@ def test_headline_rows_update_the_goals_and_the_chart(tmp_path: Path) -> None:
 def test_rows_that_a_run_lacks_stay_under_their_own_machine(tmp_path: Path) -> None:
     publish(tmp_path, ("sadd-p16", "set-always"), "first machine")
     page = publish(tmp_path, ("set-always",), "second machine")
+    results = generated_block(page, "results")
     positions = [
-        page.index(text) for text in ("second machine", "| `set-always`", "first machine", "| `sadd-p16`")
+        results.index(text) for text in ("second machine", "| `set-always`", "first machine", "| `sadd-p16`")
     ]
     assert positions == sorted(positions)
-    assert page.count("| `set-always`") == 1
+    assert results.count("| `set-always`") == 1
     assert publish(tmp_path, ("set-always",), "second machine") == page
 
 
@@ -101,8 +107,8 @@ def test_files_published_together_keep_their_common_rows(tmp_path: Path) -> None
     )
     assert run_publish(tmp_path, *paths).exit_code == 0
     page = (tmp_path / PAGE).read_text()
-    assert page.count("| `set-100-p1` |") == 2
-    assert "first machine" in page.partition("<!-- end: headline -->")[0]
+    assert generated_block(page, "results").count("| `set-100-p1` |") == 2
+    assert "first machine" in generated_block(page, "headline")
     assert "| median gap, one replica (ms) | 45 ms | 25 ms | target |" in (tmp_path / GOALS).read_text()
     assert run_publish(tmp_path, *paths).exit_code == 0
     assert (tmp_path / PAGE).read_text() == page
