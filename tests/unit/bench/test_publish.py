@@ -49,7 +49,7 @@ def publish(root: Path, names: tuple[str, ...], machine: str) -> str:
 
 
 def generated_block(page: str, name: str) -> str:
-    """Return one generated block of the page. The hand-written sections have tables with the same row names."""
+    """Return one generated block of the page. Tables in other sections use the same row names."""
     return page[page.index(f"<!-- generated: {name} -->") : page.index(f"<!-- end: {name} -->")]
 
 
