@@ -371,9 +371,7 @@ _NOT_EXECUTED_ERRORS = (
 
 
 def maybe_executed(error: BaseException) -> bool:
-    """Return whether a command that failed with ``error`` may have been executed, in any attempt."""
-    if isinstance(error.__cause__, (ConnectionLostError, NoAckError)):
-        return True
+    """Return whether a write that failed with ``error`` may have been executed, in any attempt."""
     if isinstance(error, DeadlineExceededError):
         return error.maybe_executed
     return not isinstance(error, _NOT_EXECUTED_ERRORS)

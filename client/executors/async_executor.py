@@ -30,13 +30,13 @@ from pycluster.client.executors.async_connections import AsyncConnections, timeo
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, run_round_trips
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.blocking_commands import blocking_rounds
-from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument, pack
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
-from pycluster.client.routing.redirects import attempt_deadline_ms
+from pycluster.client.routing.redirects import attempt_deadline_ms, error_after_ambiguous_write
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock
 
@@ -258,6 +258,7 @@ class AsyncExecutor:
     ) -> Any:
         """Wait for the reply. Fall back to :meth:`call` if the command was not sent or did not succeed."""
         timeout_ms = self.options.timeout_ms
+        lost: ConnectionLostError | None = None
         try:
             if in_flight is not None:
                 multiplexer, call = in_flight
@@ -267,10 +268,11 @@ class AsyncExecutor:
                         return reply
                 except (ConnectionFailedError, ConnectionLostError) as exc:
                     self._drop_connections(exc.address)
+                    lost = exc if isinstance(exc, ConnectionLostError) else None
                 timeout_ms = max(1, deadline_ms - now_ms())
             return await self.call(request, timeout_ms, retries_max)
         except ClusterError as exc:
-            return exc
+            return exc if lost is None or request.access is READ else error_after_ambiguous_write(lost, exc)
 
     async def _request_multiplexed(self, address: Address, call: Call, deadline_ms: int) -> Any:
         with anyio.CancelScope(deadline=deadline_ms / 1_000):

@@ -335,7 +335,9 @@ class Batch:
         options = self.router.options
         if item.retry_state is None:
             retries_max = options.retries_max if self.retries_max is None else self.retries_max
-            item.retry_state = RetryState(False, self.deadline_ms, retries_max)
+            item.retry_state = RetryState(
+                False, self.deadline_ms, retries_max, is_write=item.request.access is not READ
+            )
         if item.session is not None and isinstance(error, ResponseError) and is_token_rejection(error):
             options.tokens.handle_rejection(item.session, error)
             self._replace_token(item, error, item.retry_state.ambiguous_error)

@@ -118,6 +118,11 @@ _FAILURE_KINDS: Final[dict[type[Exception], FailureKind]] = {
 _NODE_DOWN_FAILURES: Final = (FailureKind.UNREACHABLE, FailureKind.CONNECTION_LOST)
 """Failures that suggest the node has crashed. Its replica learns of a failover before the slot table does."""
 
+_REJECTION_CODES: Final = frozenset(
+    {"BUSY", "EXECABORT", "MISCONF", "NOAUTH", "NOPERM", "NOREPLICAS", "OOM", "READONLY", "WRONGPASS"}
+)
+"""The errors that are not retried, and with which a node refuses to execute a command."""
+
 
 def classify(error: Exception) -> FailureKind:
     """Map an error to its :class:`FailureKind`. An error that is neither a redirect nor transient is
@@ -182,6 +187,7 @@ class RetryState:
         deadline_ms: The time after which no attempt starts.
         retries_max: The maximum number of retries after failures. Redirects do not count.
         awaits_confirmation: Whether the command is retried after NOACK.
+        is_write: Whether the command may change data.
         ambiguous_error: The error of the last attempt that may have been executed.
     """
 
@@ -189,6 +195,7 @@ class RetryState:
     deadline_ms: int
     retries_max: int
     awaits_confirmation: bool = False
+    is_write: bool = True
     ambiguous_error: ConnectionLostError | NoAckError | None = attrs.field(default=None, init=False)
     _hops: list[str] = attrs.field(factory=list, init=False)
     _failures: int = attrs.field(default=0, init=False)
@@ -197,15 +204,19 @@ class RetryState:
         self, error: Exception, *, source: Address | None, now_ms: int, rng: random.Random
     ) -> Retry | GiveUp:
         """Decide whether to retry after an error reply from ``source`` or a failure to reach it."""
+        decision = self._apply_rules(error, source, now_ms, rng)
+        if isinstance(decision, GiveUp) and self.is_write and self.ambiguous_error is not None:
+            return GiveUp(error_after_ambiguous_write(self.ambiguous_error, decision.error), decision.refresh)
+        return decision
+
+    def _apply_rules(
+        self, error: Exception, source: Address | None, now_ms: int, rng: random.Random
+    ) -> Retry | GiveUp:
         rule = RETRY_RULES[classify(error)]
         if self.ambiguous_error is not None and isinstance(error, ResponseError) and error.code == "BUSY":
             rule = RetryRule()  # the busy script may be the earlier attempt
         if isinstance(error, ConnectionLostError) or (isinstance(error, NoAckError) and error.maybe_executed):
             self.ambiguous_error = error
-        elif isinstance(error, DeadlineExceededError) and isinstance(self.ambiguous_error, NoAckError):
-            return GiveUp(self.ambiguous_error, refresh=True)  # it names the cause
-        elif self.ambiguous_error is not None and error.__cause__ is None:
-            error.__cause__ = self.ambiguous_error
         if isinstance(error, NoAckError) and not self.awaits_confirmation:
             return GiveUp(error, refresh=False)
         if not rule.retry or (rule.maybe_executed and not self.retryable):
@@ -235,6 +246,32 @@ class RetryState:
             return GiveUp(error, rule.refresh)
         try_replica = address is None and classify(error) in _NODE_DOWN_FAILURES
         return Retry(address, rule.asking and address is not None, delay_ms, rule.refresh, try_replica)
+
+
+def error_after_ambiguous_write(ambiguous: ConnectionLostError | NoAckError, last: Exception) -> Exception:
+    """Return the final error of a write whose earlier attempt failed with ``ambiguous``, so it may have run.
+
+    Most errors describe only the last attempt, so a caller could conclude that the write never ran.
+    """
+    is_result = isinstance(last, ResponseError) and not _is_rejection(last)
+    is_late_reply = isinstance(last, DeadlineExceededError) and last.maybe_executed
+    # NOACK names the cause of a timeout, so it takes precedence.
+    if last is ambiguous or is_result or (is_late_reply and isinstance(ambiguous, ConnectionLostError)):
+        return last
+    # All commands of a connection share its error object, so each one needs a copy for its own cause.
+    error = (
+        NoAckError(ambiguous.message)
+        if isinstance(ambiguous, NoAckError)
+        else ConnectionLostError(ambiguous.address, ambiguous.reason)
+    )
+    error.__cause__ = last
+    error.add_note(f"the write may have been executed; its last retry failed: {last}")
+    return error
+
+
+def _is_rejection(reply: ResponseError) -> bool:
+    """Return whether an error reply was caused by the state of the node, rather than by the command."""
+    return classify(reply) is not FailureKind.NOT_RETRYABLE or reply.code in _REJECTION_CODES
 
 
 def add_note(error: Exception, note: str) -> None:

@@ -13,6 +13,7 @@ class CuttingProxy:
     Attributes:
         address: The address to connect to.
         has_cut: Whether the last `cut` has happened.
+        drops_after_cut: How many of the connections that follow a cut are closed at once.
     """
 
     def __init__(self, server: tuple[str, int]) -> None:
@@ -20,6 +21,7 @@ class CuttingProxy:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address: tuple[str, int] = self._listener.getsockname()
         self.has_cut = False
+        self.drops_after_cut = 0
         self._direction, self._remaining, self._is_silent = "", 0, False
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -34,6 +36,10 @@ class CuttingProxy:
                 threading.Thread(target=self._forward, args=self._listener.accept()[:1], daemon=True).start()
 
     def _forward(self, client: socket.socket) -> None:
+        if self.has_cut and self.drops_after_cut:
+            self.drops_after_cut -= 1
+            client.close()
+            return
         with contextlib.suppress(OSError), client, socket.create_connection(self._server) as server:
             for end in (client, server):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -12,7 +12,7 @@ from client_servers.shells import SHELLS, run
 from support.accelerator import both_implementations
 from support.waiting import wait_until
 
-from pycluster.client import Cluster, ConnectionLostError
+from pycluster.client import Cluster, ConnectionFailedError, ConnectionLostError
 from pycluster.client.patterns import Cache, SlidingWindow, WriteBehind
 from pycluster.client.routing import redirects
 from pycluster.supervisor import LocalServer
@@ -141,6 +141,25 @@ def test_filters_and_sketches_count_once(proxy, admin):
             assert (call(), proxy.has_cut) == (result, True)
         assert client.topk().count("top", "a") == [1]
         assert client.tdigest().info("digest")["Observations"] == 1
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_write_whose_retries_cannot_connect_reports_an_unknown_outcome(proxy, admin, shell, in_transaction):
+    async def queue_increment(pipe):
+        await pipe.incr("n")
+
+    async def scenario(client):
+        await client.connect()
+        await client.incr("other")  # opens the connection, so that the cut does not hit a handshake
+        proxy.cut("reply", 0)
+        proxy.drops_after_cut = 8
+        with pytest.raises(ConnectionLostError) as caught:
+            await (client.transaction(queue_increment) if in_transaction else client.incr("n"))
+        assert isinstance(caught.value.__cause__, ConnectionFailedError)
+
+    run(shell, scenario, proxy.address, unix_sockets=False, timeout_s=30, retries_max=1)
+    assert admin.get("n") == b"1"
 
 
 def test_lost_reply_is_an_error_without_a_token_or_a_record(proxy, admin):

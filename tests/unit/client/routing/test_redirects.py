@@ -4,14 +4,17 @@ import pytest
 
 from pycluster.client.address import Address
 from pycluster.client.errors import (
+    ClosedError,
     ClusterDownError,
     ConnectionFailedError,
     ConnectionLostError,
     DeadlineExceededError,
     LoadingError,
     MasterDownError,
+    NoAckError,
     ResponseError,
     SlotNotCoveredError,
+    TlsError,
     TooManyRedirectsError,
     TryAgainError,
     WrongTypeError,
@@ -43,13 +46,58 @@ def decide(one: RetryState, error: Exception, *, now_ms: int = 0) -> Retry | Giv
     return one.decide(error, source=A, now_ms=now_ms, rng=random.Random(1))
 
 
-def test_errors_after_a_lost_reply_are_marked_maybe_executed() -> None:
-    refused = [ConnectionFailedError(A, "refused") for _ in range(2)]
-    one = retry_state()
-    decide(one, refused[0])
-    decide(one, ConnectionLostError(A, "reset"))
-    decide(one, refused[1])
-    assert [maybe_executed(error) for error in refused] == [False, True]
+def final_error(*errors: Exception, is_write: bool = True) -> Exception:
+    """Fail one attempt with each error. The deadline passes during the last attempt."""
+    one = RetryState(True, 10_000, 16, awaits_confirmation=True, is_write=is_write)
+    for error in errors[:-1]:
+        assert isinstance(decide(one, error), Retry)
+    decision = decide(one, errors[-1], now_ms=10_000)
+    assert isinstance(decision, GiveUp)
+    return decision.error
+
+
+@pytest.mark.parametrize("ambiguous", [ConnectionLostError(A, "reset"), NoAckError("NOACK timed out")])
+@pytest.mark.parametrize(
+    "last",
+    [
+        ConnectionFailedError(B, "refused"),
+        TlsError(B, "expired certificate"),
+        DeadlineExceededError("a free connection", B, maybe_executed=False),
+        SlotNotCoveredError(5),
+        ClosedError("the client is closed"),
+        NoAckError("NOACK the reply depends on an unacknowledged write"),
+        *map(error_from_reply, ["MOVED 5 b:2", "ASK 5 b:2", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "BUSY"]),
+        *map(error_from_reply, ["OOM", "NOPERM", "WRONGPASS", "READONLY", "NOREPLICAS"]),
+    ],
+    ids=repr,
+)
+def test_failed_retry_of_a_write_reports_an_unknown_outcome(ambiguous: Exception, last: Exception) -> None:
+    error = final_error(ambiguous, ConnectionFailedError(A, "refused"), last)
+    assert (type(error), str(error), error.__cause__) == (type(ambiguous), str(ambiguous), last)
+    assert maybe_executed(error)
+    assert ambiguous.__cause__ is None
+
+
+@pytest.mark.parametrize(
+    "last",
+    [
+        WrongTypeError("WRONGTYPE"),
+        ConnectionLostError(B, "reset"),
+        DeadlineExceededError("the reply", B, maybe_executed=True),
+    ],
+)
+def test_error_that_may_follow_an_execution_is_raised_unchanged(last: Exception) -> None:
+    assert final_error(ConnectionLostError(A, "reset"), last) is last
+
+
+def test_last_error_is_raised_if_no_data_can_have_changed() -> None:
+    refused = ConnectionFailedError(A, "refused")
+    assert final_error(ConnectionLostError(A, "reset"), refused, is_write=False) is refused
+    assert final_error(ClusterDownError("CLUSTERDOWN"), refused) is refused
+    assert not maybe_executed(refused)
+
+
+def test_timeout_reports_whether_the_command_was_sent() -> None:
     assert maybe_executed(DeadlineExceededError("the reply", A, maybe_executed=True))
     assert not maybe_executed(DeadlineExceededError("a free connection", A, maybe_executed=False))
 
