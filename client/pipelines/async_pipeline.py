@@ -109,9 +109,13 @@ class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         self._queue, self._unresolved = CommandQueue(self._executor.options.pipeline_depth_max, self), []
         return taken
 
+    def _discard(self) -> None:
+        queue, _unresolved = self._take()
+        queue.detach_handles()
+
     def reset(self) -> Awaitable[None]:
         """Discard the queued commands; may be awaited, as in redis-py."""
-        self._take()
+        self._discard()
         return COMPLETED_AWAITABLE  # async only
 
     def __len__(self) -> int:
@@ -122,4 +126,4 @@ class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
 
     async def __aexit__(self, *exc_info: object) -> None:
         """Discard any commands that were not executed."""
-        self._take()
+        self._discard()

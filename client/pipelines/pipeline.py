@@ -107,9 +107,13 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         self._queue, self._unresolved = CommandQueue(self._executor.options.pipeline_depth_max, self), []
         return taken
 
+    def _discard(self) -> None:
+        queue, _unresolved = self._take()
+        queue.detach_handles()
+
     def reset(self) -> None:
         """Discard the queued commands."""
-        self._take()
+        self._discard()
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -119,4 +123,4 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
 
     def __exit__(self, *exc_info: object) -> None:
         """Discard any commands that were not executed."""
-        self._take()
+        self._discard()

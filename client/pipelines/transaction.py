@@ -50,6 +50,8 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
 
     def reset(self) -> None:
         """Discard queued commands and stop watching keys."""
+        if self._queue is not None:
+            self._queue.detach_handles()
         self._queue, self._slot, self._watch_node = self._new_queue(), None, None
         if self._pool is not None:
             self._pool.discard(self._borrowed)

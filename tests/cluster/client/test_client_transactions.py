@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import threading
+import weakref
 from typing import Any
 
 import pytest
@@ -30,6 +32,27 @@ def test_transaction_returns_typed_results_and_can_be_reset(shell: str, address:
         queue.incr("{t}n")
         await queue.reset()
         assert await queue.execute() == []
+
+    shells.run(shell, scenario, address)
+
+
+@pytest.mark.parametrize("transaction", [False, True])
+def test_handle_of_a_discarded_command_retains_no_other_command(
+    transaction: bool, shell: str, address: tuple[str, int]
+) -> None:
+    class Value(str):
+        """A string that can be referenced weakly."""
+
+    async def scenario(client: Any) -> None:
+        value = Value("large")
+        reference = weakref.ref(value)
+        async with client.pipeline(transaction=transaction) as pipe:
+            handle = await pipe.incr("{d}n")
+            await pipe.set("{d}large", value)
+        del value
+        gc.collect()
+        assert reference() is None
+        assert "INCR" in repr(handle)
 
     shells.run(shell, scenario, address)
 

@@ -86,7 +86,7 @@ class Queued(Generic[R]):
         """
         outcome = self.outcome
         if outcome is UNANSWERED:
-            raise NotExecutedError("the pipeline has not been executed")
+            raise NotExecutedError("the command has no result: it is queued, in progress or discarded")
         if isinstance(outcome, Exception):
             raise outcome
         return outcome  # type: ignore[no-any-return]
