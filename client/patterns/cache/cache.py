@@ -194,6 +194,7 @@ class Cache:
         )
         if guard is not None:
             validate_guard(guard, request.policy.absent_errors)
+            guard.filter.warn_if_template(guard.id)
         result: R = self.fetch(request, loader)
         return result
 

@@ -66,7 +66,7 @@ class GuardFilter:
         """Replaced by a new object whenever pending IDs are dropped."""
         self._handled_overflow: object = None
         """The value of `_overflow` before the latest deletion of the filters."""
-        self._has_warned = False
+        self._has_warned = self._has_warned_of_template = False
 
     def ruled_out(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Return the IDs that certainly do not exist. If the filter cannot be used, return none."""
@@ -152,6 +152,17 @@ class GuardFilter:
         for start in range(0, len(ids), BATCH_IDS_MAX):
             batch = _encode(ids[start : start + BATCH_IDS_MAX])
             yield from guard_scripts.ADD.call([self.key, self._staging_key], *batch)
+
+    def warn_if_template(self, id: str) -> None:
+        """Log one warning if an ID looks like a template. It may be user input, so do not raise."""
+        is_template = id.startswith("{") and id.endswith("}") and id[1:-1].isidentifier()
+        if is_template and not self._has_warned_of_template:
+            self._has_warned_of_template = True
+            log.warning(
+                "the penetration guard %s checks the literal ID %.100r; only cached() fills in templates",
+                self.key,
+                id,
+            )
 
     def _warn_once(self, reason: str) -> None:
         if not self._has_warned:

@@ -217,6 +217,14 @@ def test_server_without_bloom_filters_fails_open(valkey_cluster: ValkeyCluster, 
     assert caplog.text.count("failing open") == 1
 
 
+def test_template_outside_a_cached_function_is_reported_once(shop: Shop, caplog: Any) -> None:
+    assert shop.guard.rebuild(lambda: [7])
+    for user_id in ("{550e8400-e29b}", "{user_id}", "{other_id}"):
+        assert shop.cache.get_or_load("user", lambda: "Ada", 60, guard=shop.guard.for_id(user_id)) is None
+    (message,) = caplog.messages
+    assert "literal ID '{user_id}'" in message
+
+
 def test_filter_that_cannot_grow_is_deleted(shop: Shop) -> None:
     shop.guard.rebuild(list)
     memory, policy = (shop.client.config_get(name)[name] for name in ("maxmemory", "maxmemory-policy"))
