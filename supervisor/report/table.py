@@ -101,7 +101,7 @@ LIMIT_COLUMNS: NodeColumns = (
     Column("maxmemory", _format_maxmemory, 4),
     Column("policy", lambda node: node.maxmemory_policy or "-", 6),
 )
-FAILOVER_COLUMNS: NodeColumns = (Column("leads since", _format_primary_since, 3),)
+FAILOVER_COLUMNS: NodeColumns = (Column("primary since", _format_primary_since, 3),)
 USAGE_COLUMNS: NodeColumns = (
     Column("cpu", _format_cpu, 7),
     Column("memory", _format_memory, 4),

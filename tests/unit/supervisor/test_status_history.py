@@ -85,7 +85,7 @@ def test_history_from_another_shard_on_the_same_port_is_ignored() -> None:
 
 
 def test_no_history_is_shown_without_a_failover() -> None:
-    assert "leads since" not in _text(attrs.evolve(STARTED, after="7000"))
+    assert "primary since" not in _text(attrs.evolve(STARTED, after="7000"))
 
 
 def test_shard_without_primary_shows_what_it_waits_for() -> None:
