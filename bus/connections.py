@@ -188,14 +188,14 @@ class Bus:
         match message:
             case NodeStarted():
                 incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
-                with self.runner.handling_events() as host:
+                with self.runner.handling_process_events(message.node_id) as host:
                     host.nodes.handle_started(incarnation, message.pid, unix_ms=unix_ms)
                 if (process := ProcessIdentity.from_pid(message.pid)) is not None:
                     # If the process has already exited, `NodeExited` will follow.
                     self.runner.watch_process(incarnation, process)
             case NodeExited():
                 incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
-                with self.runner.handling_events() as host:
+                with self.runner.handling_process_events(message.node_id) as host:
                     host.nodes.handle_exited(incarnation, unix_ms=unix_ms)
             case message if isinstance(message, MembershipRequest):
                 await self._change_members(frames, message, self.runner.host.host_id)

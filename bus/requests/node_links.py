@@ -107,7 +107,7 @@ class NodeLinks:
 
     def _handle_hello(self, incarnation: Incarnation, hello: NodeHello) -> None:
         """Pass a node's hello to the state machine. Raises `HelloRefusedError` if it is rejected."""
-        with self._runner.handling_events() as host:
+        with self._runner.handling_process_events(incarnation.node_id) as host:
             host.nodes.handle_hello(
                 incarnation, hello.pid, hello.host, hello.port, hello.announced, unix_ms=clock.unix_ms()
             )

@@ -29,6 +29,7 @@ from pycluster.cluster.messages.published_view import (
     switchover_participants,
 )
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
+from pycluster.files.final_positions import load_final_position
 from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.files.history import HistoryFile, failover_record
 from pycluster.files.state_file import StateFile
@@ -136,6 +137,17 @@ class HostRunner:
         self._event_processed.set()
         self._event_processed = trio.Event()
 
+    @contextmanager
+    def handling_process_events(self, node_id: NodeId) -> Iterator[Host]:
+        """Like :meth:`handling_events`, for the start or exit of a node's process.
+
+        Either event can start a failover, which must know whether the last incarnation saved its data.
+        """
+        if (end := load_final_position(self._state_file.path.parent, node_id)) is not None:
+            self.host.nodes.restore_final_position(end)
+        with self.handling_events() as host:
+            yield host
+
     async def wait_until(self, predicate: Callable[[], bool]) -> None:
         """Wait until the predicate is true. It is checked after each event."""
         while not predicate():
@@ -231,7 +243,7 @@ class HostRunner:
                 log.warning(
                     "%s exited while executing %s", self._display_name(incarnation), heartbeat.command.upper()
                 )
-            with self.handling_events() as host:
+            with self.handling_process_events(incarnation.node_id) as host:
                 host.nodes.handle_exited(
                     incarnation, watched.final_offsets(incarnation), unix_ms=clock.unix_ms()
                 )

@@ -234,6 +234,13 @@ class NodeHealth:
         if node_state is not None and node_state.run_id == incarnation.run_id:
             node_state.clean_shutdown = clean_shutdown
 
+    def restore_final_position(self, end: FinalPosition) -> None:
+        """Record the position that an incarnation saved to disk. Call this before recording its exit."""
+        node_state = self.node_states.get(end.incarnation.node_id)
+        if node_state is not None and self.final_position_of(end.incarnation) is None:
+            node_state.final_positions.append(end)
+            self.change_count += 1
+
     def check(self, responsive: Container[NodeId], *, now_ms: int, unix_ms: int) -> list[Incarnation]:
         """Run one health check on all nodes. Must be called ten times per node timeout.
 

@@ -8,6 +8,7 @@ from functools import partial
 
 import trio
 
+from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.files.view_file import saved_shard_id
 from pycluster.node._engine import EngineError
@@ -186,6 +187,7 @@ async def serve_member(
         member.apply_settings()
         shard_state.report_state_change()
 
+    incarnation = Incarnation(node_id=spec.node_id, run_id=spec.run_id)
     restart_file = RestartFile(spec.directory, engine, shard_state, turns)
     server = Server(
         engine,
@@ -202,7 +204,7 @@ async def serve_member(
             *(() if export is None else (export.run,)),
         ),
         on_pubsub_change=pubsub.handle_engine_changes if pubsub else lambda: None,
-        cluster=ShutdownCoordinator(engine, link, shard_state, spec.bus_socket.parent),
+        cluster=ShutdownCoordinator(engine, link, shard_state, spec.bus_socket.parent, incarnation),
         on_settings_change=apply_settings,
         host_loop=host_loop,
     )

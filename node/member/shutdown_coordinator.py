@@ -11,7 +11,9 @@ from typing import Protocol
 import trio
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
-from pycluster.cluster.messages.incarnations import CleanShutdown
+from pycluster.cluster.map.cluster_map import Incarnation
+from pycluster.cluster.messages.incarnations import CleanShutdown, FinalPosition
+from pycluster.files.final_positions import save_final_position
 from pycluster.node._engine import Engine
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
@@ -28,6 +30,8 @@ REPLICA_SYNC_TIMEOUT_S = 60.0
 """How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
 CATCH_UP_TIMEOUT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
+COORDINATOR_TIMEOUT_S = 5.0
+"""How long a node with an up-to-date replica retries while its bus restarts or a coordinator is elected."""
 REDIRECT_QUIET_S = 0.1
 """After a switchover, the node keeps running until it has redirected no command for this long."""
 REDIRECT_TIMEOUT_S = 1.0
@@ -39,6 +43,10 @@ CLUSTER_STOP_POLLS_MAX = 15
 
 
 _TRANSIENT_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value)
+_COORDINATOR_DECISIONS = frozenset(
+    outcome.value for outcome in SwitchoverOutcome if outcome is not SwitchoverOutcome.COORDINATOR_REPLACED
+)
+"""Any other error means that no coordinator has decided on the request."""
 
 
 class Link(Protocol):
@@ -69,9 +77,13 @@ class ShutdownCoordinator:
         link: The node's connection to the bus.
         shard_state: The node's local copy of its shard's data.
         directory: The cluster directory.
+        incarnation: This process.
     """
 
-    def __init__(self, engine: Engine, link: Link, shard_state: ShardState, directory: Path) -> None:
+    def __init__(
+        self, engine: Engine, link: Link, shard_state: ShardState, directory: Path, incarnation: Incarnation
+    ) -> None:
+        self._incarnation = incarnation
         self._engine = engine
         self._link = link
         self._shard_state = shard_state
@@ -117,14 +129,13 @@ class ShutdownCoordinator:
                 ):
                     last_progress_s = now_s
                 elif self._has_up_to_date_replica:
-                    # A just-elected coordinator of release 36cf50a3 may lack the replica's report.
+                    # The coordinator may be unavailable or, in release 36cf50a3, lack the replica's report.
                     last_progress_s = max(last_progress_s, began_s)
-                should_retry = problem in _TRANSIENT_ERRORS and now_s < min(
-                    last_progress_s + CATCH_UP_TIMEOUT_S, began_s + REPLICA_SYNC_TIMEOUT_S
-                )
-                if not (wait_for_sync and should_retry) or self.is_cluster_stopping:
+                period_s = self._retry_period_s(problem, wait_for_sync=wait_for_sync)
+                deadline_s = min(last_progress_s + period_s, began_s + REPLICA_SYNC_TIMEOUT_S)
+                if now_s >= deadline_s or self.is_cluster_stopping:
                     return problem
-                if not is_waiting:
+                if not is_waiting and problem in _TRANSIENT_ERRORS:
                     is_waiting = True
                     log.info(
                         "still serving while a replica syncs, for at most %.0f s", REPLICA_SYNC_TIMEOUT_S
@@ -132,11 +143,20 @@ class ShutdownCoordinator:
                     # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
                 await trio.sleep(RETRY_DELAY_S)
+                await self.wait_for_stable_primary()
+                if self.has_primary and self._engine.replication()["role"] != "primary":
+                    break  # the switchover was committed, but its reply was lost
         finally:
             if is_waiting:
                 self._engine.set_failover_state("no-failover")
         await self._wait_until_redirects_end()
         return ""
+
+    def _retry_period_s(self, problem: str, *, wait_for_sync: bool) -> float:
+        """Return how long to retry a failed switchover, counted from the replica's last progress."""
+        if problem not in _COORDINATOR_DECISIONS:
+            return COORDINATOR_TIMEOUT_S
+        return CATCH_UP_TIMEOUT_S if wait_for_sync and problem in _TRANSIENT_ERRORS else 0
 
     async def _wait_until_redirects_end(self) -> None:
         """Keep redirecting clients that have a stale slot table. If a command arrived while the node closed
@@ -193,4 +213,15 @@ class ShutdownCoordinator:
 
         The node can no longer be promoted afterwards.
         """
+        # After a full stop, all nodes are compared by their files instead.
+        if is_persisted and not self.is_cluster_stopping:
+            _, replication_id, *_ = self._engine.replication()["place"]
+            position = FinalPosition(
+                incarnation=self._incarnation,
+                replication_id=replication_id,
+                offset=offset,
+                up_to_date_offset=offset,
+                is_persisted=True,
+            )
+            save_final_position(self._directory, position)
         await self._link.leave(CleanShutdown(offset=offset, is_persisted=is_persisted))

@@ -80,6 +80,32 @@ def test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted(
     assert command_line.status()["state"] == "ok"
 
 
+def test_primary_that_shuts_down_without_a_bus_is_preferred_to_a_lagging_replica(
+    up: Up, command_line: CommandLine
+) -> None:
+    port = up(nodes=2, replicas=1)
+    pids, bus = command_line.pids(), adoption.running_bus(command_line.directory)
+    primary, replica = (ProcessIdentity.from_pid(pids[str(each)]) for each in (port, port + 1))
+    assert bus is not None
+    assert primary is not None
+    assert replica is not None
+    _kill(command_line.supervisor)
+    _kill(bus)
+    replica.send_signal(signal.SIGSTOP)
+    try:
+        with redis.Redis(port=port) as client:
+            # More than the socket buffers between the two nodes can hold.
+            for number in range(30):
+                client.set(f"key:{number}", bytes(1_000_000))
+            client.shutdown(now=True)
+        assert wait_for_exit([primary], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
+    finally:
+        replica.send_signal(signal.SIGCONT)
+    command_line.succeed("up", "--detach")
+    with redis.RedisCluster(host="127.0.0.1", port=port) as cluster:
+        assert cluster.dbsize(target_nodes=cluster.PRIMARIES) == 30
+
+
 def test_an_adopted_node_is_restarted_when_it_dies(up: Up, command_line: CommandLine) -> None:
     port = up()
     _kill(command_line.supervisor)

@@ -1,5 +1,6 @@
 """A primary that is shutting down keeps serving while a replica syncs, and then switches over."""
 
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -9,10 +10,13 @@ import trio
 from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
-from pycluster.cluster.messages.incarnations import CleanShutdown
+from pycluster.cluster.map.cluster_map import Incarnation
+from pycluster.cluster.messages.incarnations import CleanShutdown, FinalPosition
+from pycluster.files.final_positions import FINAL_POSITIONS_DIRECTORY_NAME, load_final_position
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.node.member.shutdown_coordinator import (
     CATCH_UP_TIMEOUT_S,
+    COORDINATOR_TIMEOUT_S,
     REDIRECT_QUIET_S,
     REDIRECT_TIMEOUT_S,
     REPLICA_SYNC_TIMEOUT_S,
@@ -21,6 +25,7 @@ from pycluster.node.member.shutdown_coordinator import (
 from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker
 
 LOADING, NO_REPLICA = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
+INCARNATION = Incarnation(node_id="b" * 40, run_id="c" * 40)
 
 
 @attrs.define
@@ -35,6 +40,10 @@ class FakeShard(EngineStandIn):
     has_up_to_date_replica: bool = False
     """Whether the node has an up-to-date replica, regardless of the coordinator's answers."""
     redirects_until_s: float = 0
+    outage: str = ""
+    """The error of every request in the first `outage_s` seconds."""
+    outage_s: float = 0
+    demoted_at_s: float = inf
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
     changed: trio.Event = attrs.field(factory=trio.Event)
@@ -45,10 +54,14 @@ class FakeShard(EngineStandIn):
         return trio.current_time() - self.started_s
 
     def replication(self) -> dict[str, Any]:
+        state = {
+            "role": "primary" if self.now_s < self.demoted_at_s else "replica",
+            "place": (1, "f" * 40, 7, 0),
+        }
         if self.has_up_to_date_replica:
-            return {"replicas": [{"state": "online"}], "counting": ["a" * 40]}
+            return state | {"replicas": [{"state": "online"}], "counting": ["a" * 40]}
         is_syncing = self.now_s >= self.load_s and self.sync_s
-        return {"replicas": [{"state": "send_bulk"}] if is_syncing else [], "counting": []}
+        return state | {"replicas": [{"state": "send_bulk"}] if is_syncing else [], "counting": []}
 
     def info(self, *sections: str) -> dict[str, str]:
         assert sections == ("errorstats",)
@@ -60,16 +73,19 @@ class FakeShard(EngineStandIn):
 
     async def switch_over(self, *, promote_self: bool) -> str:
         assert not promote_self
+        assert self.now_s < self.demoted_at_s
+        if self.now_s < self.outage_s:
+            return self.outage
         if self.now_s < self.load_s:
             return LOADING
         return "" if self.catches_up and self.now_s >= self.load_s + self.sync_s else NO_REPLICA
 
     async def leave(self, exit_notice: CleanShutdown) -> None:
-        """Not called in these tests."""
+        """Drop the notice, as a link without a bus does."""
 
 
 def coordinator_for(shard: FakeShard, path: Path) -> ShutdownCoordinator:
-    return ShutdownCoordinator(shard, shard, shard, path)
+    return ShutdownCoordinator(shard, shard, shard, path, INCARNATION)
 
 
 async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
@@ -130,7 +146,7 @@ async def test_shutdown_skips_the_replica_wait_if_unrequested_or_cluster_wide(
     assert (shard.now_s, shard.states) == (0, [])
 
 
-async def test_switchover_fails_quickly_without_a_bus(
+async def test_switchover_fails_quickly_without_a_bus_or_a_replica(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     async def disconnected(*, promote_self: bool) -> str:
@@ -140,3 +156,59 @@ async def test_switchover_fails_quickly_without_a_bus(
     monkeypatch.setattr(FakeShard, "switch_over", staticmethod(disconnected))
     assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == BUS_DISCONNECTED_ERROR
     assert shard.now_s < 1
+
+
+@pytest.mark.parametrize("wait_for_sync", [True, False])
+@pytest.mark.parametrize(
+    "outage",
+    [
+        BUS_DISCONNECTED_ERROR,
+        "cannot reach the coordinator: refused",
+        SwitchoverOutcome.COORDINATOR_REPLACED.value,
+    ],
+)
+async def test_switchover_is_retried_during_a_short_outage_of_the_coordinator(
+    outage: str, wait_for_sync: bool, tmp_path: Path, autojump_clock: trio.testing.MockClock
+) -> None:
+    short = FakeShard(has_up_to_date_replica=True, outage=outage, outage_s=3)
+    assert await coordinator_for(short, tmp_path).switch_over(wait_for_sync=wait_for_sync) == ""
+    assert 3 <= short.now_s < 4
+    endless = FakeShard(has_up_to_date_replica=True, outage=outage, outage_s=inf)
+    assert await coordinator_for(endless, tmp_path).switch_over(wait_for_sync=wait_for_sync) == outage
+    assert COORDINATOR_TIMEOUT_S <= endless.now_s < COORDINATOR_TIMEOUT_S + 1
+
+
+async def test_switchover_with_a_lost_reply_is_not_repeated(
+    tmp_path: Path, autojump_clock: trio.testing.MockClock
+) -> None:
+    shard = FakeShard(
+        has_up_to_date_replica=True, outage=BUS_DISCONNECTED_ERROR, outage_s=inf, demoted_at_s=0.2
+    )
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
+
+
+async def test_final_position_is_saved_only_if_the_data_is(tmp_path: Path) -> None:
+    coordinator = coordinator_for(FakeShard(), tmp_path)
+    await coordinator.leave(offset=7, is_persisted=False)
+    assert load_final_position(tmp_path, INCARNATION.node_id) is None
+    await coordinator.leave(offset=7, is_persisted=True)
+    assert load_final_position(tmp_path, INCARNATION.node_id) == FinalPosition(
+        incarnation=INCARNATION, replication_id="f" * 40, offset=7, up_to_date_offset=7, is_persisted=True
+    )
+
+
+async def test_full_stop_saves_no_final_position(tmp_path: Path) -> None:
+    create_shutdown_marker(tmp_path)
+    await coordinator_for(FakeShard(), tmp_path).leave(offset=7, is_persisted=True)
+    assert load_final_position(tmp_path, INCARNATION.node_id) is None
+
+
+@pytest.mark.parametrize("content", [b"", b"\xff", b"[]", b'{"offset": -1}'])
+async def test_damaged_final_position_is_ignored_with_a_warning(
+    content: bytes, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    await coordinator_for(FakeShard(), tmp_path).leave(offset=7, is_persisted=True)
+    (path,) = (tmp_path / FINAL_POSITIONS_DIRECTORY_NAME).iterdir()
+    path.write_bytes(content)
+    assert load_final_position(tmp_path, INCARNATION.node_id) is None
+    assert path.name in caplog.text
