@@ -38,7 +38,8 @@ class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
 
     def run(self, operation: Operation[R]) -> Queued[R]:
         """Queue an operation. Raises PipelineFullError."""
-        return self._queue.add(operation)
+        add = self._queue.add  # CPython optimises this lookup of a slot, but not one inside a method call
+        return add(operation)
 
     def queue(self, *args: Argument) -> Queued[Any]:
         """Queue an arbitrary command. Its result is the raw reply.

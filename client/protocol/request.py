@@ -262,6 +262,9 @@ class OperationRunner(ABC):
 
 
 _TYPES_SHOWN_MAX = 16
+_ABSENT: Final = object()
+_INVALID_ARGUMENT_ERRORS: Final = (TypeError, AttributeError, ValueError, OverflowError)
+"""A builder does no I/O and depends only on its arguments, so these errors mean that they are invalid."""
 
 B = TypeVar("B", bound=Callable[..., Operation[Any]])
 
@@ -303,12 +306,29 @@ def _make_method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
                 operation = build(*args, **kwargs)
         except UsageError:
             raise
-        except (TypeError, AttributeError, ValueError, OverflowError) as exc:
-            # A builder does no I/O and depends only on its arguments, so the arguments must be invalid.
+        except _INVALID_ARGUMENT_ERRORS as exc:
             raise _invalid_call(build, args[1:], kwargs, exc) from exc
         return args[0].run(operation)
 
-    return method
+    if build.__code__.co_argcount != 2 or build.__code__.co_flags & inspect.CO_VARARGS:
+        return method
+
+    # For commands such as GET, a call without argument unpacking is measurably cheaper in a pipeline.
+    @functools.wraps(build)
+    def unary_method(self: Any, argument: Any = _ABSENT, /, *args: Any, **kwargs: Any) -> Any:
+        if argument is _ABSENT:
+            return method(self, **kwargs)
+        if args or kwargs:
+            return method(self, argument, *args, **kwargs)
+        try:
+            operation = build(self, argument)
+        except UsageError:
+            raise
+        except _INVALID_ARGUMENT_ERRORS as exc:
+            raise _invalid_call(build, (argument,), kwargs, exc) from exc
+        return self.run(operation)
+
+    return unary_method
 
 
 def _invalid_call(

@@ -35,6 +35,16 @@ def test_missing_argument_is_still_a_type_error():
         client.get()
 
 
+def test_method_with_one_parameter_accepts_and_rejects_every_form_of_call():
+    pipe = client.pipeline()
+    assert [pipe.get("k").name, pipe.get(key="k").name, pipe.get(name="k").name] == ["GET"] * 3
+    with pytest.raises(InvalidCallError, match=r"get\(str, int\)"):
+        pipe.get("k", 1)
+    with pytest.raises(InvalidCallError, match=r"get\(str, key=str\)"):
+        pipe.get("k", key="k")
+    assert len(pipe) == 3
+
+
 def test_no_command_raises_a_builtin_error_for_a_wrong_type():
     commands = inspect.getmembers(Cluster, lambda member: getattr(member, "is_command", False))
     assert len(commands) > 100
