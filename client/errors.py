@@ -370,6 +370,13 @@ _NOT_EXECUTED_ERRORS = (
 )
 
 
+def is_outcome_unknown(error: BaseException) -> bool:
+    """Return whether ``error`` leaves open whether the command took effect."""
+    if isinstance(error, (DeadlineExceededError, NoAckError)):
+        return error.maybe_executed
+    return isinstance(error, (ConnectionLostError, ProtocolError))
+
+
 def maybe_executed(error: BaseException) -> bool:
     """Return whether a write that failed with ``error`` may have been executed, in any attempt."""
     if isinstance(error, DeadlineExceededError):

@@ -10,6 +10,7 @@ from pycluster.client.errors import (
     ResponseError,
     UnansweredError,
     UnexpectedReplyError,
+    is_outcome_unknown,
 )
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
@@ -99,13 +100,17 @@ class CommandQueue:
 
 
 def merge_replies(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
-    """Merge an operation's replies into its result, or return the first error among them."""
+    """Merge an operation's replies into its result, or return an error if any part has failed.
+
+    An error that reports an unknown outcome takes precedence, because the caller must not assume that the
+    command did not run.
+    """
     if failed := accelerator.find_instances(replies, Exception):
-        error: Exception = replies[failed[0]]
+        errors: list[Exception] = [replies[position] for position in failed]
+        error = next(filter(is_outcome_unknown, errors), errors[0])
         if len(parts) > 1:
-            error.add_note(
-                f"{len(failed)} of the {len(parts)} parts of this command failed; the rest succeeded"
-            )
+            rest = "; the rest succeeded" if len(failed) < len(parts) else ""
+            error.add_note(f"{len(failed)} of the {len(parts)} parts of this command failed{rest}")
         return error
     return merge_or_error(operation, parts, replies)
 

@@ -9,7 +9,15 @@ from pycluster.client import AsyncCluster, AsyncPipeline, Cluster, Pipeline
 from pycluster.client.commands.generic import GenericCommands
 from pycluster.client.commands.methods import BlockingCommands, QueuedCommands
 from pycluster.client.commands.strings import StringCommands
-from pycluster.client.errors import UnexpectedReplyError, UsageError
+from pycluster.client.errors import (
+    ConnectionFailedError,
+    ConnectionLostError,
+    DeadlineExceededError,
+    NoAckError,
+    ResponseError,
+    UnexpectedReplyError,
+    UsageError,
+)
 from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.protocol.command_table import Access, CommandTable
 from pycluster.client.protocol.request import (
@@ -150,6 +158,21 @@ def test_split_command_fails_if_any_part_fails() -> None:
     outcome = merge_replies(operation, operation.parts(router().slots), [1, error, 3])
     assert outcome is error
     assert error.__notes__ == ["1 of the 3 parts of this command failed; the rest succeeded"]
+
+
+@pytest.mark.parametrize(
+    "unknown",
+    [
+        ConnectionLostError(B, "reset"),
+        DeadlineExceededError("the reply", B, maybe_executed=True),
+        NoAckError("NOACK the write timed out"),
+    ],
+)
+def test_split_command_reports_the_part_with_an_unknown_outcome(unknown: Exception) -> None:
+    operation = BUILD.flushall()
+    replies = [ConnectionFailedError(A, "refused"), unknown, ResponseError("OOM")]
+    assert merge_replies(operation, operation.parts(router().slots), replies) is unknown
+    assert unknown.__notes__ == ["3 of the 3 parts of this command failed"]
 
 
 @pytest.mark.parametrize(
