@@ -128,6 +128,16 @@ class Failover:
                 report.incarnation in shard.in_sync_set for report in candidates.pending
             ):
                 return Decision(directives=directives, wake_ms=offset_deadline_ms)
+            if not rules.accepts_loss and _primary_saved_more(shard, candidates, incarnations):
+                restart_deadline_ms = self._wait_start_ms + rules.node_timeout_ms
+                restarted = incarnations.get(shard.primary_id)
+                is_loading = restarted is not None and restarted.is_connected
+                if is_loading or now_ms < restart_deadline_ms:
+                    return Decision(
+                        directives=directives,
+                        wake_ms=None if is_loading else restart_deadline_ms,
+                        waits_for=_wait_reason(shard, members, candidates, {shard.primary_id}),
+                    )
             return _promote_best(shard, candidates, rules)
         hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, incarnations, self._hung)
         if hung_before - self._hung - candidates.reported.keys():
@@ -192,6 +202,21 @@ class Failover:
                 yield _AwaitedNode(node_id)
             elif node_id in in_map or not incarnations.is_host_down(member.host_id):
                 yield _AwaitedNode(node_id, end_ms)
+
+
+def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations: IncarnationTable) -> bool:
+    """Whether the old primary saved writes that the best eligible replica lacks, and has yet to load them.
+
+    This happens in acknowledged mode, where eligibility disregards the writes of connections that have chosen
+    eventual consistency.
+    """
+    end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+    if end is None or not end.is_persisted:
+        return False
+    if any(incarnation.node_id == shard.primary_id for incarnation in candidates.reported):
+        return False
+    best = candidates.reported[candidates.best(shard)]
+    return best.replication_id == end.replication_id and best.offset < end.offset
 
 
 def _has_running_replicas(

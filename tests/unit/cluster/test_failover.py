@@ -113,6 +113,37 @@ def test_failover_waits_for_a_cleanly_stopped_primary_if_replicas_lag() -> None:
         assert world.shard().primary == expected_primary
 
 
+def after_clean_shutdown_in_acknowledged_mode(replica_offset: int) -> HostHarness:
+    world = served(ack_replicas=1)
+    world.report_state(0, replication_id="a", offset=200, data_version=1)
+    world.host.nodes.handle_clean_shutdown(incarnation_of(0), CleanShutdown(offset=200, is_persisted=True))
+    world.exit_node(0, offset=200, counted=100)
+    report_fenced(world, 1, replica_offset, data_version=1)
+    return world
+
+
+def test_acknowledged_failover_waits_for_unconfirmed_writes_that_the_primary_has_saved() -> None:
+    assert after_clean_shutdown_in_acknowledged_mode(200).shard().primary == incarnation_of(1)
+    world = after_clean_shutdown_in_acknowledged_mode(199)
+    world.host.nodes.handle_hello(incarnation_of(0, 2), 1, "", 7000, unix_ms=0)
+    world.settle()
+    world.advance(LONG_MS)
+    assert "files" in world.host.shard_wait_reasons[world.shard().shard_id]
+    world.report_state(0, run=2, replication_id="a", offset=200, data_version=1)
+    assert world.shard().primary == incarnation_of(0, 2)
+
+
+def test_acknowledged_failover_proceeds_if_the_saved_writes_do_not_return() -> None:
+    absent = after_clean_shutdown_in_acknowledged_mode(199)
+    absent.advance(TIMEOUT_MS - 1)
+    assert absent.shard().primary == incarnation_of(0)
+    absent.advance(1)
+    assert absent.shard().primary == incarnation_of(1)
+    empty = after_clean_shutdown_in_acknowledged_mode(199)
+    empty.start(0, run=2, replication_id="b")
+    assert empty.shard().primary == incarnation_of(1)
+
+
 def test_forced_failover_promotes_a_lagging_replica() -> None:
     world = served()
     world.host.nodes.handle_clean_shutdown(incarnation_of(0), CleanShutdown(offset=200, is_persisted=True))
