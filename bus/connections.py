@@ -79,7 +79,9 @@ class Bus:
         self.conversations = SessionManager(
             self.runner, lambda: None if self.peers is None else self.peers.connect
         )
-        self._queries = HostQueryHandler(host.host_id, state_file.path.parent, has_supervisor=has_supervisor)
+        self._queries = HostQueryHandler(
+            host.host_id, state_file.path.parent, self.runner.wait_for_history, has_supervisor=has_supervisor
+        )
         publishing = [
             member
             for member in host.cluster_map.members

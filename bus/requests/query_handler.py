@@ -43,10 +43,19 @@ class HostQueryHandler:
     Args:
         host_id: This host's id.
         directory: The local cluster directory.
+        wait_for_history: Waits until all committed changes of primary are in the history file.
         has_supervisor: Whether a supervisor manages nodes on this host. A witness has none.
     """
 
-    def __init__(self, host_id: HostId, directory: Path, *, has_supervisor: bool = True) -> None:
+    def __init__(
+        self,
+        host_id: HostId,
+        directory: Path,
+        wait_for_history: Callable[[], Awaitable[None]],
+        *,
+        has_supervisor: bool = True,
+    ) -> None:
+        self._wait_for_history = wait_for_history
         self._host_id = host_id
         self._directory = directory
         self._has_supervisor = has_supervisor
@@ -70,6 +79,8 @@ class HostQueryHandler:
                     if can_query_supervisor
                     else SettingsReply()
                 )
+            if isinstance(query, HistoryRequest) and query.waits_for_pending:
+                await self._wait_for_history()
             return await trio.to_thread.run_sync(self._handle_locally, query)
         if connect is None:
             return _error_reply(query, "the query was addressed to a different host")

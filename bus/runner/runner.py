@@ -85,6 +85,7 @@ class HostRunner:
         self._node_timeout_ms = node_timeout_ms
         self._send_directive = send_directive
         self._history = history
+        self._pending_records: set[trio.Event] = set()
         self._hangs = HangLog(history.path.parent)
         self._processes: dict[Incarnation, WatchedProcess] = {}
         self._exits: dict[NodeId, ProcessExit] = {}
@@ -132,7 +133,8 @@ class HostRunner:
         self._execute_steps()
         self._publish_view()
         for change in self.host.take_primary_changes():
-            self._tasks.start_soon(self._record_primary_change, change)
+            self._pending_records.add(recorded := trio.Event())
+            self._tasks.start_soon(self._record_primary_change, change, recorded)
         self._timer_wakeup.set()
         self._event_processed.set()
         self._event_processed = trio.Event()
@@ -251,7 +253,12 @@ class HostRunner:
             del self._processes[incarnation]
             watched.close()
 
-    async def _record_primary_change(self, change: PrimaryChange) -> None:
+    async def wait_for_history(self) -> None:
+        """Wait until the history includes every change of primary that has been committed so far."""
+        for recorded in tuple(self._pending_records):
+            await recorded.wait()
+
+    async def _record_primary_change(self, change: PrimaryChange, recorded: trio.Event) -> None:
         """Record a change of primary in the history, with the time of its first write if one occurs soon."""
         committed_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
         cluster_map = self.host.cluster_map
@@ -282,6 +289,8 @@ class HostRunner:
                     first_write_ms=first_write_ms,
                 )
             )
+            self._pending_records.remove(recorded)
+            recorded.set()
 
     async def _first_write_ms(self, change: PrimaryChange) -> int | None:
         """Return the time from the start of a change to the new primary's first write, or None if there is no

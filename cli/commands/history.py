@@ -51,7 +51,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
         watcher = EventWatcher(directory)
         # The first poll sets the baseline; later polls return only new events.
         trio.run(watcher.poll)
-    records = collect_history(directory, bytes_max=HISTORY_BYTES_MAX)
+    records = collect_history(directory, bytes_max=HISTORY_BYTES_MAX, waits_for_pending=True)
     if as_json:
         for each in records.failovers:
             click.echo(json.dumps(attrs.asdict(each), ensure_ascii=False))

@@ -15,7 +15,8 @@ from pycluster.cluster.wire import LATER, wire_names
 class HistoryRequest:
     """Requests the failover history that a host has recorded, limited to the last `bytes_max` bytes.
 
-    If `with_restarts` is set, the lines about process restarts are appended.
+    If `with_restarts` is set, the lines about process restarts are appended. With `waits_for_pending`, the
+    host first finishes the records of recent changes, which takes up to a second.
     """
 
     wire_name = "HistoryQuestion"
@@ -23,6 +24,7 @@ class HistoryRequest:
     host_id: HostId = attrs.field(validator=is_hex_id)
     bytes_max: int = attrs.field(validator=is_counter)
     with_restarts: bool = attrs.field(default=False, metadata={LATER: True})
+    waits_for_pending: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class

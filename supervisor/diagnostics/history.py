@@ -9,8 +9,10 @@ import attrs
 
 from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime import clock
-from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
+from pycluster.supervisor.directory.adoption import running_bus
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.report import NodeReport
 
 if TYPE_CHECKING:
@@ -36,13 +38,16 @@ class FailoverHistory:
 
 
 def collect_history(
-    directory: ClusterDirectory, *, bytes_max: int, voters_only: bool = False
+    directory: ClusterDirectory, *, bytes_max: int, voters_only: bool = False, waits_for_pending: bool = False
 ) -> FailoverHistory:
     """Merge the last `bytes_max` bytes of each host's failover history.
 
     With `voters_only`, only the current voters are queried, as no other host has coordinated a recent
-    failover.
+    failover. A bus records a failover up to a second late, because the record includes the time of the first
+    write. `waits_for_pending` waits for such records.
     """
+    if waits_for_pending:
+        _wait_for_local_records(directory)
     own = read_history(directory.path / HISTORY_FILE_NAME, bytes_max=bytes_max)
     if not has_other_hosts(directory):
         return FailoverHistory(failovers=tuple(own))
@@ -51,7 +56,9 @@ def collect_history(
 
     from pycluster.bus.runner.shared_lease import host_display_name
 
-    answers = trio.run(query_other_hosts, directory, bytes_max, voters_only)
+    answers = trio.run(
+        partial(query_other_hosts, directory, bytes_max, voters_only, waits_for_pending=waits_for_pending)
+    )
     others = [
         with_address(each, host) for host, answer in answers for each in parse_failover_records(answer.lines)
     ]
@@ -64,15 +71,34 @@ def collect_history(
     return FailoverHistory(failovers=tuple(failovers), missing=tuple(missing))
 
 
+def _wait_for_local_records(directory: ClusterDirectory) -> None:
+    """Wait for the pending records of the local bus. A bus that does not respond has nothing to add."""
+    if running_bus(directory) is None:
+        return
+
+    from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
+    from pycluster.supervisor.connections.bus_watchdog import try_query_bus
+
+    try:
+        host_id = own_host_id(directory)
+    except SupervisorError:
+        return  # the history must stay readable if the state file is damaged, which `doctor` reports
+    request = HistoryRequest(host_id=host_id, bytes_max=0, waits_for_pending=True)
+    try_query_bus(directory.bus_socket, request, HistoryReply, timeout_s=BUS_TIMEOUT_S)
+
+
 async def query_other_hosts(
-    directory: ClusterDirectory, bytes_max: int, voters_only: bool, with_restarts: bool = False
+    directory: ClusterDirectory,
+    bytes_max: int,
+    voters_only: bool,
+    with_restarts: bool = False,
+    waits_for_pending: bool = False,
 ) -> "list[tuple[HostRecord, HistoryReply]]":
     """Query the other hosts for their history. Return the replies in cluster map order."""
     import trio
 
     from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
     from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
-    from pycluster.supervisor.directory.bus_state import own_host_id
 
     own_id = own_host_id(directory)
     cluster_map = load_cluster_map(directory)
@@ -84,7 +110,12 @@ async def query_other_hosts(
         if host.is_fenced:
             answers[host.host_id] = HistoryReply(problem="the host is unreachable")
             return
-        request = HistoryRequest(host_id=host.host_id, bytes_max=bytes_max, with_restarts=with_restarts)
+        request = HistoryRequest(
+            host_id=host.host_id,
+            bytes_max=bytes_max,
+            with_restarts=with_restarts,
+            waits_for_pending=waits_for_pending,
+        )
         try:
             answer = await query_bus(directory.bus_socket, request, HistoryReply, timeout_s=BUS_TIMEOUT_S)
         except BusUnresponsiveError:

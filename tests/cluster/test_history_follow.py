@@ -1,4 +1,4 @@
-"""`history --follow` streams cluster events as they occur."""
+"""`history` is up to date, and `history --follow` streams cluster events as they occur."""
 
 import json
 import signal
@@ -7,9 +7,21 @@ import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 
+import redis
 from support.command_line import CommandLine
+from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
+
+
+def test_history_includes_a_switchover_that_no_write_has_followed(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up(nodes=2, replicas=1)
+    with redis.Redis(port=port + 1) as replica:
+        replica.execute_command("CLUSTER FAILOVER")
+        wait_until(lambda: replica.info("replication")["role"] == "master", "the switchover")
+    assert f"{port} -> {port + 1}: handed over" in command_line.succeed("history")
 
 
 def test_history_follow_reports_each_event_with_its_reason(

@@ -71,7 +71,7 @@ def _add_shard(host: Host, other: Host, *, is_acknowledged: bool) -> None:
 
 def _inspect(host: Host) -> None:
     wait_until(lambda: host.cli.run("doctor").returncode == 0, "all views agree")
-    wait_until(lambda: "handed over" in host.cli.succeed("history"), "the switchover in the history")
+    assert "handed over" in host.cli.succeed("history")
     assert len(json.loads(host.cli.succeed("top", "--once", "--json", "--interval", "0.1"))["rows"]) == 5
     assert "key:" in host.cli.succeed("hotkeys", "--big")
     assert "bus" in host.cli.succeed("logs")
