@@ -96,10 +96,12 @@ class OperatorActions:
         return f"toggle voters: {' '.join(toggled)}"
 
     def _keeps_majority(self, voters: set[str]) -> bool:
-        """Whether at least two `voters` remain, and most of them can vote: a restored voter cannot."""
+        """Whether at least two `voters` remain, and most of them can vote. A host that is down may boot from
+        a restored disk, and then cannot vote.
+        """
         cores = [self.world.hosts[voter].core for voter in voters]
-        restored = sum(core is not None and core._consensus._stale_state_check.is_stale for core in cores)
-        return len(voters) >= 2 and 2 * restored < len(voters)
+        unable = sum(core is None or not core._consensus._stale_state_check.may_vote for core in cores)
+        return len(voters) >= 2 and 2 * unable < len(voters)
 
     def change_settings(self, rng: random.Random) -> str:
         """Change a cluster-wide setting."""

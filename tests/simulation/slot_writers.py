@@ -44,6 +44,9 @@ class SlotWriters:
                     f"S2: slot {slot} was written under entry version {version} after version {known_version}"
                 )
             self._check_moved(writer, process, slot, known_version)
+        elif slot in self.newest and self._was_demoted(process, known_version):
+            # The writes that it discarded as a replica must not be blamed on a later migration.
+            self._check_moved(writer, process, slot, known_version)
         self.newest[slot] = (max(version, known_version), process)
         self.accepted.setdefault(slot, set()).add(write_id)
 
@@ -59,6 +62,15 @@ class SlotWriters:
             and any(slot in each for each in writer.shard.slots)
         )
         return is_owner and write_id not in self._writes_of(writer, slot)
+
+    def _was_demoted(self, process: "SimulatedNode", since: int) -> bool:
+        """Whether the shard of `process` has had another primary after entry version `since`."""
+        assert process.shard is not None
+        committed = self.world.invariants.committed
+        return any(
+            committed[version].shards_by_id[process.shard.shard_id].primary != process.incarnation
+            for version in range(since + 1, process.shard.entry_version)
+        )
 
     def _check_moved(self, writer: "SimulatedNode", process: "SimulatedNode", slot: int, since: int) -> None:
         """S4: the target of a migration has every write to the slot."""
