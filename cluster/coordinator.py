@@ -47,6 +47,10 @@ class CoordinatorDuties:
         """Record that a host has responded, which shows that it receives this host's messages."""
         self._voter_selector.record_contact(sender, now_ms=now_ms)
 
+    def record_staleness(self, sender: HostId, *, is_stale: bool) -> None:
+        """Record whether a host has stopped voting because its state file is stale."""
+        self._voter_selector.record_staleness(sender, is_stale=is_stale)
+
     def handle_lease_request(
         self, host_id: HostId, request: LeaseRequest, cluster_map: ClusterMap, *, now_ms: int
     ) -> None:

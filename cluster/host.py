@@ -317,8 +317,9 @@ class Host:
                 self._lease_holder.handle_reply(sender, message, self.cluster_map)
             case Heartbeat():
                 if self._coordinator.handle_heartbeat(message.ballot, now_ms=now_ms):
+                    report, is_stale = self._voter_report(now_ms), self._consensus.is_stale
                     self._outbox.send(
-                        sender, HeartbeatReply(ballot=message.ballot, report=self._voter_report(now_ms))
+                        sender, HeartbeatReply(ballot=message.ballot, report=report, is_stale=is_stale)
                     )
                 else:
                     promised = self._consensus.acceptor.state.promised
@@ -328,6 +329,7 @@ class Host:
                 self._coordinator.handle_heartbeat_reply(sender, now_ms=now_ms)
                 self._duties.handle_report(sender, message.report)
                 self._duties.record_contact(sender, now_ms=now_ms)
+                self._duties.record_staleness(sender, is_stale=message.is_stale)
             case Accept() | AcceptDelta():
                 self._handle_accept(sender, message, now_ms)
             case Accepted():

@@ -109,6 +109,11 @@ class PaxosParticipant:
             case Nack():
                 self.coordinator.handle_nack(expanded, now_ms=now_ms)
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether this host has forgotten promises, so it must be removed as a voter and added again."""
+        return self._stale_state_check.is_stale
+
     def may_grant_leases(self, *, now_ms: int) -> bool:
         """Whether this host's persistent state can be trusted enough to grant leases."""
         return self._stale_state_check.may_grant_leases(now_ms=now_ms)

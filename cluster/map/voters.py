@@ -29,12 +29,20 @@ class VoterSelector:
     """Chooses the voters on the coordinator, from the hosts that respond to it."""
 
     _last_contact_ms: dict[HostId, int] = attrs.field(factory=dict)
+    _stale: set[HostId] = attrs.field(factory=set)
     _next_check_ms: int = 0
     _next_leave_joint_ms: int = 0
 
     def record_contact(self, host_id: HostId, *, now_ms: int) -> None:
         """Record that a host has responded."""
         self._last_contact_ms[host_id] = now_ms
+
+    def record_staleness(self, host_id: HostId, *, is_stale: bool) -> None:
+        """Record whether a host has stopped voting because its state file is stale."""
+        if is_stale:
+            self._stale.add(host_id)
+        else:
+            self._stale.discard(host_id)
 
     def unresponsive_hosts(self, cluster_map: ClusterMap, *, now_ms: int) -> set[HostId]:
         """Return the hosts that have not responded recently. They may follow another coordinator, or none."""
@@ -72,6 +80,11 @@ class VoterSelector:
             for host in cluster_map.hosts
         }
         silent_ms[host_id] = 0
+        # A stale voter votes again once it has been removed, and a later check has added it again.
+        self._stale.intersection_update(voters)
+        working = {voter for voter in voters if silent_ms[voter] <= RESPONSIVE_WINDOW_MS} - self._stale
+        if self._stale and cluster_map.has_quorum(working):
+            return ChangeVoter(host_id=min(self._stale), is_voter=False)
         candidates = [
             host.host_id
             for host in cluster_map.hosts

@@ -174,12 +174,16 @@ class Heartbeat:
 @message_class
 @attrs.frozen(kw_only=True)
 class HeartbeatReply:
-    """The reply to `Heartbeat`, with the sender's voter report."""
+    """The reply to `Heartbeat`, with the sender's voter report.
+
+    `is_stale` means that the sender does not vote, because its state file was restored from a backup.
+    """
 
     wire_name = "BeatAnswer"
 
     ballot: Ballot
     report: VoterReport
+    is_stale: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class

@@ -185,6 +185,33 @@ def voter_starts_from_old_state_file(seed: int) -> None:
     world.advance(3 * NODE_TIMEOUT_MS)
 
 
+def restored_voter_votes_again(seed: int) -> None:
+    """A voter starts from an old state file. Later, the cluster must survive the loss of another voter."""
+    world = start_cluster(seed)
+    first = coordinator_of(world)
+    others = [host for host in world.hosts.values() if host is not first]
+    old_disks = {host.host_id: host.disk for host in others}
+    isolate(world, first)
+    wait(world, lambda: any(host.is_coordinator for host in others), 9_000, "the coordinator was partitioned")
+    world.network.cuts.clear()
+    check_healed(world)
+    restored = next(host for host in others if not host.is_coordinator)
+    restored.core, restored.disk = None, old_disks[restored.host_id]
+    restored.start()
+    wait(
+        world,
+        lambda: restored.core is not None and restored.core._consensus.is_stale,
+        1_000,
+        "a host was restored",
+    )
+    world.advance(5 * NODE_TIMEOUT_MS)
+    require(len(newest_cluster_map(world).voters) == 3, "L1: the restored host is not a voter again")
+    lost = coordinator_of(world)
+    known = newest_cluster_map(world).version
+    isolate(world, lost)
+    wait(world, lambda: newest_cluster_map(world).version > known, 9_000, "another voter was partitioned")
+
+
 def quorum_includes_older_release(seed: int) -> None:
     """A host of a release without cluster-wide settings forms a quorum with a host that missed the newest
     setting.

@@ -52,6 +52,19 @@ def test_coordinator_is_kept_when_excess_voters_are_removed() -> None:
     assert decide(cluster_map_of(2, HOST_ID, OTHERS[0]), OTHERS[0]) == leaving
 
 
+def test_stale_voter_is_removed_only_if_the_other_voters_form_a_quorum() -> None:
+    cluster_map = cluster_map_of(3, HOST_ID, *OTHERS[:2])
+    for reachable, expected in (
+        (OTHERS[:2], ChangeVoter(host_id=OTHERS[0], is_voter=False)),
+        (OTHERS[:1], None),
+    ):
+        selector = VoterSelector()
+        for host_id in reachable:
+            selector.record_contact(host_id, now_ms=10_000)
+        selector.record_staleness(OTHERS[0], is_stale=True)
+        assert selector.decide(cluster_map, HOST_ID, now_ms=10_000) == expected
+
+
 def test_long_unreachable_voter_is_removed_only_if_a_replacement_exists() -> None:
     for hosts, expected in ((4, ChangeVoter(host_id=OTHERS[1], is_voter=False)), (3, None)):
         cluster_map = cluster_map_of(hosts, HOST_ID, *OTHERS[:2])
