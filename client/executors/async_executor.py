@@ -22,6 +22,7 @@ from pycluster.client.errors import (
     ConnectionFailedError,
     ConnectionLostError,
     DeadlineExceededError,
+    NoAckError,
     NoNodeReachableError,
     ResponseError,
     UsageError,
@@ -258,7 +259,7 @@ class AsyncExecutor:
     ) -> Any:
         """Wait for the reply. Fall back to :meth:`call` if the command was not sent or did not succeed."""
         timeout_ms = self.options.timeout_ms
-        lost: ConnectionLostError | None = None
+        ambiguous: ConnectionLostError | NoAckError | None = None
         try:
             if in_flight is not None:
                 multiplexer, call = in_flight
@@ -266,13 +267,16 @@ class AsyncExecutor:
                     reply = await multiplexer.wait_reply(call)
                     if not isinstance(reply, ResponseError):
                         return reply
+                    ambiguous = reply if isinstance(reply, NoAckError) and reply.maybe_executed else None
                 except (ConnectionFailedError, ConnectionLostError) as exc:
                     self._drop_connections(exc.address)
-                    lost = exc if isinstance(exc, ConnectionLostError) else None
+                    ambiguous = exc if isinstance(exc, ConnectionLostError) else None
                 timeout_ms = max(1, deadline_ms - now_ms())
             return await self.call(request, timeout_ms, retries_max)
         except ClusterError as exc:
-            return exc if lost is None or request.access is READ else error_after_ambiguous_write(lost, exc)
+            if ambiguous is None or request.access is READ:
+                return exc
+            return error_after_ambiguous_write(ambiguous, exc)
 
     async def _request_multiplexed(self, address: Address, call: Call, deadline_ms: int) -> Any:
         with anyio.CancelScope(deadline=deadline_ms / 1_000):

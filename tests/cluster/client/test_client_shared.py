@@ -13,7 +13,13 @@ from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
 
 from pycluster.client import AsyncCluster
 from pycluster.client.connections.async_connection import AsyncConnection
-from pycluster.client.errors import ConnectionLostError, DeadlineExceededError, UsageError, WrongTypeError
+from pycluster.client.errors import (
+    ConnectionLostError,
+    DeadlineExceededError,
+    NoAckError,
+    UsageError,
+    WrongTypeError,
+)
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 
@@ -122,6 +128,26 @@ def test_run_each_retries_redirected_and_lost_commands(backend: str) -> None:
     with ScriptedServer(echo) as old, ScriptedServer(echo) as new:
         old.slots = slots_reply(old.address)
         new.slots = slots_reply(new.address)
+        anyio.run(main, backend=backend)
+
+
+@BACKENDS
+@pytest.mark.parametrize(
+    ("first_reply", "expected"),
+    [(None, ConnectionLostError), (b"-NOACK the write timed out\r\n", NoAckError)],
+)
+def test_run_each_reports_an_unknown_outcome_if_the_retry_of_a_write_is_rejected(
+    backend: str, first_reply: bytes | None, expected: type[Exception]
+) -> None:
+    async def main() -> None:
+        async with AsyncCluster(*server.address, timeout_s=30) as client:
+            assert await client.get("a") == b"a"
+            server.script = reply_sequence(first_reply, b"-OOM no memory\r\n")
+            (error,) = await client.run_each([Request(("SET", "k", "v"), "k", Access.IDEMPOTENT)])
+            assert type(error) is expected
+            assert "OOM" in str(error.__cause__)
+
+    with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)
 
 
