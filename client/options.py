@@ -87,8 +87,8 @@ class ClientOptions:
         connect_timeout_s: The timeout for opening one connection, including its handshake.
         pool_size_max: The maximum number of connections per node. If all are in use, callers wait for a free
             connection until their timeout expires.
-        retries_max: The maximum number of retries when a node is unreachable or loading, or the cluster is
-            down.
+        retries_max: The maximum number of retries when a node is unreachable or loading, the cluster is
+            down, or nodes redirect to each other.
         retry_lost_writes: Also retry non-idempotent writes (INCR, LPUSH, ...) whose reply was lost and that
             have no idempotency token. Such a write may then run twice. Other commands are always retried.
         idempotency_tokens: Send non-idempotent writes with a token if the server supports it, so that a retry

@@ -28,7 +28,11 @@ from pycluster.client.errors import (
 from pycluster.runtime.backoff import backoff_delay
 
 REDIRECTS_MAX: Final = 8
-"""The maximum number of consecutive redirects (MOVED and ASK) that one command follows."""
+"""The number of consecutive redirects (MOVED and ASK) that do not count as retries.
+
+A longer chain is a redirect loop. Most loops are temporary: after a switchover or a slot migration, two nodes
+redirect to each other until both have the new cluster map.
+"""
 REDIRECTS_WITHOUT_BACKOFF: Final = 3
 """The number of redirects followed without delay. Further redirects mean that nodes disagree, so the client
 backs off.
@@ -185,7 +189,7 @@ class RetryState:
     Attributes:
         retryable: Whether the command may be retried even if it may already have been executed.
         deadline_ms: The time after which no attempt starts.
-        retries_max: The maximum number of retries after failures. Redirects do not count.
+        retries_max: The maximum number of retries after failures and in redirect loops.
         awaits_confirmation: Whether the command is retried after NOACK.
         is_write: Whether the command may change data.
         ambiguous_error: The error of the last attempt that may have been executed.
@@ -230,7 +234,10 @@ class RetryState:
         if address is not None and isinstance(error, RedirectError):
             self._hops.append(str(address))
             if len(self._hops) > REDIRECTS_MAX:
-                return GiveUp(TooManyRedirectsError(error.slot, tuple(self._hops)), refresh=True)
+                error = TooManyRedirectsError(error.slot, tuple(self._hops))
+                self._failures += 1
+                if self._failures > self.retries_max:
+                    return GiveUp(error, refresh=True)
             extra_hops = len(self._hops) - REDIRECTS_WITHOUT_BACKOFF
             delay_ms = backoff_ms(extra_hops, rng) if extra_hops > 0 else 0
         else:

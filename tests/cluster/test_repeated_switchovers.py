@@ -9,7 +9,6 @@ import redis
 from support.waiting import attempts_until_timeout
 
 from pycluster.client import Cluster
-from pycluster.client.errors import TooManyRedirectsError
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 SWITCHOVERS = 30
@@ -20,10 +19,8 @@ RETRYABLE_ERRORS = ("no replica of this shard has all data", "You should send CL
 def increment_until(client: Cluster[bytes], stop: threading.Event) -> int:
     acknowledged = 0
     while not stop.is_set():
-        # The primary may change faster than the client can follow redirects. The command has then not run.
-        with contextlib.suppress(TooManyRedirectsError):
-            client.incr("count")
-            acknowledged += 1
+        client.incr("count")
+        acknowledged += 1
     return acknowledged
 
 
@@ -44,7 +41,7 @@ def test_back_to_back_switchovers_do_not_time_out_or_lose_writes():
         nodes = [
             stack.enter_context(redis.Redis(*address, socket_timeout=30)) for address in cluster.addresses
         ]
-        client = stack.enter_context(Cluster(*cluster.addresses[0], timeout_s=30))
+        client = stack.enter_context(Cluster(*cluster.addresses[0], timeout_s=60, retries_max=1_000))
         stop = threading.Event()
         writer = stack.enter_context(ThreadPoolExecutor(1)).submit(increment_until, client, stop)
         try:

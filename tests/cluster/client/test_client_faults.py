@@ -115,8 +115,8 @@ def test_redirect_loop_raises_too_many_redirects(shell: str) -> None:
         one.script = reply_sequence(b"-MOVED 12182 %s\r\n" % str(two.address).encode())
         two.script = reply_sequence(b"-MOVED 12182 %s\r\n" % str(one.address).encode())
         one.slots = two.slots = slots_reply(one.address, two.address)
-        shells.run(shell, scenario, one.address)
-        assert len(one.received) + len(two.received) == 9
+        shells.run(shell, scenario, one.address, retries_max=2)
+        assert len(one.received) + len(two.received) == 9 + 2
 
 
 def test_redirect_without_a_host_uses_the_current_host(shell: str) -> None:

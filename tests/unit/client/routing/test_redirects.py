@@ -155,7 +155,7 @@ def test_write_that_was_never_executed_is_retried() -> None:
 
 
 def test_redirect_limit_raises_an_error_that_lists_all_hops() -> None:
-    one = retry_state()
+    one = retry_state(retries_max=0)
     decisions = [decide(one, error_from_reply(f"MOVED 5 h:{port}")) for port in range(1, REDIRECTS_MAX + 2)]
     assert all(isinstance(decision, Retry) for decision in decisions[:-1])
     last = decisions[-1]
@@ -163,6 +163,15 @@ def test_redirect_limit_raises_an_error_that_lists_all_hops() -> None:
     assert isinstance(last.error, TooManyRedirectsError)
     assert last.error.slot == 5
     assert last.error.hops == tuple(f"h:{port}" for port in range(1, REDIRECTS_MAX + 2))
+
+
+@pytest.mark.parametrize("code", ["MOVED", "ASK"])
+def test_redirect_loop_is_followed_until_the_deadline(code: str) -> None:
+    one, now_ms = retry_state(deadline_ms=3_000), 0
+    while isinstance(decision := decide(one, error_from_reply(f"{code} 5 b:2"), now_ms=now_ms), Retry):
+        now_ms += decision.delay_ms
+    assert 3_000 - BACKOFF_MAX_MS <= now_ms < 3_000
+    assert isinstance(decision.error, TooManyRedirectsError)
 
 
 def test_first_redirects_are_immediate_and_later_ones_back_off() -> None:
