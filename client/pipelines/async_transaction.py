@@ -5,15 +5,21 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import Any, Generic, Self
 
+import anyio
+
 from pycluster.client.commands.methods import AsyncCommands
 from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnectionPool
-from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
+from pycluster.client.errors import (
+    ClusterError,
+    ConnectionFailedError,
+    ConnectionLostError,
+    DeadlineExceededError,
+)
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pipelines.queue import COMPLETED_AWAITABLE
-from pycluster.client.pipelines.transaction_steps import Exchange, Steps, TransactionSteps
+from pycluster.client.pipelines.transaction_steps import Exchange, RefreshSlots, Step, Steps, TransactionSteps
 from pycluster.client.protocol.request import Part, V
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.routing.batch_items import Attempt
 
 
 class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
@@ -66,7 +72,7 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
             while True:
                 try:
                     reply = await self._run_step(step)
-                except ConnectionLostError as exc:
+                except ClusterError as exc:
                     step = steps.throw(exc)
                 else:
                     step = steps.send(reply)
@@ -75,9 +81,13 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
                 self._pool.release(self._borrowed)
             return stop.value
 
-    async def _run_step(self, step: Exchange | Part | Attempt) -> Any:
+    async def _run_step(self, step: Step) -> Any:
         if isinstance(step, Exchange):
             return await self._exchange(step)
+        if isinstance(step, RefreshSlots):
+            if step.delay_ms:
+                await anyio.sleep(step.delay_ms / 1_000)
+            return await self._executor.refresh_slots_if_due(step.deadline_ms)
         timeout_ms = self._executor.options.timeout_ms
         if isinstance(step, Part):
             (reply,) = await self._executor.execute_parts([step], timeout_ms)
@@ -99,7 +109,8 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
             return replies
         except ClusterError as exc:
             self.reset()
-            self._executor.router.refresh.request()
+            unresponsive = exchange.node if isinstance(exc, DeadlineExceededError) else None
+            self._executor.router.refresh.request(unresponsive=unresponsive)
             if isinstance(exc, ConnectionLostError) and exchange.read_only:
                 raise ConnectionFailedError(exc.address, exc.reason) from exc
             raise

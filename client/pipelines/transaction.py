@@ -3,16 +3,21 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any, Generic, Self
 
 from pycluster.client.commands.methods import BlockingCommands
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
-from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
+from pycluster.client.errors import (
+    ClusterError,
+    ConnectionFailedError,
+    ConnectionLostError,
+    DeadlineExceededError,
+)
 from pycluster.client.executors.executor import Executor
-from pycluster.client.pipelines.transaction_steps import Exchange, Steps, TransactionSteps
+from pycluster.client.pipelines.transaction_steps import Exchange, RefreshSlots, Step, Steps, TransactionSteps
 from pycluster.client.protocol.request import Part, V
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.routing.batch_items import Attempt
 
 
 class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
@@ -63,7 +68,7 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             while True:
                 try:
                     reply = self._run_step(step)
-                except ConnectionLostError as exc:
+                except ClusterError as exc:
                     step = steps.throw(exc)
                 else:
                     step = steps.send(reply)
@@ -72,9 +77,13 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
                 self._pool.release(self._borrowed)
             return stop.value
 
-    def _run_step(self, step: Exchange | Part | Attempt) -> Any:
+    def _run_step(self, step: Step) -> Any:
         if isinstance(step, Exchange):
             return self._exchange(step)
+        if isinstance(step, RefreshSlots):
+            if step.delay_ms:
+                time.sleep(step.delay_ms / 1_000)
+            return self._executor.refresh_slots_if_due(step.deadline_ms)
         timeout_ms = self._executor.options.timeout_ms
         if isinstance(step, Part):
             (reply,) = self._executor.execute_parts([step], timeout_ms)
@@ -96,7 +105,8 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             return replies
         except ClusterError as exc:
             self.reset()
-            self._executor.router.refresh.request()
+            unresponsive = exchange.node if isinstance(exc, DeadlineExceededError) else None
+            self._executor.router.refresh.request(unresponsive=unresponsive)
             if isinstance(exc, ConnectionLostError) and exchange.read_only:
                 raise ConnectionFailedError(exc.address, exc.reason) from exc
             raise

@@ -12,14 +12,17 @@ from pycluster.client.address import Address
 from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.errors import (
     AskError,
+    ClusterDownError,
+    ClusterError,
     ConnectionFailedError,
     ConnectionLostError,
+    LoadingError,
+    MasterDownError,
     MovedError,
     NoAckError,
     NotExecutedError,
     ResponseError,
     SlotNotCoveredError,
-    TooManyRedirectsError,
     TryAgainError,
     UsageError,
     WatchError,
@@ -32,7 +35,7 @@ from pycluster.client.protocol.request import Operation, OperationRunner, Part, 
 from pycluster.client.protocol.resp import Argument, pack
 from pycluster.client.protocol.tokens import is_token_rejection
 from pycluster.client.routing.batch_items import Attempt
-from pycluster.client.routing.redirects import REDIRECTS_MAX, backoff_ms
+from pycluster.client.routing.redirects import GiveUp, RetryState, backoff_ms
 from pycluster.client.routing.router import Router
 from pycluster.runtime import clock
 
@@ -54,12 +57,30 @@ class Exchange:
     read_only: bool = True
 
 
-Steps: TypeAlias = Generator[Exchange | Part | Attempt, Any, R]
+@attrs.frozen
+class RefreshSlots:
+    """Wait for ``delay_ms``, and then refresh the slot table if a refresh is due."""
+
+    delay_ms: int
+    deadline_ms: int
+
+
+Step: TypeAlias = Exchange | Part | Attempt | RefreshSlots
+Steps: TypeAlias = Generator[Step, Any, R]
 """Yields commands to send and receives the replies: a list for an `Exchange`, or a single reply for a
-`Part` or for an `Attempt` to retry. A lost connection is thrown into the generator.
+`Part` or for an `Attempt` to retry. The error of a failed step is thrown into the generator.
 """
 
-RETRYABLE_ERRORS: Final = (WatchError, MovedError, AskError, TryAgainError, ConnectionFailedError)
+RETRYABLE_ERRORS: Final = (
+    WatchError,
+    MovedError,
+    AskError,
+    TryAgainError,
+    ClusterDownError,
+    LoadingError,
+    MasterDownError,
+    ConnectionFailedError,
+)
 """Errors that guarantee nothing was executed, so ``transaction`` can retry."""
 
 
@@ -163,21 +184,41 @@ class TransactionSteps(OperationRunner):
             raise UsageError("watch() must be called before the first command is queued")
         for key in keys:
             self._check_slot(self._router.slot_of(Request(("WATCH", key), key, Access.READ)))
-        hops = []
-        for _ in range(REDIRECTS_MAX):
-            node = self._router.address_for_slot(self._slot, Access.WRITE)
+        slot = self._slot  # a failed exchange resets the transaction
+        node = yield from self._watch_on_primary(slot, keys)
+        self._slot, self._watch_node, self._queue = slot, node, None
+
+    def _watch_on_primary(self, slot: int | None, keys: tuple[Argument, ...]) -> Steps[Address]:
+        """Send WATCH with the retry rules of a read, and return the node that has accepted it."""
+        router = self._router
+        deadline_ms, delay_ms = clock.monotonic_ms() + router.options.timeout_ms, 0
+        retries = RetryState(
+            True, deadline_ms, router.options.retries_max, awaits_confirmation=True, is_write=False
+        )
+        target: Address | None = None
+        while True:
+            yield RefreshSlots(delay_ms, deadline_ms)
+            node = target or router.address_for_slot(slot, Access.WRITE)
             if node is None:
-                raise SlotNotCoveredError(self._slot or 0)
-            (reply,) = yield Exchange(node, [("WATCH", *keys)])
-            if not isinstance(reply, ResponseError):
-                self._watch_node, self._queue = node, None
-                return
-            if not isinstance(reply, MovedError) or (target := reply.address(node)) is None:
-                raise reply
-            hops.append(str(target))
-            self._router.slots.apply_moved(reply.slot, target)
-            self._router.refresh.request(target)
-        raise TooManyRedirectsError(self._slot or 0, tuple(hops))
+                reply: Any = SlotNotCoveredError(slot or 0)
+            else:
+                try:
+                    (reply,) = yield Exchange(node, [("WATCH", *keys)])
+                except ClusterError as exc:
+                    reply = exc
+                if not isinstance(reply, ClusterError):
+                    return node
+            if isinstance(reply, AskError):
+                raise reply  # ASKING would not cover the commands that follow WATCH
+            decision = retries.decide(reply, source=node, now_ms=clock.monotonic_ms(), rng=router.rng)
+            target = None if isinstance(decision, GiveUp) else decision.address
+            if decision.refresh:
+                router.refresh.request(target)
+            if isinstance(decision, GiveUp):
+                raise decision.error
+            if isinstance(reply, MovedError) and target is not None:
+                router.slots.apply_moved(reply.slot, target)
+            delay_ms = decision.delay_ms
 
     def _exec_steps(self) -> Steps[list[Any]]:
         queue = self._new_queue() if self._queue is None else self._queue

@@ -1,0 +1,118 @@
+"""Commands and transactions while the nodes disagree about a slot, or after its primary was replaced."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from client_servers import shells
+from client_servers.scripted import OK, ScriptedServer, reply_sequence, slots_reply
+
+from pycluster.client.errors import (
+    ConnectionFailedError,
+    DeadlineExceededError,
+    NoPermissionError,
+    TooManyRedirectsError,
+)
+from pycluster.client.routing.redirects import REDIRECTS_MAX
+
+TRANSACTION_REPLIES = (OK, OK, b"+QUEUED\r\n", b"*1\r\n:1\r\n")
+"""The replies to WATCH, MULTI, INCRBY and EXEC."""
+
+
+@pytest.fixture
+def old() -> Iterator[ScriptedServer]:
+    """The primary in the client's first slot table."""
+    with ScriptedServer(reply_sequence(OK)) as server:
+        server.slots = slots_reply(server.address)
+        yield server
+
+
+@pytest.fixture
+def new(old: ScriptedServer) -> Iterator[ScriptedServer]:
+    """The node that replaces `old`."""
+    with ScriptedServer(reply_sequence(*TRANSACTION_REPLIES)) as server:
+        server.slots = old.slots
+        yield server
+
+
+def moved_to(server: ScriptedServer) -> bytes:
+    return f"-MOVED 12182 {server.address}\r\n".encode()
+
+
+async def increment(pipe: Any) -> None:
+    pipe.multi()
+    await pipe.incr("foo")
+
+
+async def watch(client: Any) -> None:
+    async with client.pipeline(transaction=True) as pipe:
+        await pipe.watch("foo")
+
+
+def test_command_waits_until_the_new_primary_learns_of_its_promotion(shell, old, new):
+    async def scenario(client: Any) -> None:
+        assert await client.incr("foo") == 1
+
+    old.script = reply_sequence(moved_to(new))
+    new.script = reply_sequence(*[moved_to(old)] * (REDIRECTS_MAX // 2 + 1), b":1\r\n")
+    shells.run(shell, scenario, old.address)
+
+
+def test_watch_waits_until_the_new_primary_learns_of_its_promotion(shell, old, new):
+    async def scenario(client: Any) -> None:
+        assert await client.transaction(increment, "foo") == [1]
+
+    old.script = reply_sequence(moved_to(new))
+    new.script = reply_sequence(*[moved_to(old)] * (REDIRECTS_MAX // 2 + 1), *TRANSACTION_REPLIES)
+    shells.run(shell, scenario, old.address)
+
+
+def test_watch_gives_up_on_a_permanent_redirect_loop(shell, old, new):
+    old.script, new.script = reply_sequence(moved_to(new)), reply_sequence(moved_to(old))
+    with pytest.raises(TooManyRedirectsError):
+        shells.run(shell, watch, old.address, retries_max=1)
+    assert len(old.received) + len(new.received) == REDIRECTS_MAX + 2
+
+
+@pytest.mark.parametrize("failure", [None, b"-CLUSTERDOWN The cluster is down\r\n", b"-LOADING wait\r\n"])
+def test_watch_finds_the_new_primary_without_a_redirect(shell, old, new, failure):
+    async def scenario(client: Any) -> None:
+        await client.set("foo", 0)
+        new.slots = old.slots = slots_reply(new.address)
+        assert await client.transaction(increment, "foo") == [1]
+
+    old.script = reply_sequence(OK, failure)
+    shells.run(shell, scenario, old.address)
+
+
+def test_watch_after_a_timeout_refreshes_the_slot_table(shell, old, new):
+    async def scenario(client: Any) -> None:
+        await client.set("foo", 0)
+        new.slots = old.slots = slots_reply(new.address)
+        with pytest.raises(DeadlineExceededError):
+            await watch(client)
+        assert await client.transaction(increment, "foo") == [1]
+
+    old.script = reply_sequence(OK, b"")
+    shells.run(shell, scenario, old.address, timeout_s=2)
+
+
+@pytest.mark.parametrize(
+    ("reply", "error", "attempts"),
+    [(None, ConnectionFailedError, 3), (b"-NOPERM denied\r\n", NoPermissionError, 1)],
+)
+def test_watch_retries_only_transient_errors_up_to_the_retry_limit(shell, old, reply, error, attempts):
+    old.script = reply_sequence(reply)
+    with pytest.raises(error):
+        shells.run(shell, watch, old.address, retries_max=2)
+    assert old.count(b"WATCH", b"foo") == attempts
+
+
+@pytest.mark.parametrize("code", [b"CLUSTERDOWN", b"LOADING", b"MASTERDOWN"])
+def test_transaction_restarts_if_the_node_stops_serving_after_watch(shell, old, code):
+    async def scenario(client: Any) -> None:
+        assert await client.transaction(increment, "foo") == [1]
+
+    rejected = (OK, OK, b"-%s wait\r\n" % code, b"-EXECABORT Transaction discarded\r\n")
+    old.script = reply_sequence(*rejected, *TRANSACTION_REPLIES)
+    shells.run(shell, scenario, old.address)
