@@ -25,6 +25,8 @@ def test_disconnect_before_the_reply_retries_only_idempotent_commands(shell: str
         assert await client.get("k") == b"v"
         server.script = reply_sequence(None, b"$1\r\nv\r\n")
         assert await client.get("k") == b"v"
+        server.script = reply_sequence(None, b":3\r\n")
+        assert await client.execute("SLOWLOG", "LEN", node=server.address) == 3
         server.script = reply_sequence(None, OK)
         assert await client.set("k", "v") is True
         server.script = reply_sequence(None, b":1\r\n")

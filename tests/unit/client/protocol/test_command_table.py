@@ -77,6 +77,12 @@ def test_the_first_key_is_found(args: tuple[Argument, ...], key: Argument | None
         (("DEL", "k"), Access.WRITE),
         (("EVAL", "", 0), Access.WRITE),
         (("EVAL_RO", "", 0), Access.READ),
+        (("CLIENT", "INFO"), Access.READ),
+        (("config", "get", "maxmemory"), Access.READ),
+        (("CLUSTER", "NODES"), Access.READ),
+        (("CLIENT", "KILL", "TYPE", "normal"), Access.WRITE),
+        (("CLUSTER", "FAILOVER"), Access.WRITE),
+        (("ACL", "LOG", "RESET"), Access.WRITE),
     ],
 )
 def test_commands_are_classified_by_retry_safety(args: tuple[Argument, ...], expected: Access) -> None:
