@@ -2,6 +2,7 @@
 
 import logging
 import os
+from functools import partial
 
 import trio
 
@@ -130,11 +131,17 @@ class Bus:
         if isinstance(message, NodeHello):
             await self._nodes.serve(frames, message)
             return
-        with self.conversations.open(reply_sender(frames)) as try_handle:
+        with self.conversations.open(partial(self._reply_once_saved, frames)) as try_handle:
             while message is not None:
                 if not try_handle(message):
                     await self._handle_client_message(frames, message)
                 message = await self.conversations.receive_known_message(frames)
+
+    async def _reply_once_saved(self, frames: FrameSender, reply: object) -> None:
+        """Reply to the supervisor or the CLI. A change is confirmed once this host has saved it."""
+        if isinstance(reply, MembershipReply | RequestDone) and not reply.problem:
+            await self.runner.wait_until_saved(reply.version)
+        await frames.send(encode(reply))
 
     async def serve_host(self, stream: PeerStream, incarnation: Incarnation | None) -> None:
         """Serve requests from another host's node or supervisor until that host's bus disconnects."""
@@ -163,13 +170,13 @@ class Bus:
             case MoveRequest() if incarnation is not None:
                 tasks.start_soon(handle_move_replica, self.runner, stream, incarnation, message)
             case message if isinstance(message, MembershipRequest):
-                await self._change_members(stream, message, stream.peer.host_id)
+                await stream.send(encode(await self._change_members(message, stream.peer.host_id)))
             case message if isinstance(message, HostRequest):
                 await stream.send(encode(await self._queries.handle(message, None)))
             case _:
                 raise MessageError(f"{type(message).__name__} is only accepted from the local host")
 
-    async def _change_members(self, frames: FrameSender, request: MembershipRequest, host_id: HostId) -> None:
+    async def _change_members(self, request: MembershipRequest, host_id: HostId) -> MembershipReply:
         if isinstance(request, AddNodesRequest):
             problem = await self._members.add_nodes(request, host_id)
         elif isinstance(request, RemoveHostRequest):
@@ -178,7 +185,7 @@ class Bus:
             problem = await self._members.move_replica(request.node_id, request.shard_id)
         else:
             problem = await self._members.remove_nodes(request)
-        await frames.send(encode(MembershipReply(problem=problem)))
+        return MembershipReply(problem=problem, version=self.runner.host.cluster_map.version)
 
     async def _handle_client_message(self, frames: FrameStream, message: object) -> None:
         """Handle a message from the supervisor or the CLI."""
@@ -200,7 +207,8 @@ class Bus:
                 with self.runner.handling_process_events(message.node_id) as host:
                     host.nodes.handle_exited(incarnation, unix_ms=unix_ms)
             case message if isinstance(message, MembershipRequest):
-                await self._change_members(frames, message, self.runner.host.host_id)
+                reply = await self._change_members(message, self.runner.host.host_id)
+                await self._reply_once_saved(frames, reply)
             case ExecRequest() if not self._has_supervisor:
                 await frames.send(encode(RequestDone(request_id=0)))
                 log.info("exiting to be replaced by %s", message.words[0])

@@ -90,6 +90,7 @@ class HostRunner:
         self._processes: dict[Incarnation, WatchedProcess] = {}
         self._exits: dict[NodeId, ProcessExit] = {}
         self._unsaved: PersistentState | None = None
+        self._saved_version = host.cluster_map.version
         self._send_after_save: tuple[Envelope, ...] = ()
         self._save_requested = trio.Event()
         self._disk_error = ""
@@ -154,6 +155,15 @@ class HostRunner:
         """Wait until the predicate is true. It is checked after each event."""
         while not predicate():
             await self._event_processed.wait()
+
+    async def wait_until_saved(self, version: int) -> None:
+        """Wait up to `COMMIT_TIMEOUT_S` until this host's state file has a committed version of the map.
+
+        The CLI reads that file, so a command that follows a confirmed change must find the change in it. The
+        change remains committed if this wait times out.
+        """
+        with trio.move_on_after(COMMIT_TIMEOUT_S):
+            await self.wait_until(lambda: self._saved_version >= version)
 
     @property
     def commit_error(self) -> str:
@@ -365,6 +375,7 @@ class HostRunner:
                 self._save_requested.set()
                 continue
             self._unsaved, self._disk_error = None, ""
+            self._saved_version = persistent_state.committed_map.version
             for envelope in self._send_after_save:
                 self.send(envelope)
             with self.handling_events() as host:

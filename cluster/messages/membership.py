@@ -6,7 +6,7 @@ from attrs.validators import instance_of
 from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.plan import PlannedNode
-from pycluster.cluster.view import NodeId, ShardId, is_hex_id
+from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER
 
 
@@ -61,11 +61,15 @@ class RemoveHostRequest:
 @message_class
 @attrs.frozen(kw_only=True)
 class MembershipReply:
-    """The reply to every membership request. `problem` is empty on success."""
+    """The reply to every membership request. `problem` is empty on success.
+
+    `version` is the coordinator's cluster map version at that point; 0 if it is not reported.
+    """
 
     wire_name = "MembersChanged"
 
     problem: str = attrs.field(validator=instance_of(str))
+    version: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
 
 MembershipRequest = AddNodesRequest | RemoveNodesRequest | MoveReplica | RemoveHostRequest

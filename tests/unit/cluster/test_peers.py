@@ -1,5 +1,6 @@
 """Buses of several hosts over real sockets: they reach consensus and reject outsiders."""
 
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
@@ -127,6 +128,26 @@ async def test_lost_host_can_be_removed_permanently(specs: tuple[BusSpec, ...]) 
         async with running_bus(specs[2]):
             # The removed host learns of its removal.
             await until(lambda: HOSTS[2] not in cluster_map_in(specs[2]).hosts_by_id)
+
+
+@pytest.mark.parametrize("requester", [0, 1])
+async def test_change_is_confirmed_only_after_the_requesting_host_has_saved_it(specs, monkeypatch, requester):
+    save = StateFile.save
+
+    def save_slowly(file, state):
+        if HOSTS[2] not in state.committed_map.hosts_by_id and state.host_id == HOSTS[requester]:
+            time.sleep(0.2)  # a slow disk
+        save(file, state)
+
+    monkeypatch.setattr(StateFile, "save", save_slowly)
+    async with running_bus(specs[0]), running_bus(specs[1]):
+        async with running_bus(specs[2]):
+            await until(lambda: have_converged(specs))
+        await until(lambda: cluster_map_in(specs[requester]).hosts_by_id[HOSTS[2]].is_fenced)
+        socket = specs[requester].directory / "bus.sock"
+        reply = await query_bus(socket, RemoveHostRequest(host_id=HOSTS[2]), MembershipReply, timeout_s=30)
+        assert reply.problem == ""
+        assert HOSTS[2] not in cluster_map_in(specs[requester]).hosts_by_id
 
 
 async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[BusSpec, ...]) -> None:
