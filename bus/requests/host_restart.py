@@ -53,6 +53,9 @@ def read_restart_progress(directory: Path) -> RestartStatus | None:
     except FileNotFoundError:
         return None
     is_alive = ProcessIdentity.from_record(fields) is not None
+    if not is_alive:
+        # The process may have recorded its result and exited since the first read.
+        fields = json.loads((directory / RECORD_FILE_NAME).read_text())
     problem = fields["problem"]
     if not fields["is_over"] and not is_alive:
         output = (directory / LOG_FILE_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")

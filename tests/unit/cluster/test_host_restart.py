@@ -32,3 +32,10 @@ def test_restart_that_exits_early_reports_its_last_output(tmp_path: Path) -> Non
 def test_restart_state_defaults_to_done(tmp_path: Path) -> None:
     assert read_restart_progress(tmp_path) is None
     assert HostRestarter(tmp_path).state().is_done
+
+
+def test_restart_that_finishes_while_its_progress_is_read_is_not_a_failure(tmp_path, monkeypatch):
+    record = RestartRecord(tmp_path, ProcessIdentity.current())
+    record.write()
+    monkeypatch.setattr(ProcessIdentity, "from_record", lambda _fields: record.finish())
+    assert read_restart_progress(tmp_path) == RestartStatus(is_done=True)
