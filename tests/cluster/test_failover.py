@@ -6,13 +6,14 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 import redis
 import trio
 from support.command_line import CommandLine
 from support.tiers import RUN_ALL
-from support.waiting import wait_until
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster, key_slot
 from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, read_history
@@ -279,9 +280,8 @@ def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: Com
     pids = command_line.pids()
 
     def waits() -> str:
-        return " ".join(
-            each.waits_for for each in trio.run(query_bus_status, command_line.directory.bus_socket).waits
-        )
+        query = partial(query_bus_status, command_line.directory.bus_socket, timeout_s=WAIT_TIMEOUT_S)
+        return " ".join(each.waits_for for each in trio.run(query).waits)
 
     with redis.Redis(port=port) as client:
         client.set("key", "value")
