@@ -399,6 +399,10 @@ class AsyncExecutor:
             self.router.refresh.finish(succeeded=False, now_ms=now_ms())
             raise
 
+    async def refresh_slots_within(self, timeout_ms: int) -> None:
+        """Like :meth:`refresh_slots_if_due`, for callers that do not use the event loop's clock."""
+        await self.refresh_slots_if_due(now_ms() + timeout_ms)
+
     async def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
         if self.router.refresh.is_due(now_ms()):

@@ -297,6 +297,10 @@ class Executor:
         finally:
             self._refresh_lock.discard(borrowed)
 
+    def refresh_slots_within(self, timeout_ms: int) -> None:
+        """Like :meth:`refresh_slots_if_due`, with a timeout instead of a deadline."""
+        self.refresh_slots_if_due(clock.monotonic_ms() + timeout_ms)
+
     def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
         if self.router.refresh.is_due(clock.monotonic_ms()):

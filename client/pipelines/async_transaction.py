@@ -87,7 +87,7 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
         if isinstance(step, RefreshSlots):
             if step.delay_ms:
                 await anyio.sleep(step.delay_ms / 1_000)
-            return await self._executor.refresh_slots_if_due(step.deadline_ms)
+            return await self._executor.refresh_slots_within(step.timeout_ms)
         timeout_ms = self._executor.options.timeout_ms
         if isinstance(step, Part):
             (reply,) = await self._executor.execute_parts([step], timeout_ms)

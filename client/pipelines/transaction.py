@@ -83,7 +83,7 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
         if isinstance(step, RefreshSlots):
             if step.delay_ms:
                 time.sleep(step.delay_ms / 1_000)
-            return self._executor.refresh_slots_if_due(step.deadline_ms)
+            return self._executor.refresh_slots_within(step.timeout_ms)
         timeout_ms = self._executor.options.timeout_ms
         if isinstance(step, Part):
             (reply,) = self._executor.execute_parts([step], timeout_ms)

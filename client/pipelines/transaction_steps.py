@@ -62,7 +62,7 @@ class RefreshSlots:
     """Wait for ``delay_ms``, and then refresh the slot table if a refresh is due."""
 
     delay_ms: int
-    deadline_ms: int
+    timeout_ms: int
 
 
 Step: TypeAlias = Exchange | Part | Attempt | RefreshSlots
@@ -197,7 +197,7 @@ class TransactionSteps(OperationRunner):
         )
         target: Address | None = None
         while True:
-            yield RefreshSlots(delay_ms, deadline_ms)
+            yield RefreshSlots(delay_ms, deadline_ms - delay_ms - clock.monotonic_ms())
             node = target or router.address_for_slot(slot, Access.WRITE)
             if node is None:
                 reply: Any = SlotNotCoveredError(slot or 0)
