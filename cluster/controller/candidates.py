@@ -45,8 +45,12 @@ class Candidates:
         """
         eligible = self.eligible - self.barred
         writable = [incarnation for incarnation in eligible if not self.reported[incarnation].write_error]
-        # On a tie, prefer the previous primary's node.
         pool = writable or eligible or self.reported.keys() - self.barred
+        survivors = [self.reported[each] for each in pool if each in shard.in_sync_set]
+        pool = [
+            each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
+        ]
+        # On a tie, prefer the previous primary's node.
         candidates = sorted(
             pool, key=lambda incarnation: (incarnation.node_id != shard.primary_id, incarnation)
         )
@@ -133,6 +137,16 @@ def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
     if not data.keys_count or not other.keys_count:
         return (data.keys_count, data.data_version) > (other.keys_count, other.data_version)
     return (data.written_unix_ms or 0) > (other.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
+
+
+def _precedes(data: ReplicationState, survivor: ReplicationState) -> bool:
+    """Whether `data` is older than that of a running in-sync replica, although a data version is unknown.
+
+    The replica has the shard's current history, and offsets continue across promotions. Data at a lower
+    offset therefore cannot continue that history, however recently its files were written. An offset of 0
+    proves nothing, because it also stands for files without a position.
+    """
+    return not (data.data_version and survivor.data_version) and 0 < data.offset < survivor.offset
 
 
 def required_report_count(shard: ShardRecord, rules: FailoverRules) -> int:
