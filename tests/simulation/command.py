@@ -31,6 +31,7 @@ def main() -> int:
         kept_faults=options.keep,
         only=options.only,
     )
+    violations = 0
     for number in range(options.runs):
         seeded_plan = attrs.evolve(plan, seed=plan.seed + number)
         cpu_start = time.process_time()
@@ -40,14 +41,17 @@ def main() -> int:
             print(f"{exc}\n{_notes(exc)}")
             if options.shrink:
                 _print_shrunk(seeded_plan)
-            return 1
+            violations += 1
+            continue
         if options.verbose:
             print("\n".join(run.log))
         print(
             f"{seeded_plan.command}\n    {run.summary()}, {time.process_time() - cpu_start:.1f} s of CPU",
             flush=True,
         )
-    return 0
+    if options.runs > 1:
+        print(f"{violations} of {options.runs} runs violated an invariant")
+    return 1 if violations else 0
 
 
 def _print_shrunk(plan: Plan) -> None:
