@@ -60,7 +60,8 @@ class ReplicaLagTracker:
 class RollbackCheck:
     """S5: a new primary never lacks writes older than the node timeout that an available node has.
 
-    The exception is the unacknowledged writes of a primary that its replicas could not reach.
+    Unacknowledged writes are exempt if the replicas could not reach the old primary, or if an in-sync replica
+    replaces it in acknowledged mode. Such a replica is promoted at once, and no client has seen those writes.
     """
 
     world: "World"
@@ -78,7 +79,7 @@ class RollbackCheck:
         """Check the log of a new primary at its first write."""
         log, length, last = self._last.get(shard_id, (primary.log, 0, 0.0))
         before = self._writers.get(shard_id)
-        if before is not None and before.was_unreachable:
+        if before is not None and (before.was_unreachable or self._has_acknowledged_for(primary, before)):
             length = min(length, before.confirmed_offset)
         age_ms = max(self.world.rules.node_timeout_ms, MAX_REPLICA_LAG_MS + 3 * CHECK_INTERVAL_MS)
         while length > 0 and self._write_time(log, length) > last - age_ms:
@@ -92,6 +93,10 @@ class RollbackCheck:
                     f"S5: {primary.incarnation.run_id[-3:]} became primary without old writes that "
                     "another node has"
                 )
+
+    def _has_acknowledged_for(self, node: "SimulatedNode", primary: "SimulatedNode") -> bool:
+        shard = primary.shard
+        return self.world.ack_replicas > 0 and shard is not None and node.incarnation in shard.in_sync_set
 
     def _write_time(self, log: list[LogEntry], length: int) -> float:
         entry = log[length - 1]
