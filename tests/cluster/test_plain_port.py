@@ -69,14 +69,17 @@ def test_plain_port_behaves_like_a_standalone_server(cluster: LocalCluster, clie
 
 
 def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, client: redis.Redis) -> None:
-    stop = threading.Event()
+    is_counting, stop = threading.Event(), threading.Event()
 
     def count() -> int:
         """Keep incrementing while primaries are killed, and return the number of calls."""
         calls = 0
-        while not stop.is_set():
-            client.incr("count")
-            calls += 1
+        # Use one connection: redis-py retries commands, but not its pool's check of a connection.
+        with client.client() as counter:
+            is_counting.set()
+            while not stop.is_set():
+                counter.incr("count")
+                calls += 1
         return calls
 
     def connect() -> list[bytes]:
@@ -95,6 +98,7 @@ def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, clie
     with ThreadPoolExecutor() as pool:
         counted, connected = pool.submit(count), pool.submit(connect)
         try:
+            assert is_counting.wait(WAIT_TIMEOUT_S)
             for _ in range(2):
                 primary = client.info("server")["process_id"]
                 os.kill(primary, signal.SIGKILL)
