@@ -46,14 +46,18 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
         self.reset()
         return True
 
-    async def execute(self) -> list[Any]:
+    async def execute(self, *, raise_on_error: bool | None = None) -> list[Any]:
         """Execute the queued commands atomically and return their results in order.
+
+        Args:
+            raise_on_error: If False, return a failed command's error as its result. Defaults to the argument
+                of ``pipeline``.
 
         Raises:
             WatchError: a watched key changed, and nothing was executed.
             PipelineError: a command failed. The remaining commands were still executed.
         """
-        results: list[Any] = await self._drive(self._exec_steps())
+        results: list[Any] = await self._drive(self._exec_steps(raise_on_error))
         return results
 
     def reset(self) -> Awaitable[None]:

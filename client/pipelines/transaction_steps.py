@@ -95,7 +95,7 @@ class TransactionRetryPolicy:
     def next_delay_s(self, error: Exception, watch_delay_s: float | None) -> float:
         """Return the delay before the next attempt, or raise ``error`` if the timeout has expired."""
         if clock.monotonic_ms() >= self._end_ms:
-            error.add_note(f"gave up after {self._count + 1} attempts")
+            error.add_note(f"gave up after {self._count + 1} attempts, because timeout_s has expired")
             raise error
         self._count += 1
         return backoff_ms(self._count, self._rng) / 1_000 if watch_delay_s is None else watch_delay_s
@@ -156,7 +156,14 @@ class TransactionSteps(OperationRunner):
             request = operation
         else:
             parts = operation.parts(self._router.slots)
-            if len(parts) != 1 or parts[0].node is not None:
+            if not parts:
+                # An operation without keys sends no command, but needs a position in the reply to EXEC.
+                return Request(("PING",), None, Access.READ, lambda _: operation.merge(parts, []))
+            if parts[0].node is not None:
+                raise UsageError(
+                    f"cannot use {operation.display_name()} in a transaction: it runs on all shards"
+                )
+            if len(parts) != 1:
                 raise UsageError("all keys in a transaction must be in one slot; give them a common hash tag")
             single = parts[0].request
             request = Request(single.args, single.key, single.access, _merge_decoder(operation, parts))
@@ -220,7 +227,7 @@ class TransactionSteps(OperationRunner):
                 router.slots.apply_moved(reply.slot, target)
             delay_ms = decision.delay_ms
 
-    def _exec_steps(self) -> Steps[list[Any]]:
+    def _exec_steps(self, raise_on_error: bool | None) -> Steps[list[Any]]:
         queue = self._new_queue() if self._queue is None else self._queue
         requests = queue.operations
         watch_node, self._watch_node, self._slot = self._watch_node, None, None
@@ -232,16 +239,17 @@ class TransactionSteps(OperationRunner):
         queue.close()
         queue.mark_unanswered()
         if watch_node is not None:
-            if not requests:
-                yield Exchange(watch_node, [("UNWATCH",)])
-                return []
+            # Even an empty transaction is executed, because EXEC validates the reads since WATCH.
             reply = yield from self._watched_exec_steps(watch_node, commands, key)
         elif requests:
             before = tuple(map(pack, [("MULTI",), *commands]))
             reply = yield Part(Request(("EXEC",), key, Access.WRITE, prelude=before))
         else:
             return []
-        return self._process_exec_reply(queue, reply)
+        self._record_outcomes(queue, reply)
+        return queue.results(
+            raise_on_error=self._raise_on_error if raise_on_error is None else raise_on_error
+        )
 
     def _watched_exec_steps(
         self, node: Address, commands: Sequence[Sequence[Argument]], key: Argument | None
@@ -251,7 +259,7 @@ class TransactionSteps(OperationRunner):
         session = None if key is None else tokens.acquire()
         if session is None:
             return _first_error_or_last(
-                (yield Exchange(node, [("MULTI",), *commands, ("EXEC",)], read_only=False))
+                (yield Exchange(node, [("MULTI",), *commands, ("EXEC",)], read_only=not commands))
             )
         try:
             execute = ("ONCE", session.id, session.acknowledged, session.acknowledged, "EXEC")
@@ -273,7 +281,7 @@ class TransactionSteps(OperationRunner):
         finally:
             tokens.release(session)
 
-    def _process_exec_reply(self, queue: CommandQueue, reply: Any) -> list[Any]:
+    def _record_outcomes(self, queue: CommandQueue, reply: Any) -> None:
         if reply is None:
             reason = "the transaction was not executed: a watched key was changed"
             queue.outcomes[:] = [NotExecutedError(reason) for _ in queue.operations]
@@ -288,7 +296,6 @@ class TransactionSteps(OperationRunner):
             raise reply
         for position, (operation, item) in enumerate(zip(queue.operations, reply, strict=True)):
             queue.outcomes[position] = merge_replies(operation, operation.parts(self._router.slots), [item])
-        return queue.results(raise_on_error=self._raise_on_error)
 
     def __len__(self) -> int:
         return 0 if self._queue is None else len(self._queue)

@@ -75,6 +75,37 @@ def test_modified_watched_key_aborts_the_transaction(shell: str, address: tuple[
     shells.run(shell, scenario, address)
 
 
+def test_transaction_without_queued_commands_detects_a_conflict(shell: str, address: tuple[str, int]) -> None:
+    async def scenario(client: Any) -> None:
+        async def total(pipe: Any) -> int:
+            first = int(await pipe.get("{b}1"))
+            if first:
+                other.mset({"{b}1": 0, "{b}2": 100})
+            return first + int(await pipe.get("{b}2"))
+
+        assert await client.transaction(total, "{b}1", "{b}2", value_from_callable=True) == 100
+
+    with Cluster(*address) as other:
+        other.mset({"{b}1": 50, "{b}2": 50})
+        shells.run(shell, scenario, address)
+
+
+def test_transaction_accepts_empty_key_lists_and_returns_errors_on_request(shell, address):
+    async def scenario(client: Any) -> None:
+        async with client.pipeline(transaction=True) as pipe:
+            await pipe.delete()
+            await pipe.set("{e}s", "text")
+            await pipe.mget([])
+            await pipe.lpush("{e}s", 1)
+            with pytest.raises(UsageError, match="DBSIZE in a transaction: it runs on all shards"):
+                await pipe.dbsize()
+            *results, error = await pipe.execute(raise_on_error=False)
+        assert results == [0, True, []]
+        assert isinstance(error, WrongTypeError)
+
+    shells.run(shell, scenario, address)
+
+
 def test_transaction_errors_show_which_commands_were_executed(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         await client.delete("{f}s", "{f}n")
