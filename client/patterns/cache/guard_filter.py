@@ -59,6 +59,10 @@ class GuardFilter:
         if not isinstance(error_rate, float) or not 0 < error_rate <= ERROR_RATE_MAX:
             raise UsageError(f"error_rate must be above 0 and at most {ERROR_RATE_MAX}, got {error_rate!r}")
         self.key, self._staging_key = key, same_slot_key(key, ":staging")
+        self._keys_in_update_order = self._staging_key, key
+        """The filters are updated separately, because a key-by-key migration rejects a command on both. The
+        staging filter comes first, so that an update is not lost if a rebuild renames it in between.
+        """
         self._breaker, self._ttl_ms = breaker, ttl_ms
         self._dimensions = error_rate, min(capacity + guard_scripts.MARKERS_PER_FILTER, CAPACITY_MAX)
         self._pending_ids: set[str] = set()
@@ -142,7 +146,8 @@ class GuardFilter:
         """Retry the failed additions. If there were too many to retain, delete both filters instead."""
         pending, overflow = list(self._pending_ids), self._overflow
         if overflow is not self._handled_overflow:
-            yield Send(write_request("UNLINK", self.key, self._staging_key, repeatable=True))
+            for key in self._keys_in_update_order:
+                yield Send(write_request("UNLINK", key, repeatable=True))
             self._handled_overflow = overflow
         else:
             yield from self._add(pending)
@@ -151,7 +156,8 @@ class GuardFilter:
     def _add(self, ids: Sequence[str]) -> Steps[None]:
         for start in range(0, len(ids), BATCH_IDS_MAX):
             batch = _encode(ids[start : start + BATCH_IDS_MAX])
-            yield from guard_scripts.ADD.call([self.key, self._staging_key], *batch)
+            for key in self._keys_in_update_order:
+                yield from guard_scripts.ADD.call([key], *batch)
 
     def warn_if_template(self, id: str) -> None:
         """Log one warning if an ID looks like a template. It may be user input, so do not raise."""

@@ -71,9 +71,7 @@ return redis.call('BF.MEXISTS', KEYS[1], unpack(ARGV))
 ADD: Final = Script(
     _INSERT_FUNCTION
     + """
-for _, key in ipairs(KEYS) do
-  if redis.call('TYPE', key).ok == 'MBbloom--' then insert(key, unpack(ARGV)) end
-end
+if redis.call('TYPE', KEYS[1]).ok == 'MBbloom--' then insert(KEYS[1], unpack(ARGV)) end
 """,
     repeatable=True,
 )

@@ -390,3 +390,33 @@ def test_misuse_that_could_rule_out_existing_ids_is_rejected(shop: Shop) -> None
     for message, misuse in misuses.items():
         with pytest.raises(UsageError, match=message):
             misuse()
+
+
+def test_addition_succeeds_while_the_slot_is_open_for_a_key_by_key_migration(shop: Shop) -> None:
+    client, slot = shop.client, key_slot(FILTER.encode())
+    source = client.primary_of(FILTER)
+    target = next(each for each in client.primaries if each != source)
+    source_id, target_id = (client.execute("CLUSTER", "MYID", node=each) for each in (source, target))
+    assert shop.guard.rebuild(lambda: [7])
+    try:
+        client.execute("CLUSTER", "SETSLOT", slot, "IMPORTING", source_id, node=target)
+        client.execute("CLUSTER", "SETSLOT", slot, "MIGRATING", target_id, node=source)
+        shop.guard.add(8)
+        assert [Shop(client).loads(each) for each in (7, 8, 9)] == [True, True, False]
+    finally:
+        for each in (source, target):
+            client.execute("CLUSTER", "SETSLOT", slot, "STABLE", node=each)
+
+
+def test_addition_survives_a_rebuild_that_completes_between_its_commands(shop: Shop) -> None:
+    bloom, run = shop.guard.filter, shop.cache.run
+    assert run(bloom.begin_rebuild("token"))
+
+    def add_around_publication() -> Any:
+        steps = bloom.add(["8"])
+        second = steps.send((yield next(steps)))
+        assert (yield from bloom.publish("token"))
+        yield second
+
+    run(add_around_publication())
+    assert [shop.loads(8), shop.loads(9)] == [True, False]
