@@ -3015,7 +3015,7 @@ class _BlockingVectorSetCommands(Generic[V]):
     def vsim(
         self,
         key: Argument,
-        input: Vector | str,
+        input: Vector | str | int,
         with_scores: bool = False,
         with_attribs: bool = False,
         count: int | None = None,
@@ -3026,7 +3026,7 @@ class _BlockingVectorSetCommands(Generic[V]):
         no_thread: bool = False,
         epsilon: float | None = None,
     ) -> Any:
-        """Return the elements that are most similar to a vector, or to the element that a ``str`` names.
+        """Return the elements that are most similar to a vector, or to an element (``str`` or ``int``).
 
         The result is a list, best match first. With ``with_scores`` or ``with_attribs``, it is a dict from
         each element to its score or attributes. With both, the values are dicts with the keys ``score`` and
@@ -3082,7 +3082,7 @@ class _AsyncVectorSetCommands(Generic[V]):
     async def vsim(
         self,
         key: Argument,
-        input: Vector | str,
+        input: Vector | str | int,
         with_scores: bool = False,
         with_attribs: bool = False,
         count: int | None = None,
@@ -3093,7 +3093,7 @@ class _AsyncVectorSetCommands(Generic[V]):
         no_thread: bool = False,
         epsilon: float | None = None,
     ) -> Any:
-        """Return the elements that are most similar to a vector, or to the element that a ``str`` names.
+        """Return the elements that are most similar to a vector, or to an element (``str`` or ``int``).
 
         The result is a list, best match first. With ``with_scores`` or ``with_attribs``, it is a dict from
         each element to its score or attributes. With both, the values are dicts with the keys ``score`` and
@@ -3151,7 +3151,7 @@ class _QueuedVectorSetCommands(Generic[V]):
     def vsim(
         self,
         key: Argument,
-        input: Vector | str,
+        input: Vector | str | int,
         with_scores: bool = False,
         with_attribs: bool = False,
         count: int | None = None,
@@ -3162,7 +3162,7 @@ class _QueuedVectorSetCommands(Generic[V]):
         no_thread: bool = False,
         epsilon: float | None = None,
     ) -> Queued[Any]:
-        """Return the elements that are most similar to a vector, or to the element that a ``str`` names.
+        """Return the elements that are most similar to a vector, or to an element (``str`` or ``int``).
 
         The result is a list, best match first. With ``with_scores`` or ``with_attribs``, it is a dict from
         each element to its score or attributes. With both, the values are dicts with the keys ``score`` and

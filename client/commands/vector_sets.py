@@ -55,7 +55,7 @@ class VectorSetCommands(CommandSet[V]):
     def vsim(
         self,
         key: Argument,
-        input: Vector | str,
+        input: Vector | str | int,
         with_scores: bool = False,
         with_attribs: bool = False,
         count: int | None = None,
@@ -66,14 +66,14 @@ class VectorSetCommands(CommandSet[V]):
         no_thread: bool = False,
         epsilon: float | None = None,
     ) -> Request[Any]:
-        """Return the elements that are most similar to a vector, or to the element that a ``str`` names.
+        """Return the elements that are most similar to a vector, or to an element (``str`` or ``int``).
 
         The result is a list, best match first. With ``with_scores`` or ``with_attribs``, it is a dict from
         each element to its score or attributes. With both, the values are dicts with the keys ``score`` and
         ``attributes``.
         """
         args = (
-            *(("ELE", input) if isinstance(input, str) else _vector_args(input)),
+            *(("ELE", input) if isinstance(input, (str, int)) else _vector_args(input)),
             *flag_args(withscores=with_scores, withattribs=with_attribs, truth=truth, nothread=no_thread),
             *options(count=count, epsilon=epsilon, ef=ef, filter=filter, **{"filter-ef": filter_ef}),
         )

@@ -180,3 +180,8 @@ def test_commands_can_be_queued_in_a_transaction(client: Cluster[str]) -> None:
     pipeline: Any = client.pipeline(transaction=True)
     pipeline.bf().reserve("{t}f", 0.01, 10).cms().initbydim("{t}s", 10, 2).cms().incrby("{t}s", ["a"], [2])
     assert pipeline.execute() == [True, True, [2]]
+
+
+def test_vsim_accepts_an_integer_element(client: Cluster[str]) -> None:
+    client.vset().vadd("numbered", [1, 0], 7)
+    assert client.vset().vsim("numbered", 7) == ["7"]
