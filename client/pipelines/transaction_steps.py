@@ -31,7 +31,7 @@ from pycluster.client.errors import (
 from pycluster.client.options import ClientOptions
 from pycluster.client.pipelines.queue import CommandQueue, merge_replies
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request
+from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, SplitRequest
 from pycluster.client.protocol.resp import Argument, pack
 from pycluster.client.protocol.tokens import is_token_rejection
 from pycluster.client.routing.batch_items import Attempt
@@ -156,10 +156,10 @@ class TransactionSteps(OperationRunner):
             request = operation
         else:
             parts = operation.parts(self._router.slots)
-            if not parts:
+            if not parts and isinstance(operation, SplitRequest):
                 # An operation without keys sends no command, but needs a position in the reply to EXEC.
                 return Request(("PING",), None, Access.READ, lambda _: operation.merge(parts, []))
-            if parts[0].node is not None:
+            if not parts or parts[0].node is not None:
                 raise UsageError(
                     f"cannot use {operation.display_name()} in a transaction: it runs on all shards"
                 )
