@@ -40,6 +40,9 @@ class Topology(Protocol):
     def replicas(self) -> tuple[Address, ...]:
         """Return the addresses of all replicas."""
 
+    def track_primaries(self) -> Callable[[Address], Address]:
+        """Return a function that maps a current primary to the replica that later replaces it, if any."""
+
 
 class Operation(ABC, Generic[R]):
     """One client call: the commands to send, and how to combine their replies into a result."""
@@ -131,11 +134,13 @@ class Part:
         request: The command.
         node: The node that must execute it, or None to route it by key.
         slot: Its hash slot, if already computed.
+        current_primary: If the command is meant for the shard of ``node``, finds that shard's primary.
     """
 
     request: Request[Any]
     node: Address | None = None
     slot: int | None = None
+    current_primary: Callable[[Address], Address] | None = None
 
 
 @attrs.define(eq=False)
@@ -247,7 +252,8 @@ class BroadcastRequest(Operation[R]):
     def parts(self, topology: Topology) -> list[Part]:
         request = Request[Any](self.args, None, self.access)
         nodes = topology.primaries() + (topology.replicas() if self.replicas else ())
-        return [Part(request, node) for node in nodes]
+        current_primary = topology.track_primaries() if topology.sharded and not self.replicas else None
+        return [Part(request, node, current_primary=current_primary) for node in nodes]
 
     def merge(self, parts: Sequence[Part], replies: Sequence[Any]) -> R:
         return self.combine(replies)

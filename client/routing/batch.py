@@ -15,9 +15,11 @@ from pycluster.client.errors import (
     ConnectionFailedError,
     ConnectionLostError,
     DeadlineExceededError,
+    MasterDownError,
     MovedError,
     NoNodeReachableError,
     NoScriptError,
+    ReadOnlyError,
     RedirectError,
     ResponseError,
     SlotNotCoveredError,
@@ -130,7 +132,7 @@ class Batch:
 
     def add(self, parts: Iterable[Part]) -> list[BatchItem]:
         """Add commands. If one cannot be encoded, raise ``ArgumentError`` and add none."""
-        items = [self._make_item(part.request, part.node, part.slot) for part in parts]
+        items = [self._item_for_part(part) for part in parts]
         self.pending += items
         return items
 
@@ -144,6 +146,11 @@ class Batch:
         if item.noscript_fallback is not None:
             item.payload, item.noscript_fallback = item.noscript_fallback, None
         self.pending.append(item)
+        return item
+
+    def _item_for_part(self, part: Part) -> BatchItem:
+        item = self._make_item(part.request, part.node, part.slot)
+        item.current_primary = part.current_primary
         return item
 
     def _make_item(self, request: Request[Any], node: Address | None, slot: int | None = None) -> BatchItem:
@@ -189,6 +196,8 @@ class Batch:
                 address = address_for(
                     item.slot, item.request.access, primary_only=item.retry_state is not None
                 )
+            elif item.current_primary is not None:
+                address = item.current_primary(address)
             if address is None:
                 error = NoNodeReachableError(()) if item.slot is None else SlotNotCoveredError(item.slot)
                 self._retry_or_fail(item, error, source=None, now_ms=now_ms)
@@ -343,6 +352,9 @@ class Batch:
             self._replace_token(item, error, item.retry_state.ambiguous_error)
             item.target = source
             return
+        if item.current_primary is not None and isinstance(error, ReadOnlyError):
+            # A former primary cannot answer a keyless write with MOVED.
+            error = MasterDownError(f"MASTERDOWN {source} is no longer a primary")
         has_tokens = item.session is not None or self._session is not None
         is_early = has_tokens and self.deadline_ms - now_ms >= EARLY_RETRY_SPARE_MS_MIN // 4
         if isinstance(error, DeadlineExceededError) and is_early and source is not None:

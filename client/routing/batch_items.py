@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import attrs
@@ -25,6 +26,7 @@ class BatchItem:
         payload: The encoded command, without a token.
         slot: Its hash slot, or None for any primary.
         node: The only node that may execute it, or None to route it by slot.
+        current_primary: If the command is meant for the shard of ``node``, finds that shard's primary.
         session: The session of its idempotency token, or None if it has no token.
         sequence: The sequence number of its token.
         renewals: How many of its tokens were rejected.
@@ -47,6 +49,7 @@ class BatchItem:
     reply: Any = UNANSWERED
     retry_state: RetryState | None = None
     target: Address | None = None
+    current_primary: Callable[[Address], Address] | None = None
     asking: bool = False
     due_ms: int = 0
 

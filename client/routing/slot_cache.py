@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import attrs
@@ -166,6 +166,20 @@ class SlotCache:
     def primaries(self) -> tuple[Address, ...]:
         """Return all primaries that own slots, ordered by their first slot."""
         return tuple(self._by_primary)
+
+    def track_primaries(self) -> Callable[[Address], Address]:
+        """Return a function that maps a current primary to the replica that later replaces it, if any."""
+        before = self._by_primary
+
+        def current_primary(primary: Address) -> Address:
+            now = self._by_primary
+            if primary in now or primary not in before:
+                return primary
+            return next(
+                (each for each in before[primary].replicas if each in now and each not in before), primary
+            )
+
+        return current_primary
 
     def replicas(self) -> tuple[Address, ...]:
         """Return all replicas, grouped by shard."""

@@ -39,6 +39,12 @@ def moved_to(server: ScriptedServer) -> bytes:
     return f"-MOVED 12182 {server.address}\r\n".encode()
 
 
+def one_shard(primary: ScriptedServer, replica: ScriptedServer) -> bytes:
+    """Build the CLUSTER SLOTS reply for a single shard."""
+    nodes = (b"*2\r\n$9\r\n127.0.0.1\r\n:%d\r\n" % each.address.port for each in (primary, replica))
+    return b"*1\r\n*4\r\n:0\r\n:16383\r\n" + b"".join(nodes)
+
+
 async def increment(pipe: Any) -> None:
     pipe.multi()
     await pipe.incr("foo")
@@ -116,3 +122,21 @@ def test_transaction_restarts_if_the_node_stops_serving_after_watch(shell, old, 
     rejected = (OK, OK, b"-%s wait\r\n" % code, b"-EXECABORT Transaction discarded\r\n")
     old.script = reply_sequence(*rejected, *TRANSACTION_REPLIES)
     shells.run(shell, scenario, old.address)
+
+
+@pytest.mark.parametrize("failure", [None, b"-READONLY You can't write against a read only replica.\r\n"])
+@pytest.mark.parametrize("is_pipelined", [False, True])
+def test_command_for_all_shards_follows_a_failover(shell, old, new, failure, is_pipelined):
+    async def scenario(client: Any) -> None:
+        await client.set("foo", 0)
+        new.slots = old.slots = slots_reply(new.address)
+        if is_pipelined:
+            pipe = client.pipeline()
+            pipe.flushall()
+            await pipe.execute()
+        else:
+            await client.flushall()
+
+    old.slots, old.script = one_shard(old, new), reply_sequence(OK, failure)
+    shells.run(shell, scenario, old.address)
+    assert [command[0] for command in new.received] == [b"FLUSHALL"]
