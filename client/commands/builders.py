@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pycluster.client.protocol.blocking_commands import block_timeout_ms
-from pycluster.client.protocol.command_table import CommandTable
+from pycluster.client.protocol.command_table import Access, CommandTable
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
 
@@ -18,6 +18,13 @@ def request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Requ
     spec = _BUILT_IN_COMMANDS.find(args)
     assert spec is not None, f"{args[0]!r} is not in the command table"
     return Request(args, spec.first_key(args), spec.access, decode)
+
+
+def scan_request(*args: Argument, decode: Callable[[Any], Any]) -> Request[Any]:
+    """Build the request for one page of a collection. It ignores ``read_from``, which could send each page to
+    another node, because a cursor is valid only on the node that returned it.
+    """
+    return Request(args, args[1], Access.IDEMPOTENT, decode)
 
 
 def blocking_request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:

@@ -22,7 +22,7 @@ from pycluster.client.commands.arguments import (
     to_unix_milliseconds,
     to_unix_seconds,
 )
-from pycluster.client.commands.builders import request
+from pycluster.client.commands.builders import request, scan_request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
@@ -172,7 +172,7 @@ class HashCommands(CommandSet[V]):
         """
         args = options(match=match, count=count) + flag_args(novalues=bool(no_values))
         decode_page = list if no_values else replies.as_dict
-        return request("HSCAN", name, cursor, *args, decode=replies.scan_page_decoder(decode_page))
+        return scan_request("HSCAN", name, cursor, *args, decode=replies.scan_page_decoder(decode_page))
 
     @command
     def hgetdel(self, name: Argument, *keys: Argument) -> Request[list[V | None]]:

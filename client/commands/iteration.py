@@ -17,7 +17,8 @@ from pycluster.client.protocol.resp import Argument
 class Iteration(ABC, Generic[V]):
     """The SCAN-based iterators of the blocking client.
 
-    An element that exists for the entire iteration is returned at least once.
+    An element that exists for the entire iteration is returned at least once, unless a failover, a restart or
+    a slot migration occurs meanwhile. As in Redis, a cursor is valid only in the process that returned it.
     """
 
     hscan: Any
@@ -48,7 +49,8 @@ class Iteration(ABC, Generic[V]):
         """Iterate over all keys with SCAN, one primary at a time, in no particular order.
 
         A key that exists for the entire iteration is returned at least once, and may be returned twice. Keys
-        that are added or deleted during the iteration, and keys in migrating slots, may be missed.
+        that are added or deleted during the iteration, and keys in migrating slots, may be missed. So may the
+        keys of a node that restarts meanwhile.
 
         Args:
             match: Return only keys that match this glob pattern.

@@ -7,7 +7,7 @@ from typing import Any
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, flatten_args, options
-from pycluster.client.commands.builders import request
+from pycluster.client.commands.builders import request, scan_request
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
@@ -108,4 +108,4 @@ class SetCommands(CommandSet[V]):
     ) -> Request[tuple[int, list[Any]]]:
         """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
         args = options(match=match, count=count)
-        return request("SSCAN", name, cursor, *args, decode=replies.scan_page_decoder(list))
+        return scan_request("SSCAN", name, cursor, *args, decode=replies.scan_page_decoder(list))

@@ -14,7 +14,7 @@ from pycluster.client.commands.arguments import (
     flatten_args,
     options,
 )
-from pycluster.client.commands.builders import blocking_request, request
+from pycluster.client.commands.builders import blocking_request, request, scan_request
 from pycluster.client.commands.replies import Cast
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
@@ -404,4 +404,4 @@ class SortedSetCommands(CommandSet[V]):
         """
         args = options(match=match, count=count)
         decode = replies.scan_page_decoder(replies.scored_members_decoder(score_cast_func))
-        return request("ZSCAN", name, cursor, *args, decode=decode)
+        return scan_request("ZSCAN", name, cursor, *args, decode=decode)

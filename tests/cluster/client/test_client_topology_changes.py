@@ -7,6 +7,7 @@ import pytest
 from client_servers import shells
 from client_servers.scripted import OK, ScriptedServer, reply_sequence, slots_reply
 
+from pycluster.client import ReadFrom
 from pycluster.client.errors import (
     ConnectionFailedError,
     DeadlineExceededError,
@@ -140,3 +141,13 @@ def test_command_for_all_shards_follows_a_failover(shell, old, new, failure, is_
     old.slots, old.script = one_shard(old, new), reply_sequence(OK, failure)
     shells.run(shell, scenario, old.address)
     assert [command[0] for command in new.received] == [b"FLUSHALL"]
+
+
+@pytest.mark.parametrize("method", ["hscan", "sscan", "zscan"])
+def test_collection_scan_stays_on_the_primary_if_reads_use_replicas(shell, old, new, method):
+    async def scenario(client: Any) -> None:
+        await getattr(client, method)("foo", 7)
+
+    old.slots, old.script = one_shard(old, new), reply_sequence(b"*2\r\n$1\r\n0\r\n*0\r\n")
+    shells.run(shell, scenario, old.address, read_from=ReadFrom.REPLICA)
+    assert (len(old.received), new.received) == (1, [])
