@@ -13,7 +13,7 @@ import anyio
 from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
 from pycluster.client.locks.plain_locking import PlainLocking
 from pycluster.client.protocol.resp import Argument, encode
-from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 class AsyncPlainLock(PlainLocking):
     """A mutual exclusion lock that is held until it is released or its ``timeout`` expires."""
 
-    _release_budget = NORMAL_BUDGET  # async only
+    _cleanup_budget = NORMAL_BUDGET  # async only
 
     async def acquire(
         self,
@@ -49,8 +49,11 @@ class AsyncPlainLock(PlainLocking):
 
     async def release(self) -> None:
         """Release the lock. Raises LockLostError if it was lost, or LockError if it was never acquired."""
+        await self._release(None)
+
+    async def _release(self, budget: RetryBudget | None) -> None:
         token = self._require_token("released")
-        was_held = await self._send_release(token)
+        was_held = await self._send_release(token, budget)
         if self._token == token:  # if another caller has since acquired the lock, keep that caller's token
             self.local.token = None
         self._check_was_held(was_held)
@@ -83,7 +86,10 @@ class AsyncPlainLock(PlainLocking):
 
     async def __aexit__(self, *exc_info: object) -> None:
         try:
-            await self.release()
+            if self._cleanup_budget is None or exc_info[1] is None or isinstance(exc_info[1], Exception):
+                await self.release()
+            else:
+                await self._release(self._cleanup_budget)
         except LockError as exc:
             # An exception from the block takes precedence.
             if self.raise_on_release_error and exc_info[0] is None:
@@ -99,13 +105,13 @@ class AsyncPlainLock(PlainLocking):
             if not maybe_executed(error):
                 raise
             try:  # the script may have acquired the lock anyway
-                await self._send_release(token)
+                await self._send_release(token, self._cleanup_budget)
             except ClusterError as exc:
                 log.warning(
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
 
-    async def _send_release(self, token: bytes) -> Any:
+    async def _send_release(self, token: bytes, budget: RetryBudget | None) -> Any:
         with anyio.CancelScope(shield=True):
-            return await self._client.run(self._release_request(token), self._release_budget)
+            return await self._client.run(self._release_request(token), budget)

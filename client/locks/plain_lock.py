@@ -13,6 +13,7 @@ from typing import Any, Literal, Self
 from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
 from pycluster.client.locks.plain_locking import PlainLocking
 from pycluster.client.protocol.resp import Argument, encode
+from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -46,8 +47,11 @@ class PlainLock(PlainLocking):
 
     def release(self) -> None:
         """Release the lock. Raises LockLostError if it was lost, or LockError if it was never acquired."""
+        self._release(None)
+
+    def _release(self, budget: RetryBudget | None) -> None:
         token = self._require_token("released")
-        was_held = self._send_release(token)
+        was_held = self._send_release(token, budget)
         if self._token == token:  # if another caller has since acquired the lock, keep that caller's token
             self.local.token = None
         self._check_was_held(was_held)
@@ -78,7 +82,10 @@ class PlainLock(PlainLocking):
 
     def __exit__(self, *exc_info: object) -> None:
         try:
-            self.release()
+            if self._cleanup_budget is None or exc_info[1] is None or isinstance(exc_info[1], Exception):
+                self.release()
+            else:
+                self._release(self._cleanup_budget)
         except LockError as exc:
             # An exception from the block takes precedence.
             if self.raise_on_release_error and exc_info[0] is None:
@@ -94,12 +101,12 @@ class PlainLock(PlainLocking):
             if not maybe_executed(error):
                 raise
             try:  # the script may have acquired the lock anyway
-                self._send_release(token)
+                self._send_release(token, self._cleanup_budget)
             except ClusterError as exc:
                 log.warning(
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
 
-    def _send_release(self, token: bytes) -> Any:
-        return self._client.run(self._release_request(token), self._release_budget)
+    def _send_release(self, token: bytes, budget: RetryBudget | None) -> Any:
+        return self._client.run(self._release_request(token), budget)

@@ -58,7 +58,8 @@ class PlainLocking:
         raise_on_release_error: Whether leaving a ``with`` block raises if the lock was lost.
     """
 
-    _release_budget: RetryBudget | None = None
+    _cleanup_budget: RetryBudget | None = None
+    """Limits the release after a cancellation or a failed acquisition."""
 
     def __init__(
         self,

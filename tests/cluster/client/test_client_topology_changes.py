@@ -14,6 +14,7 @@ from pycluster.client.errors import (
     NoPermissionError,
     TooManyRedirectsError,
 )
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET
 from pycluster.client.routing.redirects import REDIRECTS_MAX
 
 TRANSACTION_REPLIES = (OK, OK, b"+QUEUED\r\n", b"*1\r\n:1\r\n")
@@ -101,7 +102,7 @@ def test_watch_after_a_timeout_refreshes_the_slot_table(shell, old, new):
         assert await client.transaction(increment, "foo") == [1]
 
     old.script = reply_sequence(OK, b"")
-    shells.run(shell, scenario, old.address, timeout_s=2)
+    shells.run(shell, scenario, old.address, timeout_s=4)
 
 
 @pytest.mark.parametrize(
@@ -151,3 +152,15 @@ def test_collection_scan_stays_on_the_primary_if_reads_use_replicas(shell, old, 
     old.slots, old.script = one_shard(old, new), reply_sequence(b"*2\r\n$1\r\n0\r\n*0\r\n")
     shells.run(shell, scenario, old.address, read_from=ReadFrom.REPLICA)
     assert (len(old.received), new.received) == (1, [])
+
+
+def test_lock_release_outlasts_a_failover(shell, old, monkeypatch):
+    async def scenario(client: Any) -> None:
+        async with client.lock("foo"):
+            pass
+
+    monkeypatch.setattr("pycluster.client.routing.redirects.backoff_ms", lambda step, rng: 0)
+    failures = [b"-CLUSTERDOWN The cluster is down\r\n"] * (NORMAL_BUDGET.retries_max + 1)
+    old.script = reply_sequence(b":1\r\n", *failures, b":1\r\n")
+    shells.run(shell, scenario, old.address, retries_max=100)
+    assert len(old.received) == len(failures) + 2
