@@ -69,25 +69,27 @@ class AsyncConnectionPool:
         connection.used_at_ms = now_ms
         return connection
 
-    async def call_many(self, borrowed: AsyncBorrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
-        """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
+    async def call_many(
+        self, borrowed: AsyncBorrowed, commands: Sequence[Sequence[Argument]], timeout_ms: int | None = None
+    ) -> list[Any]:
+        """Pipeline ``commands`` and return their replies, including error replies.
 
         Uses the connection in ``borrowed``, or acquires a connection if there is none. The connection stays
-        in ``borrowed``.
+        in ``borrowed``. ``timeout_ms`` defaults to the command timeout.
 
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.call_many`.
         """
-        start_s = anyio.current_time()
+        start_s, timeout_ms = anyio.current_time(), timeout_ms or self._options.timeout_ms
         if not borrowed:
-            with anyio.move_on_after(self._options.timeout_s) as waiting:
+            with anyio.move_on_after(timeout_ms / 1_000) as waiting:
                 await self.acquire(borrowed, now_ms=int(start_s * 1_000))
             if waiting.cancelled_caught:
                 raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
         connection = borrowed[0].connection
         assert connection is not None
         elapsed_ms = int((anyio.current_time() - start_s) * 1_000)
-        return await connection.call_many(commands, self._options.timeout_ms - elapsed_ms)
+        return await connection.call_many(commands, timeout_ms - elapsed_ms)
 
     async def _wait(self, borrowed: AsyncBorrowed) -> None:
         """Wait for a free entry. Waiters are served in FIFO order."""

@@ -64,17 +64,19 @@ class ConnectionPool:
         connection.used_at_ms = now_ms
         return connection
 
-    def call_many(self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
-        """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
+    def call_many(
+        self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]], timeout_ms: int | None = None
+    ) -> list[Any]:
+        """Pipeline ``commands`` and return their replies, including error replies.
 
         Uses the connection in ``borrowed``, or acquires a connection if there is none. The connection stays
-        in ``borrowed``.
+        in ``borrowed``. ``timeout_ms`` defaults to the command timeout.
 
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`Connection.call_many`.
         """
         now_ms = clock.monotonic_ms()
-        deadline_ms = now_ms + self._options.timeout_ms
+        deadline_ms = now_ms + (timeout_ms or self._options.timeout_ms)
         if not borrowed:
             self.acquire(borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
         connection = borrowed[0].connection

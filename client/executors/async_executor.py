@@ -144,9 +144,8 @@ class AsyncExecutor:
                 return reply
         return None
 
-    async def resume(self, attempt: Attempt) -> Any:
+    async def resume(self, attempt: Attempt, timeout_ms: int) -> Any:
         """Retry a command that was first sent on an exclusive connection. Returns its reply or its error."""
-        timeout_ms = self.options.timeout_ms
         try:
             return await self._retry(attempt, timeout_ms, now_ms() + timeout_ms)
         except ClusterError as exc:

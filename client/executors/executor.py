@@ -130,9 +130,8 @@ class Executor:
                 return reply
         return None
 
-    def resume(self, attempt: Attempt) -> Any:
+    def resume(self, attempt: Attempt, timeout_ms: int) -> Any:
         """Retry a command that was first sent on an exclusive connection. Returns its reply or its error."""
-        timeout_ms = self.options.timeout_ms
         try:
             return self._retry(attempt, timeout_ms, clock.monotonic_ms() + timeout_ms)
         except ClusterError as exc:

@@ -92,11 +92,10 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
             if step.delay_ms:
                 await anyio.sleep(step.delay_ms / 1_000)
             return await self._executor.refresh_slots_within(step.timeout_ms)
-        timeout_ms = self._executor.options.timeout_ms
         if isinstance(step, Part):
-            (reply,) = await self._executor.execute_parts([step], timeout_ms)
+            (reply,) = await self._executor.execute_parts([step], self._executor.options.timeout_ms)
             return reply
-        return await self._executor.resume(step)
+        return await self._executor.resume(step.attempt, step.timeout_ms)
 
     async def _exchange(self, exchange: Exchange) -> list[Any]:
         pool = self._pool
@@ -106,7 +105,7 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
                     pool.discard(self._borrowed)
                 pool = self._pool = self._executor.pool_of(exchange.node)
             with self._executor.observe_commands(exchange.commands) as errors:
-                replies = await pool.call_many(self._borrowed, exchange.commands)
+                replies = await pool.call_many(self._borrowed, exchange.commands, exchange.timeout_ms)
                 errors += [reply for reply in replies if isinstance(reply, Exception)]
             if is_unknown_to_server(replies[-1]):  # a rejected ONCE leaves its transaction open
                 self.reset()

@@ -88,11 +88,10 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             if step.delay_ms:
                 time.sleep(step.delay_ms / 1_000)
             return self._executor.refresh_slots_within(step.timeout_ms)
-        timeout_ms = self._executor.options.timeout_ms
         if isinstance(step, Part):
-            (reply,) = self._executor.execute_parts([step], timeout_ms)
+            (reply,) = self._executor.execute_parts([step], self._executor.options.timeout_ms)
             return reply
-        return self._executor.resume(step)
+        return self._executor.resume(step.attempt, step.timeout_ms)
 
     def _exchange(self, exchange: Exchange) -> list[Any]:
         pool = self._pool
@@ -102,7 +101,7 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
                     pool.discard(self._borrowed)
                 pool = self._pool = self._executor.pool_of(exchange.node)
             with self._executor.observe_commands(exchange.commands) as errors:
-                replies = pool.call_many(self._borrowed, exchange.commands)
+                replies = pool.call_many(self._borrowed, exchange.commands, exchange.timeout_ms)
                 errors += [reply for reply in replies if isinstance(reply, Exception)]
             if is_unknown_to_server(replies[-1]):  # a rejected ONCE leaves its transaction open
                 self.reset()

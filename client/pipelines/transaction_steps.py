@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Sequence, Sized
 from typing import Any, Final, TypeAlias, TypeVar
 
 import attrs
@@ -16,6 +16,7 @@ from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
     ConnectionLostError,
+    DeadlineExceededError,
     LoadingError,
     MasterDownError,
     MovedError,
@@ -35,7 +36,7 @@ from pycluster.client.protocol.request import Operation, OperationRunner, Part, 
 from pycluster.client.protocol.resp import Argument, pack
 from pycluster.client.protocol.tokens import is_token_rejection
 from pycluster.client.routing.batch_items import Attempt
-from pycluster.client.routing.redirects import GiveUp, RetryState, backoff_ms
+from pycluster.client.routing.redirects import GiveUp, RetryState, attempt_deadline_ms, backoff_ms
 from pycluster.client.routing.router import Router
 from pycluster.runtime import clock
 
@@ -50,11 +51,21 @@ class Exchange:
         node: The node's address.
         commands: The args of each command.
         read_only: Whether the commands are free of side effects on data.
+        timeout_ms: How long to wait for the replies, or None for the command timeout.
     """
 
     node: Address
     commands: Sequence[Sequence[Argument]]
     read_only: bool = True
+    timeout_ms: int | None = None
+
+
+@attrs.frozen
+class Resume:
+    """Retry a failed attempt on other connections, for at most ``timeout_ms``."""
+
+    attempt: Attempt
+    timeout_ms: int
 
 
 @attrs.frozen
@@ -65,10 +76,10 @@ class RefreshSlots:
     timeout_ms: int
 
 
-Step: TypeAlias = Exchange | Part | Attempt | RefreshSlots
+Step: TypeAlias = Exchange | Part | Resume | RefreshSlots
 Steps: TypeAlias = Generator[Step, Any, R]
 """Yields commands to send and receives the replies: a list for an `Exchange`, or a single reply for a
-`Part` or for an `Attempt` to retry. The error of a failed step is thrown into the generator.
+`Part` or a `Resume`. The error of a failed step is thrown into the generator.
 """
 
 RETRYABLE_ERRORS: Final = (
@@ -263,11 +274,26 @@ class TransactionSteps(OperationRunner):
             )
         try:
             execute = ("ONCE", session.id, session.acknowledged, session.acknowledged, "EXEC")
+            start_ms = clock.monotonic_ms()
+            deadline_ms = start_ms + self._router.options.timeout_ms
+            payload_bytes = sum([len(arg) for args in commands for arg in args if isinstance(arg, Sized)])
+            attempt_end_ms = attempt_deadline_ms(
+                start_ms, deadline_ms, block_ms=0, payload_bytes=payload_bytes
+            )
             try:
-                replies = yield Exchange(node, [("MULTI",), *commands, execute], read_only=False)
+                replies = yield Exchange(
+                    node,
+                    [("MULTI",), *commands, execute],
+                    read_only=False,
+                    timeout_ms=attempt_end_ms - start_ms,
+                )
                 reply = _first_error_or_last(replies)
             except ConnectionLostError as exc:
                 reply = exc
+            except DeadlineExceededError:
+                if attempt_end_ms == deadline_ms:
+                    raise
+                reply = ConnectionLostError(node, "the node is not responding")
             if isinstance(reply, ResponseError) and is_token_rejection(reply):
                 tokens.handle_rejection(session, reply)
                 raise WatchError(f"the transaction was not executed: {reply}")
@@ -277,7 +303,7 @@ class TransactionSteps(OperationRunner):
             # reply of the EXEC if that has run, and otherwise prevents it from running.
             before = tuple(map(pack, [("MULTI",), *commands]))
             discard = Request[Any](("DISCARD",), key, Access.WRITE, prelude=before, use_token=True)
-            return (yield Attempt(discard, session, reply, node))
+            return (yield Resume(Attempt(discard, session, reply, node), deadline_ms - clock.monotonic_ms()))
         finally:
             tokens.release(session)
 

@@ -108,6 +108,24 @@ def test_silent_connection_is_replaced_within_the_timeout(proxy, admin, shell):
     assert admin.get("n") == b"1"
 
 
+@pytest.mark.parametrize(("shell", "direction"), [("blocking", "request"), ("trio", "reply")])
+def test_watched_transaction_is_resolved_if_its_connection_goes_silent(proxy, admin, shell, direction):
+    attempts = itertools.count()
+
+    async def add_one(pipe):
+        pipe.multi()
+        await pipe.incr("n")
+        if next(attempts) == 0:
+            proxy.cut(direction, 0, is_silent=True)
+
+    async def scenario(client):
+        assert await client.transaction(add_one, "n") == [1]
+
+    run(shell, scenario, proxy.address, unix_sockets=False, timeout_s=6)
+    assert admin.get("n") == b"1"
+    assert next(attempts) == (2 if direction == "request" else 1)
+
+
 def test_patterns_count_once(proxy, admin):
     with Cluster(*proxy.address, unix_sockets=False, timeout_s=30) as client:
         limit, lock = SlidingWindow(client, "limit", limit=3, period=600), client.lock("lock", timeout=600)
