@@ -29,7 +29,7 @@ pub(super) fn kernels(element_type: ElementType) -> Option<Kernels> {
     })
 }
 
-/// Convert four finite `FLOAT16` values. The intrinsic for this is not stable in Rust 1.88.
+/// Convert four finite `FLOAT16` values. The intrinsic for this is not stable in Rust 1.89.
 #[inline]
 #[target_feature(enable = "neon")]
 fn widen_float16(bytes: uint8x8_t) -> float32x4_t {
