@@ -3,6 +3,9 @@
 While a node or the entire cluster is down, every command would be retried until it times out. Callers that
 can work without the cluster therefore check the breaker first. The first caller that hits an outage trips it.
 While the breaker is open, one caller at a time probes for recovery and all other callers fail immediately.
+
+:func:`is_outage` defines an outage for every pattern. It includes a node that refuses writes, but such a node
+does not trip the breaker, because it replies at once and still serves reads.
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ from pycluster.client.errors import (
     NoNodeReachableError,
     ProtocolError,
     RedirectError,
+    ResponseError,
     SlotNotCoveredError,
     TlsError,
     TooManyRedirectsError,
@@ -42,6 +46,7 @@ COOLDOWN_MS_MIN: Final = 1_000
 COOLDOWN_MS_MAX: Final = 10_000
 COOLDOWN_FACTOR: Final = 10
 """The cooldown after a failed probe, as a multiple of the probe's duration. This bounds the probing cost."""
+REFUSAL_LOG_INTERVAL_MS: Final = 10_000
 
 
 @attrs.frozen
@@ -94,6 +99,7 @@ class CircuitBreaker:
         self._router, self._monotonic_ms = router, monotonic_ms
         self._next_probe_ms: dict[Address | None, int] = {}
         self._is_partial_outage = False  # true once a probe has shown that other nodes respond
+        self._next_refusal_log_ms = 0
 
     @property
     def budget(self) -> RetryBudget:
@@ -143,11 +149,19 @@ class CircuitBreaker:
         self._next_probe_ms.setdefault(node, self._monotonic_ms() + COOLDOWN_MS_MIN)
         return is_new_outage
 
+    def should_log_refusal(self) -> bool:
+        """Return whether to log a refused write, which is true once per `REFUSAL_LOG_INTERVAL_MS`."""
+        now_ms = self._monotonic_ms()
+        if now_ms < self._next_refusal_log_ms:
+            return False
+        self._next_refusal_log_ms = now_ms + REFUSAL_LOG_INTERVAL_MS
+        return True
+
     def _node_of(self, key: str) -> Address | None:
         return self._router.address_for_slot(key_slot(key.encode("utf-8", "surrogateescape")), Access.WRITE)
 
 
-_OUTAGE_ERRORS: Final = (
+_UNAVAILABLE_ERRORS: Final = (
     RedirectError,  # raised only if the timeout expires before the redirect can be followed
     TooManyRedirectsError,
     TryAgainError,
@@ -159,11 +173,24 @@ _OUTAGE_ERRORS: Final = (
     LoadingError,
     MasterDownError,
 )
+_WRITE_REFUSAL_CODES: Final = frozenset({"OOM", "MISCONF", "NOREPLICAS", "NOACK", "READONLY"})
 
 
 def is_outage(error: Exception) -> bool:
-    """Return whether an error indicates that the cluster or a part of it is unavailable."""
-    return isinstance(error, _OUTAGE_ERRORS)
+    """Return whether a command failed because of the cluster's state, rather than because of the call."""
+    return is_unavailable(error) or is_write_refusal(error)
+
+
+def is_unavailable(error: Exception) -> bool:
+    """Return whether an error indicates that the cluster or a part of it serves neither reads nor writes."""
+    return isinstance(error, _UNAVAILABLE_ERRORS) or (
+        isinstance(error, ResponseError) and error.code == "BUSY"
+    )
+
+
+def is_write_refusal(error: Exception) -> bool:
+    """Return whether a node that still serves reads lacks the memory, disk or replicas for a write."""
+    return isinstance(error, ResponseError) and error.code in _WRITE_REFUSAL_CODES
 
 
 def is_pool_exhausted(error: Exception) -> bool:

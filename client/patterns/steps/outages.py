@@ -18,12 +18,14 @@ from pycluster.client.routing.circuit_breaker import (
     RetryBudget,
     is_outage,
     is_pool_exhausted,
+    is_unavailable,
+    is_write_refusal,
 )
 
 log: Final = logging.getLogger(__name__)
 
 InOutage: TypeAlias = Literal["raise", "allow", "refuse"]
-"""The behaviour while the cluster is unavailable: raise the error, fail open, or fail closed."""
+"""The behaviour during an outage: raise the error, fail open, or fail closed."""
 
 AnyCluster: TypeAlias = Cluster[Any] | AsyncCluster[Any]
 
@@ -40,7 +42,7 @@ def is_available(breaker: CircuitBreaker, key: str) -> Steps[bool]:
         yield Send(read_request("EXISTS", key), PROBE_BUDGET)
         available = True
     except ClusterError as exc:
-        available = not is_outage(exc)
+        available = not is_unavailable(exc)
     finally:
         breaker.record_probe(probe, succeeded=available)
     if available:
@@ -49,8 +51,11 @@ def is_available(breaker: CircuitBreaker, key: str) -> Steps[bool]:
 
 
 def record_failure(breaker: CircuitBreaker, key: str, error: ClusterError) -> None:
-    """Trip the circuit breaker if ``error`` indicates a cluster outage."""
-    if is_outage(error) and not is_pool_exhausted(error) and breaker.trip(key):
+    """Log ``error`` if it indicates an outage, and trip the circuit breaker if reads fail too."""
+    if is_write_refusal(error):
+        if breaker.should_log_refusal():
+            log.warning("the cluster refuses writes to %s: %s", key, error)
+    elif is_unavailable(error) and not is_pool_exhausted(error) and breaker.trip(key):
         log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
 
 
@@ -74,7 +79,7 @@ class OutagePolicy:
         return cls(client.breaker, mode)
 
     def run_with_fallback(self, key: str, steps: Steps[R], fallback: Callable[[bool], R]) -> Steps[R]:
-        """Run ``steps`` for ``key``. If the cluster is unavailable, return ``fallback(allowed)``.
+        """Run ``steps`` for ``key``. During an outage, return ``fallback(allowed)``.
 
         In "raise" mode, this waits as long as any other command, because a failover may complete in time.
         """

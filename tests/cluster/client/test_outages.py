@@ -7,6 +7,7 @@ import signal
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import anyio
@@ -16,7 +17,7 @@ from support.ports import free_port
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError
-from pycluster.client.errors import UsageError
+from pycluster.client.errors import ResponseError, UsageError
 from pycluster.client.patterns import (
     AsyncCache,
     AsyncLock,
@@ -148,3 +149,39 @@ def test_limiters_and_locks_follow_their_outage_policy() -> None:
             Lock(cluster, "a", outage="refuse").acquire()
         with pytest.raises(UsageError, match=r"outage 'ignore'.* raise, allow, refuse"):
             TokenBucket(cluster, "a", rate=1, size=1, outage="ignore")  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("code", ["OOM", "MISCONF", "NOREPLICAS"])
+def test_refused_writes_follow_the_outage_policy_and_hits_stay_hits(
+    valkey: StandaloneValkey, code: str
+) -> None:
+    with Cluster(*valkey.address) as cluster:
+        cache = Cache(cluster)
+        assert cache.get_or_load("hit", lambda: "cached", ttl=60) == "cached"
+        refuse_writes(cluster, code)
+        for outage, is_allowed in (("allow", True), ("refuse", False)):
+            options: dict[str, Any] = {"outage": outage}
+            assert SlidingWindow(cluster, "w", limit=1, period=60, **options).allow().allowed is is_allowed
+            assert TokenBucket(cluster, "b", rate=1, size=1, **options).allow().allowed is is_allowed
+        with Lock(cluster, "job", outage="allow") as held:
+            assert held.token == 0
+        with pytest.raises(LockTimeoutError):
+            Lock(cluster, "job", outage="refuse").acquire()
+        with pytest.raises(ResponseError, match=code):
+            Lock(cluster, "job").acquire()
+        assert cache.get_or_load("miss", lambda: "loaded", ttl=60) == "loaded"
+        assert cache.get_or_load("hit", lambda: "loaded", ttl=60) == "cached"
+
+
+def refuse_writes(cluster: Cluster[bytes], code: str) -> None:
+    """Put a standalone server into the state in which it answers writes with the error ``code``."""
+    if code == "OOM":
+        cluster.config_set("maxmemory", 1)
+    elif code == "NOREPLICAS":
+        cluster.config_set("min-replicas-to-write", 1)
+    else:
+        cluster.config_set("save", "3600 1")
+        (directory,) = cluster.config_get("dir").values()
+        Path(directory, "dump.rdb").mkdir()  # a snapshot cannot replace a directory
+        cluster.execute_command("BGSAVE")
+        wait_until(lambda: cluster.info("persistence")["rdb_last_bgsave_status"] == "err", "a failed save")

@@ -125,3 +125,23 @@ def test_redirect_that_arrives_after_the_timeout_is_an_outage(reply: str) -> Non
 
 def test_nodes_that_redirect_to_each_other_are_an_outage() -> None:
     assert is_outage(TooManyRedirectsError(10070, ("127.0.0.1:7000", "127.0.0.1:7003")))
+
+
+@pytest.mark.parametrize("code", ["OOM", "MISCONF", "NOREPLICAS", "NOACK", "READONLY"])
+def test_refused_write_is_an_outage_that_leaves_the_breaker_closed(
+    code: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    harness, error = BreakerHarness(), error_from_reply(f"{code} refused")
+    assert is_outage(error)
+    for _ in range(3):
+        record_failure(harness.breaker, LOW, error)
+    assert not harness.breaker.is_open
+    assert [code in record.getMessage() for record in caplog.records] == [True]
+
+
+def test_node_that_is_busy_with_a_script_opens_the_breaker() -> None:
+    breaker = BreakerHarness().breaker
+    record_failure(breaker, LOW, error_from_reply("BUSYKEY Target key name already exists."))
+    assert not breaker.is_open
+    record_failure(breaker, LOW, error_from_reply("BUSY Valkey is busy running a script."))
+    assert breaker.check(LOW) is False
