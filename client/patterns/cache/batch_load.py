@@ -25,7 +25,6 @@ from pycluster.client.patterns.steps.steps import (
     CallLoader,
     Renewal,
     RunInBackground,
-    SendAll,
     Sleep,
     Steps,
     WaitForEvent,
@@ -58,12 +57,12 @@ class BatchLoad:
     requests: Mapping[Any, CacheRequest]
     missing: Sequence[Any] = ()
     _found: dict[Any, Any] = attrs.field(factory=dict, init=False)
-    _waited: set[Any] = attrs.field(factory=set, init=False)
 
     def fetch(self) -> Steps[dict[Any, Any]]:
         """Return all values that exist, in the order of the keys."""
         if not self.requests:
             return {}
+        started_at = self.read_through.flights.tick()
         seen = yield from self._read(self.requests)
         due = {name: one for name, one in seen.items() if self._is_refresh_due(name, one)}
         self.read_through.counts.hits += len(self._found)
@@ -72,7 +71,7 @@ class BatchLoad:
         self.read_through.counts.ruled_out += len(ruled_out)
         self.read_through.counts.misses += len(self.requests) - len(self._found)
         while remaining := [name for name in self.requests if name not in self._found]:
-            led, followed, unshared = dict[Any, InFlightLoad](), dict[Any, tuple[InFlightLoad, int]](), []
+            led, followed, unshared = dict[Any, InFlightLoad](), dict[Any, InFlightLoad](), []
             own = set(_active_flights.get())
             for name in remaining:
                 flight, is_leader = self.read_through.flights.join(self.requests[name].key)
@@ -82,10 +81,10 @@ class BatchLoad:
                 elif flight in own:
                     unshared.append(name)
                 else:
-                    followed[name] = flight, flight.check_count
+                    followed[name] = flight
             yield from self._load_as_leader(led, unshared, seen)
             if followed:
-                yield from self._wait_for_other_loads(followed)
+                yield from self._wait_for_other_loads(followed, started_at)
                 seen = yield from self._read([name for name in followed if name not in self._found])
         if due and not (yield RunInBackground(lambda: self._refresh(due))):
             yield from self._refresh(due)
@@ -165,22 +164,19 @@ class BatchLoad:
 
     # Following: values that another caller in this process is loading.
 
-    def _wait_for_other_loads(self, followed: Mapping[Any, tuple[InFlightLoad, int]]) -> Steps[None]:
+    def _wait_for_other_loads(self, followed: Mapping[Any, InFlightLoad], started_at: int) -> Steps[None]:
         """Wait for other callers' loads. Values that are still missing afterwards must be read again."""
         keys = {one.key for one in self.requests.values()}
         timeout_ms = 2 * next(iter(self.requests.values())).policy.load_timeout_ms
         until_ms = self.read_through.monotonic_ms() + timeout_ms
-        for name, (flight, check_count) in followed.items():
+        for name, flight in followed.items():
             if not (yield WaitForEvent(flight.done, max(0, until_ms - self.read_through.monotonic_ms()))):
                 raise LoadTimeoutError(self.requests[name].key, timeout_ms / 1_000)
-            outcome = flight.outcome
+            outcome = flight.outcome_for(started_at, self.requests[name].tags)
             if outcome is not None:
                 if outcome.error is not None and outcome.batch_keys and outcome.batch_keys <= keys:
                     raise outcome.error
-                # The loaded value may predate a write that completed before this call started.
-                if name in self._waited or (check_count < flight.check_count and not outcome.invalidated):
-                    self._record_outcome(name, outcome)
-            self._waited.add(name)
+                self._record_outcome(name, outcome)
 
     # Leading: values that this caller fetches on behalf of all callers in this process.
 
@@ -209,10 +205,10 @@ class BatchLoad:
                 remaining_ms = 2 * self.requests[next(iter(led))].policy.load_timeout_ms - waited_ms
                 pause_ms = POLL_INTERVAL_MIN_MS + waited_ms // 5
                 yield Sleep(min(pause_ms, remaining_ms) if remaining_ms > 0 else pause_ms)
-                for flight in led.values():
-                    flight.check_count += 1
+                read_at = self.read_through.flights.tick()
                 seen = yield from self._read(led)
                 for name in [name for name in led if name in self._found]:
+                    led[name].mark_verified(read_at, self.requests[name].tags)
                     self._complete_flights([name], led, {name: LoadOutcome(seen[name].entry)})
         finally:
             self._complete_flights(list(led), led, {})
@@ -272,6 +268,8 @@ class BatchLoad:
             return cas.swap_many([Swap(one.key, one.raw, one.raw, LOCK_TTL_MS) for one in locks])
 
         started_us, swaps, encoded = clock.monotonic_us(), dict[Any, Swap](), dict[Any, EncodedValue]()
+        for flight in flights.values():
+            flight.loaded_at = self.read_through.flights.tick()
         outer, self.missing = _active_flights.get(), names
         _active_flights.set(outer | set(flights.values()))
         try:
@@ -281,8 +279,7 @@ class BatchLoad:
                 )
             finally:
                 _active_flights.set(outer)
-            for name, flight in flights.items():
-                flight.check_count += 1
+            for name in flights:
                 encoded[name], ttl_ms = self._encode(name, loaded, started_us, tags)
                 if ttl_ms and name in claims and (yield from self._store_parts(name, encoded[name], ttl_ms)):
                     claim = claims.pop(name)
@@ -290,20 +287,23 @@ class BatchLoad:
         except GeneratorExit:
             raise
         except BaseException as exc:
-            yield from self._store_and_unlock({name: one for name, one in claims.items() if one.token}, swaps)
+            locks = {name: one for name, one in claims.items() if one.token}
+            verified_tags = tags if isinstance(exc, Exception) else None
+            sent_at, intact = yield from self._store_and_unlock(locks, swaps, verified_tags)
+            if intact.issuperset(names):  # any of the keys may have caused the error
+                for flight in flights.values():
+                    flight.mark_verified(sent_at, first.tags)
             if isinstance(exc, Exception):
                 failed = LoadOutcome(
                     error=exc, batch_keys=frozenset(self.requests[name].key for name in names)
                 )
                 self._complete_flights(names, led, dict.fromkeys(names, failed))
             raise
-        invalidated = yield from self._store_and_unlock(claims, swaps, tags)
+        sent_at, intact = yield from self._store_and_unlock(claims, swaps, tags)
+        for name in intact:
+            flights[name].mark_verified(sent_at, first.tags)
         self._found |= {name: loaded.get(name, _ABSENT) for name in names}
-        self._complete_flights(
-            names,
-            led,
-            {name: LoadOutcome(one.entry, invalidated=name in invalidated) for name, one in encoded.items()},
-        )
+        self._complete_flights(names, led, {name: LoadOutcome(one.entry) for name, one in encoded.items()})
 
     def _encode(
         self, name: Any, loaded: Mapping[Any, Any], started_us: int, tags: bytes
@@ -326,20 +326,20 @@ class BatchLoad:
             return False
 
     def _store_and_unlock(
-        self, claims: Mapping[Any, Claim], swaps: Mapping[Any, Swap], tags: bytes = b""
-    ) -> Steps[set[Any]]:
+        self, claims: Mapping[Any, Claim], swaps: Mapping[Any, Swap], tags: bytes | None
+    ) -> Steps[tuple[int, set[Any]]]:
         """Replace the load locks in ``swaps`` with their values, and delete the locks in ``claims``.
 
-        Return the identifiers of the values that were deleted or invalidated during the load.
+        Return a tick, and the identifiers of the values that had not been deleted or invalidated by then.
+        ``tags`` holds the tag versions at the start of the load, or is None to verify no value.
         """
         changes = {**swaps, **{name: Swap(one.key, one.raw) for name, one in claims.items()}}
+        sent_at, intact = self.read_through.flights.tick(), set[Any]()
         try:
             applied = yield from self.read_through.load_locks.cas.swap_many([*changes.values()], cleanup=True)
-            if tags and changes:
-                requests = self.requests[next(iter(changes))]
-                if requests.tags.encode_versions((yield SendAll(requests.tags.read_commands()))) != tags:
-                    return set(changes)
-            return {name for name, is_applied in zip(changes, applied, strict=True) if not is_applied}
+            first = next(iter(self.requests.values()))
+            if changes and tags is not None and (yield from first.tags.has_versions(tags)):
+                intact = {name for name, is_applied in zip(changes, applied, strict=True) if is_applied}
         except ClusterError as exc:
             self.read_through.handle_cluster_error(exc, next(iter(changes.values())).key)
-            return set()
+        return sent_at, intact

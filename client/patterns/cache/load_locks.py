@@ -37,6 +37,7 @@ from pycluster.client.patterns.values.envelope import (
     equal_except_freshness,
     parse_envelope,
     with_fresh_until,
+    with_unique_id,
 )
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
@@ -80,12 +81,14 @@ class Claim:
         raw: The last known stored bytes.
         token: This caller's lock token, or empty if the placeholder is an old value.
         is_granted: Whether a read (GETORLOCK) stored the lock, with a reduced TTL.
+        tag_versions: The encoded tag versions when the loader started, or None before that.
     """
 
     key: str
     raw: bytes
     token: bytes = b""
     is_granted: bool = False
+    tag_versions: bytes | None = None
 
     def is_ours(self, current: bytes) -> bool:
         """Return whether ``current`` is still this claim, possibly renewed or with another token appended."""
@@ -154,7 +157,11 @@ class LoadLocks:
     def mark_fresh_many(self, values: Sequence[tuple[str, bytes, int]]) -> Steps[list[Claim | None]]:
         """Apply :meth:`mark_fresh` to several ``(key, raw, fresh_ms)`` tuples at once."""
         now_ms = self._now_ms()
-        claims = [Claim(key, with_fresh_until(raw, now_ms + fresh_ms)) for key, raw, fresh_ms in values]
+        # The ID distinguishes the claim from an equal value that is stored during the refresh.
+        claims = [
+            Claim(key, with_fresh_until(with_unique_id(raw, int(clock.new_token(), 16)), now_ms + fresh_ms))
+            for key, raw, fresh_ms in values
+        ]
         marked = yield from self.cas.swap_many(
             [Swap(one.key, raw, one.raw, None) for one, (_, raw, _) in zip(claims, values, strict=True)]
         )
@@ -256,16 +263,22 @@ class LoadLocks:
             claim.raw = current
         return bool(stored), replies[len(wakeups) :]
 
-    def release(self, claim: Claim, message: bytes = NO_RESULT_MESSAGE) -> Steps[None]:
-        """Delete the claim and wake the waiters.
+    def release(
+        self, claim: Claim, message: bytes, extra_requests: Sequence[Request[Any]]
+    ) -> Steps[tuple[bool, list[Any]]]:
+        """Delete the claim and wake the waiters. Otherwise like :meth:`replace_claim`.
 
         Args:
             claim: The stored claim.
             message: The wakeup message: an uncached value, or the result of
-                :func:`~pycluster.client.patterns.cache.failures.describe`. By default, the next waiter tries
-                to load.
+                :func:`~pycluster.client.patterns.cache.failures.encode_failure`.
+            extra_requests: Commands to send in the same batch.
         """
-        yield from self.cas.delete_with_extra_requests(claim.key, claim.raw, claim.wakeup_commands(message))
+        wakeups = claim.wakeup_commands(message)
+        deleted, *replies = yield from self.cas.delete_with_extra_requests(
+            claim.key, claim.raw, [*wakeups, *extra_requests]
+        )
+        return bool(deleted), replies[len(wakeups) :]
 
 
 def _try_open_envelope(message: bytes) -> Entry | LoadLock | None:

@@ -19,10 +19,16 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache.counts import CacheCounters
 from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
-from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, Claim, LoadLocks
+from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, Claim, LoadLocks, wakeup_key
 from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, ReadResult, Result
 from pycluster.client.patterns.cache.shared_reads import SharedReads
-from pycluster.client.patterns.cache.single_flight import Event, InFlightLoad, InFlightLoads, LoadOutcome
+from pycluster.client.patterns.cache.single_flight import (
+    NEVER,
+    Event,
+    InFlightLoad,
+    InFlightLoads,
+    LoadOutcome,
+)
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError, SerializationError
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED, Entry, LoadLock
@@ -100,7 +106,7 @@ class ReadThrough(Lookup):
             Exception: any exception that the loader raises.
         """
         name = f"{request.key} {request.tags.names}" if request.tags.names else request.key
-        guard = request.guard
+        guard, started_at = request.guard, self.flights.tick()
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
         seen = yield from self._shared_reads.read(
             name, lambda: self._try_read(request, guard is None and request.key not in self.flights)
@@ -122,42 +128,38 @@ class ReadThrough(Lookup):
         else:
             counts.misses += 1
         try:
-            return (yield from self._load(request, seen))
+            return (yield from self._load(request, seen, started_at))
         finally:
             if seen is not None and seen.is_granted and seen.raw is not None:
                 self.grants.withdraw_lock(seen.raw)
 
     # Loading a missing value.
 
-    def _load(self, request: CacheRequest, seen: ReadResult | None) -> Steps[Any]:
+    def _load(self, request: CacheRequest, seen: ReadResult | None, started_at: int) -> Steps[Any]:
         """Return the value, either as the single-flight leader or by waiting for this process's leader."""
-        timeout_ms = 2 * request.policy.load_timeout_ms
-        started_after_call = False
+        timeout_ms, read_at = 2 * request.policy.load_timeout_ms, started_at
         while True:
             flight, is_leader = self.flights.join(request.key)
             if is_leader:
                 outcome = None
                 try:
-                    result, outcome = yield from self._load_as_leader(request, seen, flight)
+                    result, outcome = yield from self._load_as_leader(request, seen, read_at, flight)
                 except Exception as exc:
                     outcome = LoadOutcome(error=exc)
                     raise
                 finally:
                     self.flights.complete(request.key, flight, outcome)
                 return result.get()
-            check_count = flight.check_count
             if not (yield WaitForEvent(flight.done, timeout_ms)):
                 raise LoadTimeoutError(request.key, timeout_ms / 1_000)
-            outcome = flight.outcome
-            # The leader's value may predate a write that completed before this call started.
-            recent = outcome is not None and not outcome.invalidated and check_count < flight.check_count
+            outcome = flight.outcome_for(started_at, request.tags)
             if outcome is not None and outcome.error is not None and not outcome.batch_keys:
                 raise outcome.error
-            if outcome is not None and outcome.entry is not None and (recent or started_after_call):
+            if outcome is not None and outcome.entry is not None:
                 shared = self.decode_result(outcome.entry, request)
                 if shared is not None:
                     return shared.get()
-            started_after_call = True
+            read_at = self.flights.tick()
             seen = yield from self._try_read(request)
             if seen is not None and seen.entry is not None:
                 found = self.decode_result(seen.entry, request)
@@ -166,15 +168,20 @@ class ReadThrough(Lookup):
                 seen = ReadResult(seen.raw)
 
     def _load_as_leader(
-        self, request: CacheRequest, seen: ReadResult | None, flight: InFlightLoad
+        self, request: CacheRequest, seen: ReadResult | None, read_at: int, flight: InFlightLoad
     ) -> Steps[tuple[Result, LoadOutcome]]:
-        """Get the value for all callers in this process: wait for another process's load, or load it here."""
+        """Get the value for all callers in this process: wait for another process's load, or load it here.
+
+        ``read_at`` is a tick before the read that returned ``seen``.
+        """
         new = self.load_locks.new(request.key)
         until_ms = self.monotonic_ms() + 2 * request.policy.load_timeout_ms
+        locked_after = NEVER  # a tick before the lock in `seen` was stored
         while seen is not None:
             if seen.entry is not None:
                 result = self.decode_result(seen.entry, request)
                 if result is not None:
+                    flight.mark_verified(read_at, request.tags)
                     return result, LoadOutcome(seen.entry)
                 seen = ReadResult(seen.raw)
             granted = None if seen.load_lock is None else self.grants.take_granted_lock(seen.raw, new)
@@ -182,25 +189,31 @@ class ReadThrough(Lookup):
             wait_ms = 0 if granted else (yield from self._wait_ms(claim, seen, until_ms))
             if not wait_ms:
                 try:
-                    if (yield from self._acquire_load_lock(claim, seen)):
+                    is_acquired = yield from self._acquire_load_lock(claim, seen)
+                    if is_acquired:
                         return (yield from self._load_and_store(request, claim, flight))
                 except GeneratorExit:
                     raise
                 except BaseException as exc:
-                    yield from self._release_load_lock(claim, encode_failure(exc))
+                    yield from self._release_load_lock(request, claim, encode_failure(exc), flight)
                     raise
+                if is_acquired is None:
+                    break
             elif seen.load_lock is not None:
-                notified = yield from self._wait_for_other_load(request.key, seen.load_lock, wait_ms)
+                is_new_load = locked_after != NEVER
+                notified = yield from self._wait_for_other_load(request, seen.load_lock, wait_ms, is_new_load)
                 if isinstance(notified, LoadFailedError):
                     break  # load without the lock: taking turns would delay every caller's failure
                 if isinstance(notified, Exception):
+                    flight.mark_verified(locked_after if request.tags.names else read_at, request.tags)
                     raise notified
                 if notified is not None and (result := self.decode_result(notified, request)) is not None:
-                    return result, LoadOutcome(
-                        notified, invalidated=True
-                    )  # callers that joined later may need a newer value
-            flight.check_count += 1
+                    flight.mark_verified(read_at, request.tags)
+                    return result, LoadOutcome(notified)
+            previous, previous_at, read_at = seen, read_at, self.flights.tick()
             seen = yield from self._try_read(request)
+            if seen is not None and _load_id(request, seen) != _load_id(request, previous):
+                locked_after = previous_at
         return (yield from self._load_and_store(request, None, flight))
 
     def _wait_ms(self, claim: Claim, seen: ReadResult, until_ms: int) -> Steps[int]:
@@ -220,8 +233,12 @@ class ReadThrough(Lookup):
             life_ms = HOLDER_TIMEOUT_MS
         return max(0, min(life_ms, until_ms - self.monotonic_ms()))
 
-    def _acquire_load_lock(self, claim: Claim, seen: ReadResult) -> Steps[bool]:
-        """Store the load lock in place of ``seen``. Return False if the key has changed in the meantime."""
+    def _acquire_load_lock(self, claim: Claim, seen: ReadResult) -> Steps[bool | None]:
+        """Store the load lock in place of ``seen``.
+
+        Return False if the key has changed in the meantime, or None if the cluster is unavailable. In that
+        case the lock may still arrive after a deletion, so it must not be used to store a value.
+        """
         # granted by the read, or stored by an attempt whose reply was lost
         if seen.raw is not None and claim.is_ours(seen.raw):
             claim.raw = seen.raw
@@ -230,17 +247,26 @@ class ReadThrough(Lookup):
             return (yield from self.load_locks.claim(claim, seen.raw, join=seen.load_lock is not None))
         except ClusterError as exc:
             self.handle_cluster_error(exc, claim.key)
-            return True  # the cluster is unavailable, so load without coordination
+            return None
 
     def _wait_for_other_load(
-        self, key: str, load_lock: LoadLock, wait_ms: int
+        self, request: CacheRequest, load_lock: LoadLock, wait_ms: int, is_new_load: bool
     ) -> Steps[Entry | Exception | None]:
-        """Wait a limited time for another process to load the value. See :meth:`LoadLocks.wait`."""
+        """Like :meth:`LoadLocks.wait`, but return None if the result may predate an invalidation.
+
+        The presence of the lock shows that the key was not deleted before this call. A value also lists its
+        tag versions. An exception does not, so with tags it is valid only if ``is_new_load``: its load began
+        during this call.
+        """
         try:
-            return (yield from self.load_locks.wait(key, load_lock, wait_ms))
+            notified = yield from self.load_locks.wait(request.key, load_lock, wait_ms)
+            if isinstance(notified, Entry):
+                return notified if (yield from request.tags.has_versions(notified.tags)) else None
         except ClusterError as exc:
-            self.handle_cluster_error(exc, key)
+            self.handle_cluster_error(exc, request.key)
             return None
+        is_usable = is_new_load or not request.tags.names or isinstance(notified, LoadFailedError)
+        return notified if is_usable else None
 
     # Loading and storing.
 
@@ -257,7 +283,9 @@ class ReadThrough(Lookup):
             except ClusterError as exc:
                 self.handle_cluster_error(exc, request.key)
                 claim = None
-        started_us = clock.monotonic_us()
+        if claim is not None:
+            claim.tag_versions = tags
+        started_us, flight.loaded_at = clock.monotonic_us(), self.flights.tick()
         result, value, flags = Result(), None, 0
         try:
             renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
@@ -271,17 +299,15 @@ class ReadThrough(Lookup):
             )
             if value is None:
                 if claim is not None:
-                    yield from self._release_load_lock(claim, encode_failure(exc))
+                    yield from self._release_load_lock(request, claim, encode_failure(exc), flight)
                 return result, LoadOutcome(error=exc)
         encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
-        flight.check_count += 1
-        if claim is None:
-            return result, LoadOutcome(encode.entry)
-        if not fresh_ms:  # cache neither this value nor the old one, but pass this one to the waiters
-            yield from self._release_load_lock(claim, NO_RESULT_MESSAGE if encode.parts else encode.head)
-            return result, LoadOutcome(encode.entry)
-        stored = yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms)
-        return result, LoadOutcome(encode.entry, invalidated=not stored)
+        if claim is not None and fresh_ms:
+            yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms, flight)
+        elif claim is not None:  # cache neither this value nor the old one, but pass this one to the waiters
+            message = NO_RESULT_MESSAGE if encode.parts else encode.head
+            yield from self._release_load_lock(request, claim, message, flight)
+        return result, LoadOutcome(encode.entry)
 
     def encode(
         self, request: CacheRequest, value: Any, started_us: int, tags: bytes, flags: int = 0
@@ -311,22 +337,34 @@ class ReadThrough(Lookup):
             raise shape_error or SerializationError(value, exc.reason + hint) from None
         return encode, fresh_ms
 
-    def _store(self, request: CacheRequest, claim: Claim, encode: EncodedValue, ttl_ms: int) -> Steps[bool]:
-        """Store the value. Return False if the key was deleted or invalidated during the load."""
+    def _store(
+        self, request: CacheRequest, claim: Claim, encode: EncodedValue, ttl_ms: int, flight: InFlightLoad
+    ) -> Steps[None]:
+        """Store the value, unless the key was deleted or overwritten during the load."""
         try:
             yield from self.values.store_parts(encode, ttl_ms)
-            stored, versions = yield from self.load_locks.replace_claim(
-                claim, encode.head, ttl_ms, request.tags.read_commands()
-            )
-            return stored and request.tags.encode_versions(versions) == encode.entry.tags
+            steps = self.load_locks.replace_claim(claim, encode.head, ttl_ms, request.tags.read_commands())
+            yield from self._end_claim(request, claim, steps, flight)
         except ClusterError as exc:
             self.handle_cluster_error(exc, request.key)
-            return True
 
-    def _release_load_lock(self, claim: Claim, message: bytes) -> Steps[None]:
+    def _end_claim(
+        self, request: CacheRequest, claim: Claim, steps: Steps[tuple[bool, list[Any]]], flight: InFlightLoad
+    ) -> Steps[None]:
+        """Run ``steps``, which remove the claim and read the tags. If both were intact, verify the load."""
+        sent_at = self.flights.tick()
+        was_held, versions = yield from steps
+        has_loaded = claim.tag_versions is not None
+        if was_held and has_loaded and request.tags.encode_versions(versions) == claim.tag_versions:
+            flight.mark_verified(sent_at, request.tags)
+
+    def _release_load_lock(
+        self, request: CacheRequest, claim: Claim, message: bytes, flight: InFlightLoad
+    ) -> Steps[None]:
         """Release the load lock and notify the waiters."""
         try:
-            yield from self.load_locks.release(claim, message)
+            steps = self.load_locks.release(claim, message, request.tags.read_commands())
+            yield from self._end_claim(request, claim, steps, flight)
         except ClusterError as exc:
             log.warning(
                 "failed to release the load lock of %s; other callers may wait a few seconds: %s",
@@ -373,6 +411,11 @@ class ReadThrough(Lookup):
             return None
         finally:
             self.flights.complete(request.key, flight, outcome)
+
+
+def _load_id(request: CacheRequest, seen: ReadResult) -> str | None:
+    """Identify the load whose lock was read. The ID stays the same if another process takes over."""
+    return None if seen.load_lock is None else wakeup_key(request.key, seen.load_lock)
 
 
 _caches: weakref.WeakSet[ReadThrough] = weakref.WeakSet()

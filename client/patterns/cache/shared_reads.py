@@ -59,10 +59,8 @@ class SharedReads:
                 unshared.pop()
                 if not unshared:
                     self._unshared.pop(name, None)
-        for is_recent in (
-            False,
-            True,
-        ):  # the first shared read may predate a write that this caller must see
+        first = None  # may predate a write that this caller must see, unlike every later shared read
+        for _ in range(2):
             candidate = _SharedRead(self._event())
             read = self._shared.setdefault(name, candidate)
             if read is candidate:
@@ -73,7 +71,8 @@ class SharedReads:
                     candidate.done.set()
                 return candidate.result  # type: ignore[no-any-return]
             yield WaitForEvent(read.done, WAIT_TIMEOUT_MS)
-            if is_recent and read.result is not _UNSET:
+            first = first or read
+            if read is not first and read.result is not _UNSET:
                 return read.result  # type: ignore[no-any-return]
         return (yield from steps())
 

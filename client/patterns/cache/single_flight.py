@@ -1,13 +1,23 @@
-"""Single flight: one load per key at a time in this process. The first caller loads while the rest wait."""
+"""Single flight: one load per key at a time in this process. The first caller loads while the rest wait.
+
+A waiter must not receive a value or an exception that predates an invalidation which completed before its
+call. Calls, reads and loads are therefore ordered by the *ticks* of a logical clock. The leader records the
+tick at which its outcome was current, and a caller that started later reads the key again.
+"""
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 import attrs
 
+from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.values.envelope import Entry
+
+NEVER: Final = -1
+"""A tick that precedes every call."""
 
 
 class Event(Protocol):
@@ -24,14 +34,11 @@ class LoadOutcome:
     Attributes:
         entry: The encoded value. Each caller decodes its own copy, as on a cache hit.
         error: The loader's exception, if it failed.
-        invalidated: Whether the key was deleted or its tags invalidated during the load. If so, the value is
-            too old for callers that arrived afterwards.
         batch_keys: All keys of a failed batch load. The error does not apply to any single key on its own.
     """
 
     entry: Entry | None = None
     error: Exception | None = None
-    invalidated: bool = False
     batch_keys: frozenset[str] = frozenset()
 
 
@@ -41,14 +48,27 @@ class InFlightLoad:
 
     Attributes:
         done: Set when the load finishes.
-        check_count: The number of freshness checks that the leader has started on its value. A check is
-            valid only for callers that joined before that check started.
+        loaded_at: A tick before the loader started.
+        verified_at: A tick at which the key had not been deleted, overwritten or invalidated since the loader
+            started.
+        verified_tags: The tags that were verified at that tick.
         outcome: The outcome, or None if the leader was cancelled and another caller must load.
     """
 
     done: Any
-    check_count: int = 0
+    loaded_at: int = NEVER
+    verified_at: int = NEVER
+    verified_tags: Tags | None = None
     outcome: LoadOutcome | None = None
+
+    def mark_verified(self, tick: int, tags: Tags) -> None:
+        """Record that commands which were sent after ``tick`` found the key and ``tags`` unchanged."""
+        self.verified_at, self.verified_tags = tick, tags
+
+    def outcome_for(self, started_at: int, tags: Tags) -> LoadOutcome | None:
+        """Return the outcome, unless it may be stale for a call with these tags and this first tick."""
+        is_verified = started_at <= self.verified_at and tags == self.verified_tags
+        return self.outcome if is_verified or started_at <= self.loaded_at else None
 
 
 class InFlightLoads:
@@ -63,6 +83,8 @@ class InFlightLoads:
     def __init__(self, event: Callable[[], Event]) -> None:
         self._event: Final = event
         self._flights: dict[str, InFlightLoad] = {}
+        self.tick: Final = itertools.count().__next__
+        """Advances the logical clock and returns its value."""
 
     def join(self, key: str) -> tuple[InFlightLoad, bool]:
         """Join or start the load of ``key``. Return the flight and whether the caller is its leader.

@@ -38,10 +38,8 @@ class Store:
         found = parse_envelope(raw)
         if not isinstance(found, Entry) or found.flags & FLAG_ERROR:
             return default
-        if found.tags:
-            tags = tags_of(self.prefix, found)
-            if tags.encode_versions((yield SendAll(tags.read_commands()))) != found.tags:
-                return default
+        if found.tags and not (yield from tags_of(self.prefix, found).has_versions(found.tags)):
+            return default
         complete = yield from self.values.reassemble(self.prefix + key, found)
         return default if complete is None else self.values.decode(complete)
 

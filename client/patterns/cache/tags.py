@@ -75,6 +75,11 @@ class Tags:
             lines.append(version + name.encode("utf-8", "surrogateescape") + b"\n")
         return b"".join(lines)
 
+    def has_versions(self, encoded: bytes) -> Steps[bool]:
+        """Return whether the tags still have the ``encoded`` versions."""
+        versions = (yield SendAll(self.read_commands())) if self.names else []
+        return self.encode_versions(versions) == encoded
+
     def ensure_versions(self, ttl_ms: int) -> Steps[bytes]:
         """Create any missing tag versions, and return the encoded versions for a value with a TTL of
         ``ttl_ms``.
@@ -91,7 +96,8 @@ class Tags:
         for key in self.keys:
             version = clock.new_token()
             requests += [
-                write_request("SET", key, version, "NX", "PXAT", end_ms, repeatable=True),
+                # Not repeatable: after an invalidation, a retry would make the old values valid again.
+                write_request("SET", key, version, "NX", "PXAT", end_ms),
                 write_request("PEXPIREAT", key, end_ms, "GT", repeatable=True),
                 read_request("GET", key),
             ]

@@ -169,6 +169,17 @@ def is_multipart(start: bytes) -> bool:
     return len(start) > 2 and start[0] == MAGIC and bool(start[2] & FLAG_MULTIPART)
 
 
+def with_unique_id(raw: bytes, number: int) -> bytes:
+    """Return the envelope with a journal entry ID. Unless it has one, it gets ``(0, number)``, which precedes
+    the ID of every real journal entry.
+    """
+    entry = parse_envelope(raw)
+    if not isinstance(entry, Entry) or entry.entry_id is not None:
+        return raw
+    flags, offset = bytes([entry.flags | FLAG_JOURNALED]), entry.body_offset
+    return b"".join((raw[:2], flags, raw[3:offset], _ENTRY_ID_STRUCT.pack(0, number), raw[offset:]))
+
+
 def with_fresh_until(raw: bytes, until_ms: int) -> bytes:
     """Return a copy of the envelope with a new ``fresh_until_ms``."""
     return raw[:4] + _FRESH_UNTIL_STRUCT.pack(until_ms) + raw[12:]

@@ -6,6 +6,7 @@ command and delivering its reply are separate steps, so other tasks can run in b
 
 from __future__ import annotations
 
+import contextlib
 import random
 from collections.abc import Callable, Generator, Sequence
 from contextvars import Context
@@ -13,7 +14,8 @@ from typing import Any
 
 import attrs
 
-from pycluster.client.errors import ResponseError
+from pycluster.client import Address
+from pycluster.client.errors import ConnectionLostError, ResponseError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.lookup import CacheRequest
@@ -46,6 +48,10 @@ SERVERS = ("valkey", "pycluster", "busy")
 
 class Cancelled(BaseException):
     """Raised inside a cancelled task."""
+
+
+class LoaderError(Exception):
+    """Raised by a failing loader, with the database version at which it started."""
 
 
 class FakeKeyspace:
@@ -90,7 +96,7 @@ class FakeKeyspace:
                     end_ms = self._now_ms() + rest[rest.index("PX") + 1]
                 self.data[key] = value, end_ms
                 return b"OK"
-            case "PEXPIREAT":
+            case "PEXPIREAT" | "EXISTS":
                 return int(current is not None)
             case "PEXPIRE":
                 if current is None:
@@ -141,6 +147,11 @@ class Task:
     context: Context = attrs.field(factory=Context)
 
 
+def _send(step: Send | SendAll) -> Generator[Any, Any, None]:
+    with contextlib.suppress(ResponseError):  # the sender has stopped waiting for the reply
+        yield step
+
+
 @attrs.define(eq=False, slots=False)
 class Simulation:
     """Simulated processes and a versioned database, with invariants that are checked as the tasks run.
@@ -151,6 +162,9 @@ class Simulation:
         cancel_probability: the probability that a scheduled task is cancelled instead of advanced.
         server: one of `SERVERS`.
         loads_end_ms: no loader returns before this time.
+        failure_probability: the probability that a loader raises `LoaderError`.
+        outage_probability: the probability that a reader's command fails, before or after its execution.
+        untagged_probability: the probability that a call omits the tag. Such a call may miss invalidations.
     """
 
     rng: random.Random
@@ -160,6 +174,9 @@ class Simulation:
     tagged: bool = False
     server: str = "pycluster"
     loads_end_ms: int = 0
+    failure_probability: float = 0.0
+    outage_probability: float = 0.0
+    untagged_probability: float = 0.0
     now_ms: int = 1_000_000
     version: int = 0
     min_version: int = 0
@@ -176,7 +193,7 @@ class Simulation:
         self.readers = [
             ReadThrough(
                 values,
-                CircuitBreaker(Router((), ClientOptions(), self.rng)),
+                CircuitBreaker(Router((), ClientOptions(), self.rng), lambda: self.now_ms),
                 Event,
                 now_ms=lambda: self.now_ms,
                 monotonic_ms=lambda: self.now_ms,
@@ -189,8 +206,13 @@ class Simulation:
 
     def call(self, process: int | None = None) -> Task:
         """Start a task that reads the value through the cache."""
-        steps = self._reader(process).fetch(CacheRequest("key", self.tags, self.policy))
-        return self._start_task(Task(steps, self.min_version))
+        omits_tag = (
+            self.tagged and self.untagged_probability and self.rng.random() < self.untagged_probability
+        )
+        request = CacheRequest("key", Tags("", ()) if omits_tag else self.tags, self.policy)
+        return self._start_task(
+            Task(self._reader(process).fetch(request), 0 if omits_tag else self.min_version)
+        )
 
     def _reader(self, process: int | None) -> ReadThrough:
         return self.rng.choice(self.readers) if process is None else self.readers[process]
@@ -219,6 +241,11 @@ class Simulation:
             self.min_version = max(self.min_version, version)
 
         self._start_task(Task(invalidate(), -1))
+
+    def evict(self) -> None:
+        """Remove a random key: a value, a load lock, a tag or a wakeup message."""
+        if self.keys.data:
+            del self.keys.data[self.rng.choice(list(self.keys.data))]
 
     def save(self, value: int) -> None:
         """Start a task that writes a value through the cache."""
@@ -250,6 +277,8 @@ class Simulation:
             return
         except StopIteration as stop:
             result = stop.value
+        except LoaderError as error:
+            (result,) = error.args
         except Cancelled:
             task.min_version = -1
         self.tasks.remove(task)
@@ -291,6 +320,11 @@ class Simulation:
 
     def _execute(self, task: Task) -> Any:
         step, waited_ms = task.step, self.now_ms - task.since_ms
+        may_fail = self.outage_probability and task.min_version >= 0 and isinstance(step, (Send, SendAll))
+        if may_fail and self.rng.random() < self.outage_probability:
+            if self.rng.random() < 0.5:  # the commands are delayed, rather than lost
+                self._start_task(Task(_send(step), -1))
+            return ConnectionLostError(Address("127.0.0.1", 1), "simulated")
         match step:
             case Send():
                 reply = self.keys.execute(step.request.args)
@@ -310,6 +344,8 @@ class Simulation:
                 if task.saving is not None:
                     self.version = task.saving
                 self._end_load(task)
+                if self.failure_probability and self.rng.random() < self.failure_probability:
+                    return LoaderError(value)
                 return value if task.many is None else dict.fromkeys(task.many.missing, value)
             case WaitForEvent():
                 return True if step.event.is_set else (False if waited_ms > step.timeout_ms else PENDING)

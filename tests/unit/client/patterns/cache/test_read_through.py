@@ -1,16 +1,19 @@
 """Simulates many processes on one cache: a single load, no stale read after a delete, and no deadlock."""
 
 import random
+from typing import Any
 
 import pytest
 from support.tiers import RUN_ALL
-from unit.client.patterns.simulated_cluster import KEYS, SERVERS, Event, Simulation
+from unit.client.patterns.simulated_cluster import KEYS, SERVERS, Event, LoaderError, Simulation, Task
 
 from pycluster.client import Address, ConnectionFailedError
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.steps.steps import CallLoader, Sleep, Steps, WaitForEvent
+from pycluster.client.patterns.values.envelope import pack_envelope
+from pycluster.runtime import clock
 
 
 def seeds(count: int) -> pytest.MarkDecorator:
@@ -70,6 +73,92 @@ def test_read_after_an_invalidation_returns_the_new_value(
     world.finish()
     assert world.results
     assert world.loads > 1
+
+
+UNCACHED_RESULTS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
+    "not kept": ({"keep": lambda _: False}, {}),
+    "sometimes kept": ({"keep": lambda version: version % 2 == 0}, {"untagged_probability": 0.3}),
+    "failure": ({}, {"failure_probability": 0.7}),
+    "cached absence": ({"absent_errors": LoaderError}, {"failure_probability": 0.7}),
+    "uncached absence": ({"absent_errors": LoaderError, "absent_ttl": 0}, {"failure_probability": 0.7}),
+    "outage": ({}, {"outage_probability": 0.05, "failure_probability": 0.2}),
+}
+"""The arguments of the policy and of the simulation, for each way in which a result bypasses the cache."""
+
+
+@pytest.mark.parametrize("tagged", [False, True], ids=["deleted", "invalidated"])
+@pytest.mark.parametrize("case", UNCACHED_RESULTS)
+def test_no_caller_receives_a_result_that_predates_an_invalidation(case: str, tagged: bool) -> None:
+    """The simulation checks the version of each value and exception."""
+    policy_args, simulation_args = UNCACHED_RESULTS[case]
+    policy = Policy.of(0.1, stale=0.2, load_timeout=1_000, **policy_args)
+    for seed in range(300 if RUN_ALL else 15):
+        rng = random.Random(seed)
+        world = Simulation(rng, server=SERVERS[seed % 3], policy=policy, tagged=tagged, **simulation_args)
+        events = [world.change, world.evict, *[world.call] * 5, *[world.call_many] * (seed % 2) * 3]
+        for _ in range(600):
+            if len(world.tasks) < 10 and rng.random() < 0.3:
+                rng.choice(events)()
+            if rng.random() < 0.02:
+                world.loads_end_ms = world.now_ms + 100
+            if world.tasks:
+                world.run_random_step()
+        world.finish()
+        assert world.loads > 1
+
+
+@pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])
+@pytest.mark.parametrize("case", ["not kept", "failure"])
+def test_waiters_share_an_uncached_result(case: str, tagged: bool) -> None:
+    policy = Policy.of(10, **UNCACHED_RESULTS[case][0])
+    world = Simulation(random.Random(0), policy=policy, tagged=tagged, loads_end_ms=1_005_000)
+    world.failure_probability = case == "failure"
+    for _ in range(50):
+        world.call()
+    while world.tasks:
+        world.run_random_step()
+    assert len(world.results) == 50
+    # Another process cannot verify the tags of an exception, so it waits for a load that begins later.
+    assert world.loads <= (2 if tagged and case == "failure" else 1)
+
+
+def test_shared_read_that_outlasts_its_waiter_is_not_reused() -> None:
+    reads = shared_reads.SharedReads(Event)
+
+    def read() -> Steps[str]:
+        yield Sleep(0)
+        return "old"
+
+    *_unshared, leader, late = calls = [
+        reads.read("a", read) for _ in range(shared_reads.UNSHARED_READS_MAX + 2)
+    ]
+    for call in calls:
+        next(call)
+    assert isinstance(late.send(False), WaitForEvent)
+    with pytest.raises(StopIteration):
+        leader.send(None)
+    assert isinstance(late.send(True), Sleep)
+
+
+def test_refresh_does_not_overwrite_an_equal_value_that_was_set_meanwhile() -> None:
+    world = Simulation(random.Random(0), policy=Policy.of(100, refresh_ahead=99), version=1)
+    world.now_ms = clock.unix_ms()
+
+    def set_value() -> None:
+        task = world._start_task(Task(world.stores[1].set("key", 0, 60, ()), -1))
+        while task in world.tasks:
+            world.advance(task)
+
+    set_value()
+    world.loads_end_ms = 2**60
+    world.call(0)
+    while not world.loads:
+        world.run_random_step()
+    set_value()
+    world.loads_end_ms = 0
+    while world.tasks:
+        world.run_random_step()
+    assert world.cached() == 0
 
 
 @seeds(100)
@@ -160,7 +249,7 @@ def test_refresh_that_cannot_reach_the_cluster_does_not_fail_a_waiting_caller() 
     world = Simulation(random.Random(0))
     reader, request = world.readers[0], CacheRequest("key", world.tags, world.policy)
     outage = ConnectionFailedError(Address("127.0.0.1", 1), "Connection refused")
-    refresh = reader._reload(request, ReadResult(b"stale"))
+    refresh = reader._reload(request, ReadResult(pack_envelope(b"0", code=ord("j"), fresh_until_ms=0)))
     next(refresh)
     caller = reader.fetch(request)
     next(caller)
