@@ -8,6 +8,7 @@ import contextlib
 import logging
 import os
 import socket
+import struct
 from array import array
 from collections.abc import Sequence
 from pathlib import Path
@@ -25,6 +26,16 @@ OFFER_SOCKET_GLOB = "held-*.sock"
 DESCRIPTORS_MAX = 253
 """The kernel's limit on descriptors per message."""
 FETCH_TIMEOUT_S = 1.0
+_UCRED = struct.Struct("iII")
+"""The kernel's `struct ucred`: pid, uid and gid."""
+
+
+class UnresponsiveHolderError(Exception):
+    """The process `pid` offers sockets at `path`, but does not send them."""
+
+    def __init__(self, path: Path, pid: int) -> None:
+        super().__init__(f"process {pid} is not responding at {path}")
+        self.path, self.pid = path, pid
 
 
 def offer_socket_path(directory: Path, holder: str) -> Path:
@@ -58,13 +69,20 @@ def _remove(path: Path) -> None:
     path.unlink(missing_ok=True)
 
 
-def fetch_sockets(path: Path) -> list[socket.socket]:
-    """Fetch the sockets offered at `path`, or return [] if no process is offering any."""
+def fetch_sockets(path: Path, timeout_s: float = FETCH_TIMEOUT_S) -> list[socket.socket]:
+    """Fetch the sockets offered at `path`, or return [] if no process is offering any.
+
+    Raises:
+        UnresponsiveHolderError: a process offers sockets, but does not send them within `timeout_s`.
+    """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-        connection.settimeout(FETCH_TIMEOUT_S)
+        connection.settimeout(timeout_s)
         try:
             connection.connect(os.fspath(path))
             _data, descriptors, _flags, _address = socket.recv_fds(connection, 1, DESCRIPTORS_MAX)
+        except TimeoutError as exc:
+            credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+            raise UnresponsiveHolderError(path, _UCRED.unpack(credentials)[0]) from exc
         except OSError as exc:
             log.debug("no sockets at %s: %s", path, exc)
             return []

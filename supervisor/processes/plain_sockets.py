@@ -7,18 +7,26 @@ the listen backlog. Each port also has a companion Unix socket where possible.
 
 import errno
 import logging
+import signal
 import socket
 from collections.abc import Collection
 from pathlib import Path
 
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.sockets.client_sockets import listen_unix, port_of, set_socket_permissions
 from pycluster.runtime.sockets.listeners import open_listeners
-from pycluster.runtime.sockets.shared_sockets import fetch_sockets
+from pycluster.runtime.sockets.shared_sockets import UnresponsiveHolderError, fetch_sockets
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import InputError, port_error
+from pycluster.supervisor.processes.process import kill_all
+from pycluster.supervisor.provisioning.ports import bind_errno
 
 log = logging.getLogger(__name__)
+
+UNRESPONSIVE_TIMEOUT_S = 10.0
+"""How long a resumed or busy process may take to pass on its sockets."""
 
 
 class PlainSockets:
@@ -40,20 +48,10 @@ class PlainSockets:
         self._proxy_ports = config.proxy_port_numbers
         for port in self._by_port.keys() - set(config.held_ports):
             _close_and_unlink(self._by_port.pop(port))
-        wanted = set(config.held_ports) - self._by_port.keys()
-        for path in sorted(directory.fd_passing_sockets()) if wanted else ():
-            found: dict[int, list[socket.socket]] = {}
-            for each in fetch_sockets(path):
-                found.setdefault(port_of(each), []).append(each)
-            for port, sockets in found.items():
-                if port in wanted:
-                    self._by_port[port] = sockets
-                    wanted.remove(port)
-                else:
-                    _close(sockets)
+        self._fetch_held_ports(directory, config)
         for sockets in self._by_port.values():
             _update_permissions(sockets, config)
-        for port in sorted(wanted):
+        for port in sorted(self._missing_ports(config)):
             sockets = _listen(config.bind, port)
             self._by_port[port] = [*sockets, *_listen_unix(directory, config, port)]
 
@@ -67,6 +65,51 @@ class PlainSockets:
         for sockets in self._by_port.values():
             _close(sockets)
         self._by_port.clear()
+
+    def _missing_ports(self, config: ClusterConfig) -> set[int]:
+        return set(config.held_ports) - self._by_port.keys()
+
+    def _fetch_held_ports(self, directory: ClusterDirectory, config: ClusterConfig) -> None:
+        """Fetch the missing ports' sockets from the running processes that hold them."""
+        unresponsive = []
+        for path in sorted(directory.fd_passing_sockets()):
+            try:
+                if self._missing_ports(config):
+                    self._keep_missing(fetch_sockets(path), config)
+            except UnresponsiveHolderError as exc:
+                unresponsive.append(exc)
+        for holder in unresponsive:
+            if any(bind_errno(config.bind, port) == errno.EADDRINUSE for port in self._missing_ports(config)):
+                self._keep_missing(_fetch_from_unresponsive(holder, directory), config)
+
+    def _keep_missing(self, fetched: list[socket.socket], config: ClusterConfig) -> None:
+        missing = self._missing_ports(config)
+        for each in fetched:
+            if (port := port_of(each)) in missing:
+                self._by_port.setdefault(port, []).append(each)
+            else:
+                each.close()
+
+
+def _fetch_from_unresponsive(
+    holder: UnresponsiveHolderError, directory: ClusterDirectory
+) -> list[socket.socket]:
+    """Resume a process that keeps a port in use, in case it is suspended, and fetch its sockets.
+
+    A proxy that stays unresponsive is killed, which frees its ports. A hung node may have the only copy of
+    some data, so killing it is left to the bus.
+    """
+    if (process := ProcessIdentity.from_pid(holder.pid)) is None:
+        return []
+    process.send_signal(signal.SIGCONT)
+    try:
+        return fetch_sockets(holder.path, UNRESPONSIVE_TIMEOUT_S)
+    except UnresponsiveHolderError as exc:
+        log.warning("%s", exc)
+    if process == lock_holder(directory.proxy_pid_file):
+        log.warning("killing the hung proxy, pid %d, to free its ports", process.pid)
+        kill_all([process])
+    return []
 
 
 def _listen(bind: str, port: int) -> list[socket.socket]:
