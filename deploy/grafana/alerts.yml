@@ -46,6 +46,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the cluster bus of {{ $labels.instance }} is not responding: replicas on that host cannot be promoted"
+      - alert: PyclusterSupervisorDown
+        expr: pycluster_supervisor_up == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no supervisor: processes that exit on that host are not restarted"
       - alert: PyclusterProxyDown
         expr: pycluster_proxy_up == 0
         for: 1m

@@ -16,7 +16,6 @@ from pycluster.supervisor.console.lists import TOP_LISTS_QUERY, big_keys, hot_ke
 from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
 from pycluster.supervisor.diagnostics.events import ClusterEvent
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.state.collector import NodeConnections
@@ -95,8 +94,7 @@ class ClusterMonitor:
 
     async def _poll(self) -> None:
         sample, summary = await self._poller.poll()
-        has_supervisor = adoption.running_supervisor(self._directory) is not None
-        problems = list(describe_problems(summary, has_supervisor=has_supervisor))
+        problems = list(describe_problems(summary))
         self._page_data = {
             **summary.to_plain(),
             "state": "degraded" if problems and summary.state == "ok" else summary.state,

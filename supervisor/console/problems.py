@@ -13,7 +13,7 @@ _STATE_DESCRIPTIONS = {
 }
 
 
-def describe_problems(summary: Overview, *, has_supervisor: bool) -> Iterator[str]:
+def describe_problems(summary: Overview) -> Iterator[str]:
     """Yield each problem, most severe first: problems that affect clients now, then latent problems."""
     yield from summary.waits
     yield from (row.problem for row in summary.proxies if row.problem)
@@ -23,13 +23,7 @@ def describe_problems(summary: Overview, *, has_supervisor: bool) -> Iterator[st
         yield f"{SLOT_COUNT - owned} slots have no owner"
     yield from summary.replication_stalls
     yield from (_describe_node(row) for row in sorted(summary.rows, key=_is_replica) if row.state != OK)
-    if not summary.bus_answers:
-        yield "this host's bus is not responding: node roles are unknown and failover is unavailable"
-    if not has_supervisor:
-        yield (
-            "no supervisor is running: processes that exit on this host are not restarted until the "
-            "next `pycluster up`"
-        )
+    yield from summary.host_problems
 
 
 def _describe_node(row: NodeRow) -> str:

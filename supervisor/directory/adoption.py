@@ -90,6 +90,14 @@ def running_supervisor(directory: ClusterDirectory) -> ProcessIdentity | None:
     return lock_holder(directory.supervisor_lock_path)
 
 
+def is_supervised(directory: ClusterDirectory) -> bool:
+    """True if a supervisor is running and not suspended, so that processes that exit are restarted."""
+    if (supervisor := running_supervisor(directory)) is None:
+        # The lock holder is invisible if it runs in another PID namespace.
+        return is_locked(directory.supervisor_lock_path)
+    return not supervisor.is_suspended()
+
+
 def is_up(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """True if the supervisor, the bus or any node is running."""
     return (

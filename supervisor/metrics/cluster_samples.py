@@ -71,11 +71,13 @@ class FailoverCounters:
 
 
 def add_cluster_metrics(cluster: Series, sample: Sample[NodeInfo]) -> None:
-    """Add the metrics that come from the bus."""
+    """Add the state of the supervisor and the bus, and the metrics that come from the bus."""
     config, bus = sample.config, sample.bus
     identity = cluster.with_labels(cluster_id=config.cluster_id, version=VERSION)
     identity.gauge("pycluster_info", "Cluster id and pycluster version of this host", 1)
     cluster.gauge("pycluster_bus_up", "Whether this host's bus is responding", int(bus is not None))
+    help_text = "Whether this host's supervisor is running and not suspended"
+    cluster.gauge("pycluster_supervisor_up", help_text, int(sample.has_supervisor))
     if bus is None:
         return
     cluster.gauge("pycluster_epoch", "Latest version of the cluster map", bus.current_epoch)

@@ -20,6 +20,7 @@ from pycluster.supervisor.connections.probe import (
     query_blocking,
 )
 from pycluster.supervisor.connections.proxy_control import query_proxy_stats
+from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -151,7 +152,12 @@ class Collector(Generic[R]):
             nodes = all_nodes(config, self.bus if self._include_remote else None)
             results = await self._links.query(nodes, self._query)
         return Sample(
-            config=config, nodes=results, bus=self.bus, time_s=trio.current_time(), proxy_stats=proxy_stats
+            config=config,
+            nodes=results,
+            bus=self.bus,
+            time_s=trio.current_time(),
+            proxy_stats=proxy_stats,
+            has_supervisor=is_supervised(self._directory),
         )
 
     async def _refresh_bus(self) -> None:

@@ -76,6 +76,8 @@ class Sample(Generic[R]):
     """When the round finished, on trio's clock."""
     proxy_stats: Mapping[int, Mapping[str, int]] = attrs.field(factory=dict)
     """The stats of each port that this host's proxy serves."""
+    has_supervisor: bool = True
+    """Whether this host's supervisor is running and not suspended."""
 
     @cached_property
     def replies(self) -> dict[NodeId, R]:

@@ -95,6 +95,7 @@ class Overview:
     rows: tuple[NodeRow, ...]
     waits: tuple[str, ...] = ()
     bus_answers: bool = True
+    has_supervisor: bool = True
     replication_stalls: tuple[str, ...] = ()
     proxies: tuple[ProxyRow, ...] = ()
 
@@ -111,9 +112,25 @@ class Overview:
             and has_all_slots
             and not (self.waits or self.replication_stalls)
             and self.bus_answers
+            and self.has_supervisor
             and all(row.is_serving for row in self.proxies)
         )
         return "ok" if is_healthy else "degraded"
+
+    @property
+    def host_problems(self) -> list[str]:
+        """A sentence each for a missing bus and a missing supervisor on this host."""
+        problems = []
+        if not self.bus_answers:
+            problems.append(
+                "this host's bus is not responding: node roles are unknown and failover is unavailable"
+            )
+        if not self.has_supervisor:
+            problems.append(
+                "no supervisor is running: processes that exit on this host are not restarted until the "
+                "next `pycluster up`"
+            )
+        return problems
 
     def to_plain(self) -> dict[str, Any]:
         """Convert to JSON fields."""
@@ -138,7 +155,13 @@ class Overview:
     def render_lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
         """Render one screen. If not all nodes fit, unhealthy nodes come first, then the busiest."""
         problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
-        footer = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
+        footer = [
+            *self.host_problems,
+            *self.waits,
+            *self.replication_stalls,
+            *problems,
+            *events[-EVENTS_MAX:],
+        ]
         footer = ["", *footer[-max(height // 3, 1) :]] if footer else []
         if self.proxies:
             footer = ["", *table_lines(self.proxies, PROXY_COLUMNS, width=width), *footer]
@@ -173,6 +196,7 @@ def build_overview(before: Mapping[str, NodeInfo], sample: Sample[NodeInfo], sec
         rows=tuple(rows),
         waits=tuple(map(str, unavailable_shards(sample.bus))),
         bus_answers=sample.bus is not None,
+        has_supervisor=sample.has_supervisor,
         replication_stalls=tuple(map(str, sample.bus.stalls if sample.bus else ())),
     )
 

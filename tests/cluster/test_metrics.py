@@ -105,6 +105,7 @@ def test_cluster_level_metrics_are_exported(cli: CommandLine) -> None:
     roles = {dict(labels)["instance"]: dict(labels)["role"] for labels in found["pycluster_node_info"]}
     assert roles == {primary: "primary", replica: "replica"}
     assert list(found["pycluster_host_up"].values()) == list(found["pycluster_has_quorum"].values()) == [1]
+    assert list(found["pycluster_supervisor_up"].values()) == [1]
 
 
 def test_promtool_accepts_the_output(cli: CommandLine) -> None:

@@ -83,9 +83,10 @@ def test_client_visible_problems_are_listed_first() -> None:
         ),
         waits=("slots 0-383 cannot be written to: waiting for 7001",),
         bus_answers=True,
+        has_supervisor=False,
         replication_stalls=("port 6379: blocked",),
     )
-    assert list(describe_problems(overview, has_supervisor=False)) == [
+    assert list(describe_problems(overview)) == [
         "slots 0-383 cannot be written to: waiting for 7001",
         "384 slots have no owner",
         "port 6379: blocked",
