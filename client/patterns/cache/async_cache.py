@@ -62,7 +62,7 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
         """Return the cached result, or call the function on a miss."""
         call_args = self._bound + args if self._bound else args
         key, lookup = self._key(call_args, kwargs), self._lookup
-        if lookup is not None and self._cache.enabled and (local_value := lookup(key)) is not MISSING:
+        if lookup is not None and self._cache.enabled and (local_value := lookup(key, False)) is not MISSING:
             self._cache.counts.hits += 1
             return local_value  # type: ignore[no-any-return]
         loader = functools.partial(self._cached.function, *call_args, **kwargs)
@@ -194,7 +194,8 @@ class AsyncCache:
         )
         if guard is not None:
             validate_guard(guard, request.policy.absent_errors)
-            guard.filter.warn_if_template(guard.id)
+            if guard.filter.is_template(guard.id):
+                request.guard = None
         result: R = await self.fetch(request, loader)
         return result
 
@@ -257,7 +258,7 @@ class AsyncCache:
             return await self._driver.run(
                 self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget
             )
-        if (local_value := near.lookup(wanted.key)) is not MISSING:
+        if (local_value := near.lookup(wanted.key, False)) is not MISSING:
             self.counts.hits += 1
             return local_value
         value = await self._driver.run(

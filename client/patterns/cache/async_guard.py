@@ -98,15 +98,16 @@ class AsyncPenetrationGuard:
         if not self._cache.enabled:
             return False
         token = clock.new_token()
+        is_published = False
         try:
-            return (
-                await self._cache.run(self.filter.begin_rebuild(token))
-                and await self._fill(token, all_ids())
-                and await self._cache.run(self.filter.publish(token))
-            )
-        except BaseException:
-            await self._cache.run(self.filter.abort_rebuild(token))
-            raise
+            if not await self._cache.run(self.filter.begin_rebuild(token)):
+                return False
+            if await self._fill(token, all_ids()):
+                is_published = await self._cache.run(self.filter.publish(token))
+            return is_published
+        finally:
+            if not is_published:
+                await self._cache.run(self.filter.abort_rebuild(token))
 
     async def _fill(self, token: str, ids: AsyncIterable[GuardId]) -> bool:
         if not isinstance(ids, AsyncIterable) or isinstance(ids, (str, bytes)):

@@ -99,15 +99,16 @@ class PenetrationGuard:
         if not self._cache.enabled:
             return False
         token = clock.new_token()
+        is_published = False
         try:
-            return (
-                self._cache.run(self.filter.begin_rebuild(token))
-                and self._fill(token, all_ids())
-                and self._cache.run(self.filter.publish(token))
-            )
-        except BaseException:
-            self._cache.run(self.filter.abort_rebuild(token))
-            raise
+            if not self._cache.run(self.filter.begin_rebuild(token)):
+                return False
+            if self._fill(token, all_ids()):
+                is_published = self._cache.run(self.filter.publish(token))
+            return is_published
+        finally:
+            if not is_published:
+                self._cache.run(self.filter.abort_rebuild(token))
 
     def _fill(self, token: str, ids: Iterable[GuardId]) -> bool:
         if not isinstance(ids, Iterable) or isinstance(ids, (str, bytes)):

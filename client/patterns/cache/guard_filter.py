@@ -7,6 +7,7 @@ A rebuild fills a staging filter, which receives concurrent additions too, and t
 from __future__ import annotations
 
 import logging
+import re
 import uuid
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol, TypeAlias
@@ -35,6 +36,7 @@ CAPACITY_MAX: Final = 1 << 30
 """The limit of ``BF.RESERVE``."""
 REBUILD_LEASE_MS: Final = 300_000
 """How long a staging filter outlives its latest batch. Until then, no other rebuild starts."""
+_SEARCH_PLACEHOLDER: Final = re.compile(r"\{[^\W\d][\w.]*\}").search
 
 
 class GuardFilter:
@@ -59,6 +61,7 @@ class GuardFilter:
         if not isinstance(error_rate, float) or not 0 < error_rate <= ERROR_RATE_MAX:
             raise UsageError(f"error_rate must be above 0 and at most {ERROR_RATE_MAX}, got {error_rate!r}")
         self.key, self._staging_key = key, same_slot_key(key, ":staging")
+        self._record, self._staging_record = _record_key(key), _record_key(self._staging_key)
         self._keys_in_update_order = self._staging_key, key
         """The filters are updated separately, because a key-by-key migration rejects a command on both. The
         staging filter comes first, so that an update is not lost if a rebuild renames it in between.
@@ -116,30 +119,35 @@ class GuardFilter:
     def begin_rebuild(self, token: str) -> Steps[bool]:
         """Create the staging filter. Return False if another rebuild is running."""
         yield from self._flush_pending()
-        args = token, REBUILD_LEASE_MS, *self._dimensions
+        args = self._staging_record, token, REBUILD_LEASE_MS, *self._dimensions
         return bool((yield from guard_scripts.BEGIN.call([self._staging_key], *args)))
 
     def fill(self, token: str, ids: Sequence[str]) -> Steps[bool]:
         """Add up to `BATCH_IDS_MAX` IDs to the staging filter. Return False if that filter was lost."""
-        args: tuple[Argument, ...] = token, REBUILD_LEASE_MS, *_encode(ids)
+        args: tuple[Argument, ...] = self._staging_record, token, REBUILD_LEASE_MS, *_encode(ids)
         return not ids or bool((yield from guard_scripts.FILL.call([self._staging_key], *args)))
 
     def publish(self, token: str) -> Steps[bool]:
         """Replace the filter with the staging filter. Return False if the staging filter was lost."""
         yield from self._flush_pending()
         keys = self._staging_key, self.key
-        return bool((yield from guard_scripts.PUBLISH.call(keys, token, self._ttl_ms)))
+        args = self._staging_record, token, self._ttl_ms, self._record
+        return bool((yield from guard_scripts.PUBLISH.call(keys, *args)))
 
     def abort_rebuild(self, token: str) -> Steps[None]:
         """Delete this rebuild's staging filter, so that another rebuild can start at once."""
         try:
-            yield from guard_scripts.ABORT.call([self._staging_key], token, cleanup=True)
+            yield from guard_scripts.ABORT.call(
+                [self._staging_key], self._staging_record, token, cleanup=True
+            )
         except ClusterError as exc:
             log.warning("failed to delete %s, which delays the next rebuild: %s", self._staging_key, exc)
 
     def _check(self, ids: Sequence[str]) -> Steps[list[int] | None]:
         yield from self._flush_pending()
-        found: list[int] | None = yield from guard_scripts.CHECK.call([self.key], *_encode(ids))
+        request = guard_scripts.CHECK.request([self.key], self._record, *_encode(ids))
+        request.use_token = False  # the script changes nothing
+        found: list[int] | None = yield Send(request)
         return found
 
     def _flush_pending(self) -> Steps[None]:
@@ -157,18 +165,19 @@ class GuardFilter:
         for start in range(0, len(ids), BATCH_IDS_MAX):
             batch = _encode(ids[start : start + BATCH_IDS_MAX])
             for key in self._keys_in_update_order:
-                yield from guard_scripts.ADD.call([key], *batch)
+                yield from guard_scripts.ADD.call([key], _record_key(key), *batch)
 
-    def warn_if_template(self, id: str) -> None:
-        """Log one warning if an ID looks like a template. It may be user input, so do not raise."""
-        is_template = id.startswith("{") and id.endswith("}") and id[1:-1].isidentifier()
+    def is_template(self, id: str) -> bool:
+        """Return whether an ID looks like a template. It may be user input, so only log a warning."""
+        is_template = _SEARCH_PLACEHOLDER(id) is not None
         if is_template and not self._has_warned_of_template:
             self._has_warned_of_template = True
             log.warning(
-                "the penetration guard %s checks the literal ID %.100r; only cached() fills in templates",
+                "the penetration guard %s skips the literal ID %.100r; only cached() fills in templates",
                 self.key,
                 id,
             )
+        return is_template
 
     def _warn_once(self, reason: str) -> None:
         if not self._has_warned:
@@ -234,6 +243,10 @@ def id_texts(ids: Iterable[Any]) -> list[str]:
             raise UsageError(f"the ID of a guard must be a plain str, int or UUID, got {type(one).__name__}")
         texts.append(format(one))
     return texts
+
+
+def _record_key(filter_key: str) -> str:
+    return same_slot_key(filter_key, ":record")
 
 
 def _encode(ids: Sequence[str]) -> list[bytes]:

@@ -60,10 +60,9 @@ class TrackingConnection:
     async def next_push(self, timeout_s: float) -> list[Any] | None:
         """Return the next push message, or None on timeout or if another task needs the connection."""
         async with self.lock:
-            if self.waiting:
-                return None
+            # Messages that have already arrived are returned even then, so that commands cannot starve them.
             with anyio.CancelScope() as self.listening:
-                return await self.connection.next_push(timeout_s)
+                return await self.connection.next_push(0 if self.waiting else timeout_s)
             return None
 
 
@@ -81,26 +80,26 @@ class AsyncNearCache(NearState):
 
     async def get(self, key: str) -> Any:
         """Return the value of ``key``, from the local copy if there is one, or else with GET."""
-        value = self.lookup(key)
+        value = self.lookup(key, True)
         if value is MISSING:
             value = await self._cluster.execute("GET", key)
             if self.is_hot(key):
-                await self.remember([key], lambda values: (lambda: values[0], None))
+                await self.remember([key], lambda values: (lambda: values[0], None), is_raw=True)
         return value
 
-    async def remember(self, keys: Sequence[str], decode: Decode) -> None:
+    async def remember(self, keys: Sequence[str], decode: Decode, *, is_raw: bool = False) -> None:
         """Read ``keys`` and cache the decoded value locally under the first key, until any of the keys
         changes.
         """
         if self._tasks is None:
             return
-        entry, stored = self._store.reserve(keys), False
+        entry, stored = self._store.reserve(keys, is_raw), False
         try:
             now_ms = clock.monotonic_ms()
-            values, healths = await self._read(keys)
+            values = await self._read(keys)
             decoded = decode(values)
             if decoded is not None:
-                self._store.put(entry, decoded[0], self._valid_until_ns(decoded[1], now_ms, healths))
+                self._store.put(entry, decoded[0], self._valid_until_ns(decoded[1], now_ms))
                 stored = True
         except ClusterError as exc:
             log.info("not caching %s locally: %s", keys[0], exc)
@@ -108,12 +107,10 @@ class AsyncNearCache(NearState):
             if not stored:
                 self._store.cancel_reservation(entry)
 
-    async def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[TrackingHealth]]:
+    async def _read(self, keys: Sequence[str]) -> list[Any]:
         values: list[Any] = [None] * len(keys)
-        healths = []
         for node, positions in group_by_node(self._cluster.primary_of, keys).items():
             link = await self._get_or_connect(node)
-            healths.append(link.health)
             try:
                 replies = await link.execute_many([("GET", keys[at]) for at in positions])
             except BaseException:
@@ -124,7 +121,7 @@ class AsyncNearCache(NearState):
                 if isinstance(reply, Exception):
                     raise reply
                 values[position] = reply
-        return values, healths
+        return values
 
     async def _get_or_connect(self, node: Address) -> TrackingConnection:
         async with self._lock:
@@ -138,15 +135,13 @@ class AsyncNearCache(NearState):
                 tracking, *heartbeat_replies = await connection.execute_many(
                     [TRACKING_COMMAND, *self._heartbeat_commands(None, now_ms)]
                 )
-                tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
-                if not tracks:
+                if connection.protocol != 3 or isinstance(tracking, Exception):
                     log.warning(
                         "%s sends no invalidations, so local copies can be stale for up to `bound`", node
                     )
-                link = TrackingConnection(connection, TrackingHealth(tracks, now_ms))
+                link = TrackingConnection(connection, TrackingHealth())
                 self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
-                self._extend_validity([one.health for one in self._links.values()])
                 self._tasks.start_soon(self._listen, node, link)
             return link
 
@@ -154,8 +149,8 @@ class AsyncNearCache(NearState):
         """Drop the connection and all local copies, because invalidations may have been missed."""
         if self._links.get(node) is link:
             del self._links[node]
-        await link.connection.aclose()
         self._store.clear()
+        await link.connection.aclose()
 
     # Invalidations and heartbeats.
 
@@ -174,7 +169,6 @@ class AsyncNearCache(NearState):
                         commands = self._heartbeat_commands(link.health, sent_ms)
                         replies = await link.execute_many(commands, timeout_s=self._bound_ms / 1_000)
                         self._handle_heartbeat(link.health, replies, sent_ms)
-                        self._extend_validity([one.health for one in self._links.values()] or [link.health])
                         next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
         except ClusterError as exc:
             log.warning("clearing the near cache after a tracking connection failed: %s", exc)

@@ -82,26 +82,26 @@ class NearCache(NearState):
 
     def get(self, key: str) -> Any:
         """Return the value of ``key``, from the local copy if there is one, or else with GET."""
-        value = self.lookup(key)
+        value = self.lookup(key, True)
         if value is MISSING:
             value = self._cluster.execute("GET", key)
             if self.is_hot(key):
-                self.remember([key], lambda values: (lambda: values[0], None))
+                self.remember([key], lambda values: (lambda: values[0], None), is_raw=True)
         return value
 
-    def remember(self, keys: Sequence[str], decode: Decode) -> None:
+    def remember(self, keys: Sequence[str], decode: Decode, *, is_raw: bool = False) -> None:
         """Read ``keys`` and cache the decoded value locally under the first key, until any of the keys
         changes.
         """
         if self._thread is None:
             return
-        entry, stored = self._store.reserve(keys), False
+        entry, stored = self._store.reserve(keys, is_raw), False
         try:
             now_ms = clock.monotonic_ms()
-            values, healths = self._read(keys)
+            values = self._read(keys)
             decoded = decode(values)
             if decoded is not None:
-                self._store.put(entry, decoded[0], self._valid_until_ns(decoded[1], now_ms, healths))
+                self._store.put(entry, decoded[0], self._valid_until_ns(decoded[1], now_ms))
                 stored = True
         except ClusterError as exc:
             log.info("not caching %s locally: %s", keys[0], exc)
@@ -109,12 +109,10 @@ class NearCache(NearState):
             if not stored:
                 self._store.cancel_reservation(entry)
 
-    def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[TrackingHealth]]:
+    def _read(self, keys: Sequence[str]) -> list[Any]:
         values: list[Any] = [None] * len(keys)
-        healths = []
         for node, positions in group_by_node(self._cluster.primary_of, keys).items():
             link = self._get_or_connect(node)
-            healths.append(link.health)
             try:
                 with link.lock:
                     link.check_open()
@@ -129,7 +127,7 @@ class NearCache(NearState):
                 if isinstance(reply, Exception):
                     raise reply
                 values[position] = reply
-        return values, healths
+        return values
 
     def _get_or_connect(self, node: Address) -> TrackingConnection:
         with self._lock:
@@ -140,15 +138,13 @@ class NearCache(NearState):
                 tracking, *heartbeat_replies = connection.execute_many(
                     [TRACKING_COMMAND, *self._heartbeat_commands(None, now_ms)]
                 )
-                tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
-                if not tracks:
+                if connection.protocol != 3 or isinstance(tracking, Exception):
                     log.warning(
                         "%s sends no invalidations, so local copies can be stale for up to `bound`", node
                     )
-                link = TrackingConnection(connection, TrackingHealth(tracks, now_ms))
+                link = TrackingConnection(connection, TrackingHealth())
                 self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
-                self._extend_validity([one.health for one in self._links.values()])
                 self._wakeup_sender.send(b"w")
             return link
 
@@ -190,9 +186,6 @@ class NearCache(NearState):
                 for node, link in links.items():
                     self._poll_connection(node, link, heartbeat=True)
                 self._connect_to_candidates()
-                with self._lock:
-                    if self._links:
-                        self._extend_validity([link.health for link in self._links.values()])
 
     def _connect_to_candidates(self) -> None:
         """Connect to the servers whose keys this process reads often, to learn which of the keys are hot."""

@@ -1,4 +1,8 @@
-"""State shared by the blocking and async near caches: local copies, hot keys and the staleness bound."""
+"""State shared by the blocking and async near caches: local copies, hot keys and the staleness bound.
+
+Invalidation messages normally drop a copy at once. A server cannot send them for every change, for example
+while it is partitioned, so each copy also expires at the staleness bound.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,12 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import ResponseError, UsageError
-from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HOT_READS_PER_S_DEFAULT, HotKeys
+from pycluster.client.patterns.near.hot_keys import (
+    HOT_KEYS_COMMAND,
+    HOT_READS_PER_S_DEFAULT,
+    WINDOW_MS,
+    HotKeys,
+)
 from pycluster.client.patterns.near.store import NearStore
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.protocol.resp import encode
@@ -19,7 +28,6 @@ SIZE_MAX_DEFAULT: Final = 10_000
 STALENESS_BOUND_DEFAULT_S: Final = 5.0
 HEARTBEATS_PER_STALENESS_BOUND: Final = 4
 NS_PER_MS: Final = 1_000_000
-FOREVER_MS: Final = 2**62
 HOT_KEYS_INTERVAL_MS: Final = 1_000
 """Minimum interval between hot key queries to a server."""
 
@@ -46,16 +54,12 @@ class TrackingHealth:
     """The tracking state of one server.
 
     Attributes:
-        tracks: Whether the server sends invalidations. If not, local copies expire after the staleness bound.
-        last_heartbeat_ms: When the last acknowledged heartbeat was sent.
         epoch: The cluster epoch that the server last reported.
         reports_hot_keys: Whether the server reports hot keys. Only pycluster does, and only to users allowed
             to run ``HOTKEYS TOP``.
         last_query_ms: When the server was last queried for hot keys.
     """
 
-    tracks: bool
-    last_heartbeat_ms: int
     epoch: str = ""
     reports_hot_keys: bool = True
     last_query_ms: int = -HOT_KEYS_INTERVAL_MS
@@ -119,7 +123,11 @@ class NearState:
 
     def is_hot(self, key: str) -> bool:
         """Count a read that went to a server, and return whether the key should be cached locally."""
-        return self._hot.record_read(key, clock.monotonic_ms())
+        now_ms = clock.monotonic_ms()
+        # Local reads are not counted, so a hot key has no recent count when its copy expires.
+        return self._hot.record_read(key, now_ms) or self._store.has_just_expired(
+            key, (now_ms - WINDOW_MS) * NS_PER_MS
+        )
 
     def drop(self, keys: Iterable[str]) -> None:
         """Evict keys that this process is changing, so that it reads its own writes."""
@@ -132,19 +140,9 @@ class NearState:
     def __len__(self) -> int:
         return len(self._store)
 
-    def _valid_until_ns(self, valid_ms: int | None, now_ms: int, healths: Iterable[TrackingHealth]) -> int:
-        """Return the expiry time of a local copy that was read from these servers."""
-        ends_ms = [] if all(health.tracks for health in healths) else [now_ms + self._bound_ms]
-        if valid_ms is not None:
-            ends_ms.append(now_ms + valid_ms)
-        return min(ends_ms, default=FOREVER_MS) * NS_PER_MS
-
-    def _extend_validity(self, healths: Iterable[TrackingHealth]) -> None:
-        """Extend the validity of all local copies to the oldest acknowledged heartbeat plus the staleness
-        bound.
-        """
-        last_heartbeat_ms = min(health.last_heartbeat_ms for health in healths)
-        self._store.valid_until_ns = (last_heartbeat_ms + self._bound_ms) * NS_PER_MS
+    def _valid_until_ns(self, valid_ms: int | None, now_ms: int) -> int:
+        """Return the expiry time of a local copy whose read started at ``now_ms``."""
+        return (now_ms + (self._bound_ms if valid_ms is None else min(valid_ms, self._bound_ms))) * NS_PER_MS
 
     def _handle_push(self, message: Sequence[Any]) -> None:
         """Handle an invalidation message for specific keys or for all keys."""
@@ -175,7 +173,7 @@ class NearState:
         epoch = text.partition("cluster_current_epoch:")[2].partition("\r")[0]
         if health.epoch and epoch != health.epoch:
             self._store.clear()
-        health.epoch, health.last_heartbeat_ms = epoch, sent_ms
+        health.epoch = epoch
 
 
 def group_by_node(primary_of: Callable[[str], Address], keys: Sequence[str]) -> dict[Address, list[int]]:

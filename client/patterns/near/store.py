@@ -24,6 +24,7 @@ class NearEntry:
         keys: The value's key, followed by the keys it depends on. A change to any of them invalidates it.
         factory: Builds a new instance of a mutable value, which callers must not share.
         value: The value itself, if it is immutable.
+        is_raw: Whether the value is a key's content, rather than a value that a `Cache` decoded from it.
         until_ns: The expiry time on the monotonic clock.
         valid: False once any of the keys has changed since the read started.
         used: The reference bit: whether the copy has been read since eviction last considered it.
@@ -32,6 +33,7 @@ class NearEntry:
     keys: Sequence[str]
     factory: Callable[[], Any] | None = None
     value: Any = None
+    is_raw: bool = False
     until_ns: int = 0
     valid: bool = True
     used: bool = False
@@ -42,10 +44,6 @@ class NearStore:
 
     Args:
         size_max: The maximum number of copies.
-
-    Attributes:
-        valid_until_ns: Until this time, heartbeats from all servers guarantee that no copy exceeds the
-            staleness bound.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -54,27 +52,32 @@ class NearStore:
 
     def reset(self) -> None:
         """Reset to empty, disregarding work started by other threads or before a fork."""
-        self.valid_until_ns = 0
         self._entries: dict[str, NearEntry] = {}
         self._by_key: dict[str, set[NearEntry]] = {}
         self._lock = threading.Lock()
 
-    def get(self, key: str, read_clock: Callable[[], int] = clock.monotonic_ns) -> Any:
-        """Return the value of a key, or :data:`MISSING`."""
+    def get(
+        self, key: str, is_raw: bool | None = None, read_clock: Callable[[], int] = clock.monotonic_ns
+    ) -> Any:
+        """Return the value of a key, or :data:`MISSING`. The copy must match ``is_raw``, if given."""
         entry = self._entries.get(key)
-        if entry is None:
+        if entry is None or read_clock() >= entry.until_ns:
             return MISSING
-        now_ns = read_clock()
-        if now_ns >= entry.until_ns or now_ns >= self.valid_until_ns:
+        if entry.is_raw is not is_raw and is_raw is not None:
             return MISSING
         entry.used = True
         return entry.value if entry.factory is None else entry.factory()
 
-    def reserve(self, keys: Sequence[str]) -> NearEntry:
+    def has_just_expired(self, key: str, since_ns: int) -> bool:
+        """Return whether the key has a copy that was in use and expired after ``since_ns``."""
+        entry = self._entries.get(key)
+        return entry is not None and entry.used and entry.until_ns > since_ns
+
+    def reserve(self, keys: Sequence[str], is_raw: bool = False) -> NearEntry:
         """Register a placeholder before reading ``keys``, so that invalidations during the read are not
         missed.
         """
-        entry = NearEntry(keys)
+        entry = NearEntry(keys, is_raw=is_raw)
         with self._lock:
             for key in keys:
                 self._by_key.setdefault(key, set()).add(entry)

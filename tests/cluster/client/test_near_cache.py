@@ -92,6 +92,24 @@ def test_entries_expire_if_the_server_refuses_tracking() -> None:
             wait_until(lambda: near.get("untold") == b"2", "the near-cache entry to expire")
 
 
+def test_entries_expire_if_a_responsive_server_sends_no_invalidation(address: tuple[str, int]) -> None:
+    with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
+        cluster.set("unreported", 1)
+        wait_until(lambda: near.get("unreported") == near.lookup("unreported"), "a near-cache entry")
+        near._handle_push = lambda message: None  # type: ignore[method-assign]
+        cluster.set("unreported", 2)
+        wait_until(lambda: near.get("unreported") == b"2", "the near-cache entry to expire")
+
+
+def test_raw_and_decoded_copies_of_a_key_are_not_confused(address: tuple[str, int]) -> None:
+    with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0, bound=600) as near:
+        cache = Cache(cluster, near=near)
+        assert near.get("both") is None
+        for _ in range(2):
+            assert cache.get_or_load("both", lambda: [1], 60) == [1]
+            assert near.get("both") == cluster.get("both")
+
+
 def test_only_hot_keys_are_cached_locally(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, NearCache(cluster, hot_reads=20) as near:
         for _ in range(15):

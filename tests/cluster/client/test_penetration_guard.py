@@ -24,6 +24,7 @@ from pycluster.client.slots import key_slot
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 FILTER = "shop:guard:users"
+RECORD = "{shop:guard:users}:record"
 STAGING = "{shop:guard:users}:staging"
 
 
@@ -69,8 +70,9 @@ def test_ruled_out_id_calls_no_loader_and_stores_nothing(shop: Shop) -> None:
 
     assert shop.guard.rebuild(lambda: [1, "2"])
     assert [name(user_id) for user_id in range(3, 50)] == [None] * 47
-    assert (calls, shop.client.keys(), shop.cache.counts.ruled_out) == ([], [FILTER.encode()], 47)
-    assert 0 < shop.client.ttl(FILTER) <= 24 * 3_600
+    assert (calls, shop.cache.counts.ruled_out) == ([], 47)
+    assert set(shop.client.keys()) == {FILTER.encode(), RECORD.encode()}
+    assert all(24 * 3_500 < shop.client.ttl(key) <= 24 * 3_600 for key in (FILTER, RECORD))
     shop.guard.add(3)
     assert [name(1), name(user_id=2), name(3), name(3)] == ["user 1", "user 2", "user 3", "user 3"]
     assert calls == [1, 2, 3]
@@ -148,6 +150,50 @@ def test_restored_older_filter_fails_open(shop: Shop) -> None:
     assert (shop.loads(1), shop.guard.is_ready()) == (True, False)
 
 
+@pytest.mark.parametrize("key", [FILTER, STAGING])
+@pytest.mark.parametrize("command", ["COPY", "RENAME"])
+def test_filter_that_is_set_aside_and_put_back_fails_open(shop: Shop, key: str, command: str) -> None:
+    def lose_an_addition() -> None:
+        shop.client.execute(command, key, STAGING + ":aside")
+        shop.guard.add(-1)
+        shop.client.rename(STAGING + ":aside", key)
+
+    if key == FILTER:
+        assert shop.guard.rebuild(list)
+        lose_an_addition()
+    else:
+        assert not shop.guard.rebuild(ids_with_interruption(lose_an_addition))
+    shop.guard.add(*range(50))  # later additions must not hide the loss
+    assert (shop.loads(-1), shop.guard.is_ready()) == (True, False)
+    assert shop.guard.rebuild(list)
+
+
+def test_filter_of_an_earlier_rebuild_fails_open(shop: Shop) -> None:
+    shop.guard.rebuild(lambda: range(50))
+    shop.client.execute("COPY", FILTER, STAGING + ":aside")
+    shop.guard.rebuild(lambda: [-1])
+    shop.client.rename(STAGING + ":aside", FILTER)
+    assert shop.loads(-1)
+
+
+def test_evicted_record_fails_open(shop: Shop) -> None:
+    shop.guard.rebuild(list)
+    assert shop.client.delete(RECORD) == 1
+    shop.guard.add(1)
+    assert (shop.loads(2), shop.client.exists(RECORD)) == (True, 0)
+
+
+def test_primary_that_refuses_writes_rules_out_nothing(shop: Shop) -> None:
+    """The same check rejects writes at a partitioned primary whose lease has expired."""
+    shop.guard.rebuild(list)
+    shop.client.config_set("min-replicas-to-write", 9)
+    try:
+        assert shop.loads(1)
+    finally:
+        shop.client.config_set("min-replicas-to-write", 0)
+    assert not shop.loads(1)
+
+
 def test_older_chunk_loaded_over_the_filter_fails_open(shop: Shop) -> None:
     shop.guard.rebuild(list)
     after_header, _header = shop.client.execute("BF.SCANDUMP", FILTER, 0)
@@ -217,10 +263,12 @@ def test_server_without_bloom_filters_fails_open(valkey_cluster: ValkeyCluster, 
     assert caplog.text.count("failing open") == 1
 
 
-def test_template_outside_a_cached_function_is_reported_once(shop: Shop, caplog: Any) -> None:
+def test_template_outside_a_cached_function_fails_open_and_is_reported_once(shop: Shop, caplog: Any) -> None:
+    def load(user_id: str) -> str | None:
+        return shop.cache.get_or_load(user_id, lambda: "Ada", 60, guard=shop.guard.for_id(user_id))
+
     assert shop.guard.rebuild(lambda: [7])
-    for user_id in ("{550e8400-e29b}", "{user_id}", "{other_id}"):
-        assert shop.cache.get_or_load("user", lambda: "Ada", 60, guard=shop.guard.for_id(user_id)) is None
+    assert [load(one) for one in ("{550e8400-e29b}", "{user_id}", "user:{user.id}")] == [None, "Ada", "Ada"]
     (message,) = caplog.messages
     assert "literal ID '{user_id}'" in message
 

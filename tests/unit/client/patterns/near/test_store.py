@@ -11,26 +11,26 @@ from pycluster.client.patterns.near.store import MISSING, NearStore
 
 def store_with(size: int, *keys: str) -> NearStore:
     store = NearStore(size)
-    store.valid_until_ns = 1_000
     for key in keys:
         put(store, [key], key)
     return store
 
 
 def get(store: NearStore, key: str, now_ns: int) -> Any:
-    return store.get(key, lambda: now_ns)
+    return store.get(key, None, lambda: now_ns)
 
 
 def put(store: NearStore, keys: list[str], value: Any) -> None:
     store.put(store.reserve(keys), lambda: value, 500)
 
 
-def test_entry_expires_with_its_ttl_or_the_staleness_bound() -> None:
-    store = store_with(9, "a")
+def test_entry_that_was_in_use_is_remembered_after_it_expires() -> None:
+    store = store_with(9, "a", "unused")
     assert get(store, "a", 499) == "a"
     assert get(store, "a", 500) is MISSING
-    store.valid_until_ns = 100
-    assert get(store, "a", 100) is MISSING
+    assert store.has_just_expired("a", 499)
+    assert not store.has_just_expired("a", 500)
+    assert not store.has_just_expired("unused", 499)
 
 
 def test_invalidating_a_key_drops_all_entries_that_depend_on_it() -> None:
