@@ -5,6 +5,9 @@ digests of the cache's name, the namespace and the tags, so arbitrary text needs
 
 Entries are deleted through the index, so the index must accept every entry. It would reject a vector of
 another size, which is why the size is part of the field's name: such an entry is indexed without its vector.
+
+While a value is being computed, its key holds a *claim*: a hash with only ``labels`` and a ``claim`` token.
+Lookups do not match a claim, but deletions do, and the value is stored only if its claim still exists.
 """
 
 from __future__ import annotations
@@ -22,12 +25,14 @@ import attrs
 from pycluster.client.commands.search import SearchCommands
 from pycluster.client.commands.search_results import SearchResult
 from pycluster.client.commands.search_schema import TagField, VectorField, pack_vector
-from pycluster.client.errors import ResponseError, UsageError
+from pycluster.client.errors import ClusterError, ResponseError, UsageError
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request, write_request
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.request import Request
+from pycluster.runtime import clock
 
 log: Final = logging.getLogger(__name__)
 
@@ -37,12 +42,36 @@ Algorithm: TypeAlias = Literal["FLAT", "HNSW"]
 
 DELETE_BATCH_KEYS: Final = 1_000
 BACKFILL_POLL_MS: Final = 50
+CLAIM_TTL_MS: Final = 3_600_000
+"""A value that takes longer than this to compute is not stored."""
 
+# Concurrent callers share a claim, so that the first result is stored.
+_CLAIM: Final = Script(
+    """local token, labels, value = unpack(redis.call('HMGET', KEYS[1], 'claim', 'labels', 'value'))
+if value or not token or labels ~= ARGV[2] then
+  token = ARGV[1]
+  redis.call('HSET', KEYS[1], 'claim', token, 'labels', ARGV[2])
+  for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do
+    if field ~= 'claim' and field ~= 'labels' then redis.call('HDEL', KEYS[1], field) end
+  end
+end
+redis.call('PEXPIRE', KEYS[1], ARGV[3])
+return token""",
+)
+_IS_CLAIMED: Final = """local function is_claimed(token)
+  return redis.call('HGET', KEYS[1], 'claim') == token and redis.call('HEXISTS', KEYS[1], 'value') == 0
+end
+"""
 _STORE: Final = Script(
-    """redis.call('HSET', KEYS[1], 'prompt', ARGV[1], 'value', ARGV[2],
-    ARGV[6], ARGV[3], 'labels', ARGV[4])
+    _IS_CLAIMED
+    + """if ARGV[7] ~= '' and not is_claimed(ARGV[7]) then return end
+redis.call('HSET', KEYS[1], 'prompt', ARGV[1], 'value', ARGV[2], ARGV[6], ARGV[3], 'labels', ARGV[4])
+redis.call('HDEL', KEYS[1], 'claim')
 redis.call('PEXPIRE', KEYS[1], ARGV[5])""",
     repeatable=True,
+)
+_RELEASE: Final = Script(
+    _IS_CLAIMED + "if is_claimed(ARGV[1]) then redis.call('UNLINK', KEYS[1]) end", repeatable=True
 )
 
 
@@ -143,12 +172,12 @@ class SemanticEntries:
         search.binary = True
         result: SearchResult[bytes]
         try:
-            result = yield Send(search)
+            result = yield _send_to_primary(search)
         except ResponseError as exc:
             if not is_missing_index(exc) and "blob size" not in exc.message:
                 raise
             yield from self._ensure_index(vector)
-            result = yield Send(search)
+            result = yield _send_to_primary(search)
         for document in result.docs:
             # An entry that expires during the query has no fields.
             if "value" in document.fields and (distance := float(document["distance"])) <= threshold:
@@ -165,13 +194,28 @@ class SemanticEntries:
             log.warning("ignoring an unreadable entry of %s: %s", self.index_name, exc)
             return None
 
+    def claim(self, key: str, labels: str) -> Steps[bytes]:
+        """Store a claim for a value that is about to be computed, and return its token."""
+        token: bytes = yield from _CLAIM.call([key], clock.new_token(), labels, CLAIM_TTL_MS)
+        return token
+
+    def release(self, key: str, claim: bytes) -> Steps[None]:
+        """Delete a claim whose value will not be stored. Runs even after a cancellation."""
+        try:
+            yield from _RELEASE.call([key], claim, cleanup=True)
+        except ClusterError as exc:
+            log.warning("failed to delete the claim %s, which expires later: %s", key, exc)
+
     def store(
-        self, key: str, prompt: str, value: Any, vector: bytes, labels: str, ttl_ms: int
+        self, key: str, prompt: str, value: Any, vector: bytes, labels: str, ttl_ms: int, claim: bytes = b""
     ) -> Steps[None]:
-        """Write an entry and its TTL atomically. Raises ``SerializationError``."""
+        """Write an entry and its TTL atomically, unless ``claim`` is given and has been deleted or replaced.
+
+        Raises ``SerializationError``.
+        """
         code, payload = self._codec.dumps(value)
         yield from _STORE.call(
-            [key], prompt, bytes([code]) + payload, vector, labels, ttl_ms, _vector_field(vector)
+            [key], prompt, bytes([code]) + payload, vector, labels, ttl_ms, _vector_field(vector), claim
         )
 
     def check_dimensions(self, vector: bytes) -> Steps[None]:
@@ -220,10 +264,12 @@ class SemanticEntries:
         deleted = 0
         try:
             # During a backfill, a query can miss existing entries.
-            while float((yield Send(self._index.info()))["indexing"]):
+            while float((yield _send_to_primary(self._index.info()))["indexing"]):
                 yield Sleep(BACKFILL_POLL_MS)
             while True:
-                page = yield Send(self._index.search(query, return_fields=(), limit=DELETE_BATCH_KEYS))
+                page = yield _send_to_primary(
+                    self._index.search(query, return_fields=(), limit=DELETE_BATCH_KEYS)
+                )
                 for reply in (yield SendAll([write_request("UNLINK", match.id) for match in page.docs])):
                     if isinstance(reply, Exception):
                         raise reply
@@ -234,6 +280,12 @@ class SemanticEntries:
             if not is_missing_index(exc):
                 raise
             return None
+
+
+def _send_to_primary(query: Request[Any]) -> Send:
+    """Ignore the client's read preference, because a replica may lack a deletion or a new entry."""
+    query.access = Access.IDEMPOTENT
+    return Send(query)
 
 
 def _check_text(role: str, text: object) -> None:

@@ -3,12 +3,10 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import NoAckError, OutOfMemoryError
 from pycluster.client.patterns.cache.counts import CacheCounters
 from pycluster.client.patterns.semantic.entries import (
     Algorithm,
@@ -23,8 +21,6 @@ from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.serializers import JSON, Codec, Serializer, resolve_serializer
-
-log: Final = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
@@ -77,8 +73,8 @@ class SemanticCache:
     ) -> R:
         """Return the value of the nearest prompt. On a miss, call ``compute`` and store its result.
 
-        If the cluster is unavailable or out of memory, the result is returned without being stored. See
-        :meth:`get` and :meth:`set` for the arguments.
+        The result is returned without being stored during an outage, or if its entry is deleted or
+        invalidated while ``compute`` runs. See :meth:`get` and :meth:`set` for the arguments.
         """
         labels, ttl_ms = self._entries.labels(namespace, tags), self._resolve_ttl_ms(ttl)
         key = self._entries.key(prompt, namespace)
@@ -86,12 +82,17 @@ class SemanticCache:
         if hit is not None:
             cached: R = hit.value
             return cached
-        computed: Any = compute()
-        value: R = computed
+        claim = self._run_unless_outage(key, self._entries.claim(key, labels))
         try:
-            self._run_unless_outage(key, self._entries.store(key, prompt, value, vector, labels, ttl_ms))
-        except (OutOfMemoryError, NoAckError) as exc:
-            log.warning("cannot store an entry of %s: %s", self._entries.index_name, exc)
+            computed: Any = compute()
+            value: R = computed
+            if claim is not None:
+                steps = self._entries.store(key, prompt, value, vector, labels, ttl_ms, claim)
+                self._run_unless_outage(key, steps)
+        except BaseException:
+            if claim is not None:
+                self._driver.run(self._entries.release(key, claim))
+            raise
         return value
 
     def get(

@@ -1,7 +1,7 @@
 """`SemanticCache` on a sharded cluster. The prompts are angles, so their distances are known."""
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import anyio
@@ -85,6 +85,45 @@ def test_invalidate_deletes_tagged_entries_in_batches(
     assert (cache.invalidate(), cache.invalidate("group 0", "group 1")) == (0, 10)
     assert value_of(cache.get("0")) == 2
     assert (cache.delete("2"), cache.delete("2"), cache.invalidate("all")) == (True, False, 4)
+
+
+@pytest.mark.parametrize("change", ["invalidate", "clear", "clear all", "delete", "set"])
+def test_value_that_is_invalidated_while_it_is_computed_is_not_stored(
+    cache: SemanticCache, change: str
+) -> None:
+    changes: dict[str, Callable[[], object]] = {
+        "invalidate": lambda: cache.invalidate("terms"),
+        "clear": lambda: cache.clear(""),
+        "clear all": cache.clear,
+        "delete": lambda: cache.delete("0"),
+        "set": lambda: cache.set("0", "new"),
+    }
+
+    def compute() -> str:
+        assert (cache.get("0"), cache.get("1")) == (None, None)
+        changes[change]()
+        return "old"
+
+    assert cache.get_or_compute("0", compute, tags=["terms"]) == "old"
+    assert [value_of(cache.get(prompt)) for prompt in "01"] == ["new" if change == "set" else None] * 2
+
+
+def test_claim_neither_hides_a_similar_entry_nor_outlives_a_failure(
+    client: Cluster[str], cache: SemanticCache
+) -> None:
+    def compute() -> float:
+        cache.set("10", "similar")
+        assert value_of(cache.get("0")) == "similar"
+        return 1 / 0
+
+    with pytest.raises(ZeroDivisionError):
+        cache.get_or_compute("0", compute)
+    assert client.dbsize() == 1
+
+
+def test_first_of_two_concurrent_results_is_stored(cache: SemanticCache) -> None:
+    assert cache.get_or_compute("0", lambda: cache.get_or_compute("0", lambda: 1) + 1) == 2
+    assert value_of(cache.get("1")) == 1
 
 
 def test_entries_have_a_ttl(client: Cluster[str], cache: SemanticCache) -> None:
