@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.consensus.proposer import Coordinator
 from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.controller.gossip import Gossip
 from pycluster.cluster.controller.host_health import HostHealth
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.voters import VoterSelector
@@ -23,16 +24,25 @@ class CoordinatorDuties:
         host_id: This host.
         rules: The failover rules, which are the same on all hosts.
         coordinator: The Paxos proposer, which commits changes while this host is the leader.
+        gossip: The state of the other hosts' nodes.
         outbox: Collects outgoing messages.
         now_ms: The monotonic time.
     """
 
     def __init__(
-        self, host_id: HostId, rules: FailoverRules, coordinator: Coordinator, outbox: Outbox, *, now_ms: int
+        self,
+        host_id: HostId,
+        rules: FailoverRules,
+        coordinator: Coordinator,
+        gossip: Gossip,
+        outbox: Outbox,
+        *,
+        now_ms: int,
     ) -> None:
         self._host_id = host_id
         self._rules = rules
         self._coordinator = coordinator
+        self._gossip = gossip
         self._outbox = outbox
         self.controller: Controller | None = None
         self._host_health = HostHealth()
@@ -71,6 +81,8 @@ class CoordinatorDuties:
         """
         if self.controller is None:
             self.controller = Controller(self._rules)
+            # The host of the previous coordinator may be lost, and would then never report.
+            self.controller.incarnations.record_up_to_date_replicas(self._gossip.up_to_date_replicas())
             self.controller.handle_cluster_map(cluster_map)
             self._host_health.clear()
             self._voter_selector = VoterSelector()

@@ -30,6 +30,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import (
+    SEQ_NUMBERS_PER_INCARNATION,
     Accept,
     AcceptDelta,
     Accepted,
@@ -53,10 +54,6 @@ from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.step import Step, StepQueue
 from pycluster.cluster.view import NodeId, ShardId
 
-SEQ_NUMBERS_PER_INCARNATION = 2**32
-"""The range of sequence numbers that each start of the bus reserves for its reports and views. The next start
-continues above this range, so the numbers themselves need not be persisted.
-"""
 STALL_THRESHOLD_MS = 100
 """A bus that wakes up this long after its deadline was stalled, and may have missed messages."""
 
@@ -92,7 +89,9 @@ class Host:
         self._gossip = Gossip(self.host_id, first_seq, self._outbox, rng, now_ms=now_ms)
         self._lease_holder = LeaseHolder(self.host_id, self._outbox, now_ms=now_ms)
         self._lease_grantor = LeaseGrantor(self._outbox, now_ms=now_ms)
-        self._duties = CoordinatorDuties(self.host_id, rules, self._coordinator, self._outbox, now_ms=now_ms)
+        self._duties = CoordinatorDuties(
+            self.host_id, rules, self._coordinator, self._gossip, self._outbox, now_ms=now_ms
+        )
         self._reporter = HostReporter(first_seq, self._outbox, rules, now_ms=now_ms)
         self._replication = ReplicationHealth(rules.ack_replicas)
         self._expected_wake_ms: int | None = None
@@ -243,16 +242,11 @@ class Host:
         spared.
         """
         hung = self.nodes.check(responsive, now_ms=now_ms, unix_ms=unix_ms)
-        needs_lease = self.lease_until_ms is not None
         spared = [
             incarnation
             for incarnation in hung
             if should_defer_kill(
-                self.nodes.node_states[incarnation.node_id],
-                self.cluster_map,
-                self.node_states,
-                self._rules,
-                needs_lease=needs_lease,
+                self.nodes.node_states[incarnation.node_id], self.cluster_map, self.node_states, self._rules
             )
         ]
         self.nodes.set_kill_deferred(spared)

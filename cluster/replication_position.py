@@ -53,18 +53,16 @@ def is_up_to_date(
     Args:
         replica: The report on the replica's current incarnation, or None if there is none.
         primary: The shard's primary incarnation. If None, no replica is up to date.
-        primary_report: The report on the primary. If None, the primary's host is unreachable, and a connected
-            replication link is accepted as sufficient.
+        primary_report: The report on the primary. Without its replication state, the lag is unknown and no
+            replica is up to date.
     """
-    if replica is None or primary is None or not replica.is_connected or replica.data is None:
+    if replica is None or not replica.is_connected or replica.data is None:
         return False
-    if replica.data.upstream_run_id != primary.run_id:
+    if primary_report is None or primary_report.incarnation != primary or primary_report.data is None:
         return False
-    primary_state = (
-        primary_report.data if primary_report is not None and primary_report.incarnation == primary else None
-    )
-    return (
-        primary_state is None
-        or primary_state.up_to_date_replicas is None
-        or replica.incarnation.run_id in primary_state.up_to_date_replicas
-    )
+    if replica.data.upstream_run_id != primary_report.incarnation.run_id:
+        return False
+    confirmed = primary_report.data.up_to_date_replicas
+    # The first releases do not measure lag, so their replicas could otherwise never join the in-sync set. A
+    # failover does not rely on this answer.
+    return confirmed is None or replica.incarnation.run_id in confirmed

@@ -19,9 +19,10 @@ from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT
 from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.controller.view_builder import RecordCache, build_view
-from pycluster.cluster.host import SEQ_NUMBERS_PER_INCARNATION, Host
+from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
+from pycluster.cluster.messages.peers import SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.published_view import (
     PublishedView,
     changed_nodes,
@@ -144,10 +145,15 @@ class HostRunner:
     def handling_process_events(self, node_id: NodeId) -> Iterator[Host]:
         """Like :meth:`handling_events`, for the start or exit of a node's process.
 
-        Either event can start a failover, which must know whether the last incarnation saved its data.
+        Either event can start a failover, which needs the last incarnation's final position. The event may
+        arrive before the pidfd of that incarnation becomes readable.
         """
         if (end := load_final_position(self._state_file.path.parent, node_id)) is not None:
             self.host.nodes.restore_final_position(end)
+        for incarnation, watched in self._processes.items():
+            if incarnation.node_id == node_id and not watched.process.is_alive():
+                end = watched.final_offsets(incarnation)
+                self.host.nodes.handle_exited(incarnation, end, unix_ms=clock.unix_ms())
         with self.handling_events() as host:
             yield host
 
@@ -255,10 +261,8 @@ class HostRunner:
                 log.warning(
                     "%s exited while executing %s", self._display_name(incarnation), heartbeat.command.upper()
                 )
-            with self.handling_process_events(incarnation.node_id) as host:
-                host.nodes.handle_exited(
-                    incarnation, watched.final_offsets(incarnation), unix_ms=clock.unix_ms()
-                )
+            with self.handling_process_events(incarnation.node_id):
+                pass
         finally:
             del self._processes[incarnation]
             watched.close()

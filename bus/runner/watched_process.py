@@ -88,7 +88,10 @@ class WatchedProcess:
         return FinalPosition(
             incarnation=incarnation,
             offset=heartbeat.replication_offset,
-            up_to_date_offset=self._offsets.in_sync_offset,
+            # Either process may have been stalled, which leaves its sample too old.
+            up_to_date_offset=min(
+                max(self._offsets.in_sync_offset, heartbeat.up_to_date_offset), heartbeat.replication_offset
+            ),
         )
 
     def close(self) -> None:

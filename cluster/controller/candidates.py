@@ -5,7 +5,7 @@ before it failed. In acknowledged mode it needs every acknowledged write, and un
 needs the primary's complete stream.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
 import attrs
 
@@ -77,7 +77,7 @@ class Candidates:
 
 
 def collect_candidates(
-    shard: ShardRecord, members: Iterable[MemberRecord], incarnations: IncarnationTable, rules: FailoverRules
+    shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable, rules: FailoverRules
 ) -> Candidates:
     """Classify the current incarnations of `members` by the replication state that they have reported."""
     reported: dict[Incarnation, ReplicationState] = {}
@@ -100,10 +100,14 @@ def collect_candidates(
     elif rules.ack_replicas:
         eligible = _incarnations_with_acked_writes(shard, reported, incarnations, rules)
     else:
+        is_host_down = any(
+            member.node_id == shard.primary_id and incarnations.is_host_down(member.host_id)
+            for member in members
+        )
         eligible = frozenset(
             incarnation
             for incarnation, data in reported.items()
-            if _was_up_to_date(incarnation, data, shard, incarnations, rules)
+            if _was_up_to_date(incarnation, data, shard, incarnations, rules, is_host_down)
         )
     barred = frozenset(
         incarnation
@@ -162,15 +166,18 @@ def _was_up_to_date(
     shard: ShardRecord,
     incarnations: IncarnationTable,
     rules: FailoverRules,
+    is_primary_host_down: bool,
 ) -> bool:
-    """Whether a replica was up to date when the last primary failed."""
+    """Whether a replica is known to have been up to date when the last primary failed."""
     if shard.primary is None:
         return False
     end = incarnations.final_position_of(shard.primary)
     if end is None or not end.replication_id:
-        # The primary's final offset was lost with its host or bus, so use its last report.
+        # The primary's final offset was lost with its host or bus, and its last report may be old. While its
+        # host is up, its files settle the question.
         return (
-            incarnation in shard.in_sync_set
+            is_primary_host_down
+            and incarnation in shard.in_sync_set
             and not rules.fsync_always
             and incarnations.was_up_to_date_at_last_report(incarnation, shard.primary)
         )

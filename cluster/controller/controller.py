@@ -1,6 +1,6 @@
 """The controller's top level: reconciles every shard and its members with the cluster map."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import attrs
 
@@ -56,7 +56,10 @@ class Controller:
         """Record a host's report on its incarnations. Return the highest sequence number seen from that
         host.
         """
+        bus_incarnation = self.incarnations.bus_incarnation(host_id)
         changed = self.incarnations.handle_report(host_id, report)
+        if self.incarnations.bus_incarnation(host_id) != bus_incarnation:
+            self._mark_hosts_dirty({host_id})
         self._changed_nodes |= changed
         self._mark_dirty(changed)
         return self.incarnations.latest_seq(host_id)
@@ -71,8 +74,7 @@ class Controller:
             lease_expired ^ self.incarnations.lease_expired
         )
         self.incarnations.unreachable, self.incarnations.lease_expired = unreachable, lease_expired
-        if changed and self._cluster_map is not None:
-            self._mark_dirty(each.node_id for each in self._cluster_map.members if each.host_id in changed)
+        self._mark_hosts_dirty(changed)
 
     def begin_switchover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
@@ -183,6 +185,10 @@ class Controller:
         """Whether a shard has a primary and no failover or switchover in progress."""
         shard_controller = self._shard_controllers.get(shard_id)
         return shard_controller is not None and shard_controller.is_stable
+
+    def _mark_hosts_dirty(self, hosts: Collection[HostId]) -> None:
+        if hosts and self._cluster_map is not None:
+            self._mark_dirty(each.node_id for each in self._cluster_map.members if each.host_id in hosts)
 
     def _mark_dirty(self, nodes: Iterable[NodeId]) -> None:
         if self._cluster_map is not None:

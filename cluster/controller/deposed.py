@@ -24,7 +24,9 @@ class DeposedPrimaries:
 
     A host that was frozen learns of the failover when it resumes. Its nodes are informed one by one, and a
     hung node is informed only when it runs again. A freshly started bus does not know which map version the
-    previous bus delivered, so every node process that predates the bus must first report its version.
+    previous bus delivered, so every node process that predates the bus must first report its version. The
+    exceptions are the primary and the in-sync replicas of the current map: none of them can be a deposed
+    primary, and a hung one may have to be kept alive for its data.
     """
 
     def __init__(self) -> None:
@@ -48,6 +50,7 @@ class DeposedPrimaries:
                 incarnation: version
                 for incarnation, version in self._deposed_at.items()
                 if not _has_stepped_down(incarnation, version, host.nodes)
+                and not _is_primary_or_in_sync(incarnation, host.cluster_map)
             }
         return bool(self._deposed_at) or (bool(self._unreported) and self._any_may_be_stale(host))
 
@@ -89,18 +92,26 @@ def _has_stepped_down(incarnation: Incarnation, version: int, nodes: NodeHealth)
 
 
 def _is_stale(node_state: LocalNodeState | None, cluster_map: ClusterMap) -> bool | None:
-    """Whether a node may be acting on an outdated shard entry. None if it has no process yet or is
-    loading.
+    """Whether a node may be acting on an outdated shard entry. None if it does no harm now, but must be
+    checked again.
     """
     if node_state is None or node_state.exited_run_ids:
         # A newly started process owns nothing until it receives a view.
         return False
-    if node_state.run_id is None:
+    if (incarnation := node_state.incarnation) is None:
         return None
     if node_state.link is not LinkState.CONNECTED:
-        return True
+        return None if _is_primary_or_in_sync(incarnation, cluster_map) else True
     shard = cluster_map.shard_of(node_state.node_id)
     if node_state.data is None or shard is None:
         return None
     known_version = node_state.data.entry_version
     return bool(known_version) and known_version < shard.entry_version and not node_state.data.pause_version
+
+
+def _is_primary_or_in_sync(incarnation: Incarnation, cluster_map: ClusterMap) -> bool:
+    """Whether the map names this incarnation. A former primary joins the in-sync set only after it has paused
+    for a switchover, or has replicated from the new primary.
+    """
+    shard = cluster_map.shard_of(incarnation.node_id)
+    return shard is not None and incarnation in (shard.primary, *shard.in_sync_set)

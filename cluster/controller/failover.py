@@ -73,6 +73,8 @@ class Failover:
         """Live in-sync replicas that have been unresponsive since the primary failed, and have not reported
         yet.
         """
+        self._bus_incarnations: tuple[int | None, ...] = ()
+        """The bus incarnation of each member's host when the wait began."""
         self._early_crashes = 0
 
     def handle_primary_alive(self, shard: ShardRecord, *, now_ms: int) -> None:
@@ -108,8 +110,11 @@ class Failover:
                 wake_ms=not_before_ms,
                 waits_for="a failover backoff, because the last primary died soon after its promotion",
             )
-        if self._wait_start_ms is None:
-            self._wait_start_ms = now_ms
+        bus_incarnations = tuple(incarnations.bus_incarnation(member.host_id) for member in members)
+        if self._wait_start_ms is None or bus_incarnations != self._bus_incarnations:
+            # A bus that has just started knows nothing about its nodes, so their timeouts start again.
+            self._wait_start_ms, self._bus_incarnations = now_ms, bus_incarnations
+            self._first_seen_ms.clear()
         if shard.is_new:
             # A new shard has no data, so only its designated primary needs to be considered.
             members = [member for member in members if member.node_id == shard.primary_id]
@@ -183,7 +188,9 @@ class Failover:
             node_id, report = member.node_id, incarnations.get(member.node_id)
             if report is not None and report.incarnation in candidates.reported:
                 continue
-            if rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations):
+            if incarnations.awaits_first_report(member.host_id) or (
+                rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations)
+            ):
                 yield _AwaitedNode(node_id)
             elif report is not None:
                 began_ms = self._first_seen_ms.setdefault(report.incarnation, now_ms)

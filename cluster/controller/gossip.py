@@ -1,4 +1,4 @@
-"""Spreads node health between hosts by gossip. No change of the cluster map depends on gossip.
+"""Spreads node health between hosts by gossip. Missing gossip can only delay a change of the cluster map.
 
 A host pushes each update to a few random peers at once, and a peer forwards any update that is new to it.
 Periodic anti-entropy with one random peer repairs lost messages: the hosts compare a digest, and then their
@@ -14,7 +14,7 @@ import attrs
 
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.controller.node_health import LocalNodeState, NodeHealth
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, RunId
 from pycluster.cluster.messages.peers import (
     GossipDigest,
     GossipUpdate,
@@ -79,6 +79,15 @@ class Gossip:
                 )
         node_states.update(own)
         return node_states
+
+    def up_to_date_replicas(self) -> dict[Incarnation, tuple[RunId, ...]]:
+        """Return the replicas that each incarnation last gossiped as up to date."""
+        return {
+            Incarnation(node_id=node.node_id, run_id=node.run_id): node.up_to_date_replicas
+            for host in self._known.values()
+            for node in host.nodes.values()
+            if node.run_id is not None
+        }
 
     def handle_time(self, nodes: NodeHealth, peers: Sequence[HostId], *, now_ms: int) -> None:
         """Push local changes, and start an anti-entropy round if one is due.
@@ -160,6 +169,7 @@ class Gossip:
                 is_unresponsive=node_state.is_unresponsive,
                 is_loading=node_state.is_loading,
                 replication_fault=node_state.replication_fault,
+                up_to_date_replicas=node_state.up_to_date_replicas,
             )
             known = self._own.nodes.get(node_state.node_id)
             if known is None or attrs.evolve(known, seq=seq) != update:

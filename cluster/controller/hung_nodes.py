@@ -19,7 +19,7 @@ from pycluster.cluster.map.cluster_map import (
 )
 from pycluster.cluster.messages.peers import NodeGossip
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.view import Health, LinkState, NodeId
+from pycluster.cluster.view import Health, NodeId
 
 PRIMARY_KILL_GRACE_TIMEOUTS = 30
 """The maximum number of node timeouts for which a primary is spared: a cache must recover without an
@@ -34,12 +34,7 @@ NodeStates = Mapping[NodeId, LocalNodeState | NodeGossip]
 
 
 def should_defer_kill(
-    node_state: LocalNodeState,
-    cluster_map: ClusterMap,
-    node_states: NodeStates,
-    rules: FailoverRules,
-    *,
-    needs_lease: bool,
+    node_state: LocalNodeState, cluster_map: ClusterMap, node_states: NodeStates, rules: FailoverRules
 ) -> bool:
     """Whether a hung local node should be kept alive for now.
 
@@ -48,14 +43,9 @@ def should_defer_kill(
         cluster_map: The cluster map, which names the incarnations that hold the shard's data.
         node_states: The health of the nodes of all hosts.
         rules: This host's failover rules.
-        needs_lease: Whether this host's primaries need a lease.
     """
     shard = cluster_map.shard_of(node_state.node_id)
     if shard is None or shard.primary is None or rules.fsync_always:
-        return False
-    if needs_lease and node_state.link is not LinkState.CONNECTED:
-        # Until this node reports its entry version, it blocks the lease of the whole host; see
-        # `DeposedPrimaries`.
         return False
     if node_state.incarnation == shard.primary:
         is_within_limit = node_state.unresponsive_ms < PRIMARY_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms
@@ -98,8 +88,7 @@ def _is_primary_needed(
     ]
     # In acknowledged mode, the in-sync set has every acknowledged write, no matter how far it lags on other
     # writes.
-    up_to_date = None if rules.ack_replicas or primary.data is None else primary.data.up_to_date_replicas
-    if any(up_to_date is None or incarnation.run_id in up_to_date for incarnation in responding):
+    if any(rules.ack_replicas or each.run_id in primary.up_to_date_replicas for each in responding):
         return False
     # Once the primary is spared, it stays spared even if the hung replica exits.
     return primary.is_spared or any(

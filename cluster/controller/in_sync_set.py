@@ -49,6 +49,11 @@ class InSyncSetTracker:
             now_ms: The monotonic time.
             leaving: A node to remove from the set as soon as that is safe.
         """
+        primary_report = None if shard.primary is None else incarnations.live_report(shard.primary)
+        if primary_report is None or (primary_state := primary_report.data) is None:
+            # Only the primary knows the lag of its replicas.
+            self._lagging_since_ms.clear()
+            return None
         up_to_date = {
             report.incarnation
             for report in incarnations.up_to_date_replicas(shard, members)
@@ -56,8 +61,7 @@ class InSyncSetTracker:
         }
         lagging = [incarnation for incarnation in shard.in_sync_set if incarnation not in up_to_date]
         hosts = {member.node_id: member.host_id for member in members}
-        primary_report = None if shard.primary is None else incarnations.live_report(shard.primary)
-        if primary_report is None or primary_report.is_unresponsive:
+        if primary_report.is_unresponsive:
             self._lagging_since_ms.clear()
         self._lagging_since_ms = {
             incarnation: self._lagging_since_ms.get(incarnation, now_ms) for incarnation in lagging
@@ -96,12 +100,10 @@ class InSyncSetTracker:
         if len(desired) < ack_replicas or shard.primary is None:
             return None
         proposed_ids = tuple(incarnation.run_id for incarnation in desired)
-        primary_state = None if primary_report is None else primary_report.data
         # Earlier releases do not report which entry version their reply refers to (it is 0).
-        if (
-            primary_state is not None
-            and primary_state.caught_up_set == proposed_ids
-            and primary_state.entry_version in (0, shard.entry_version)
+        if primary_state.caught_up_set == proposed_ids and primary_state.entry_version in (
+            0,
+            shard.entry_version,
         ):
             return change
         return NodeDirective(incarnation=shard.primary, proposed_in_sync_set=proposed_ids)

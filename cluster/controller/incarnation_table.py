@@ -1,12 +1,12 @@
 """The coordinator's table of all incarnations, built from host reports and the hosts' lease state."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 import attrs
 
-from pycluster.cluster.map.cluster_map import HostId, Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.map.cluster_map import HostId, Incarnation, MemberRecord, RunId, ShardRecord
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
-from pycluster.cluster.messages.peers import HostReport
+from pycluster.cluster.messages.peers import SEQ_NUMBERS_PER_INCARNATION, HostReport
 from pycluster.cluster.replication_position import is_up_to_date
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
@@ -27,8 +27,8 @@ class IncarnationTable:
     def __init__(self) -> None:
         self._hosts: dict[HostId, _HostEntry] = {}
         self._by_node: dict[NodeId, tuple[HostId, IncarnationReport]] = {}
-        self._primary_reports: dict[NodeId, IncarnationReport] = {}
-        """Each node's last report as a primary, which lists its up-to-date replicas."""
+        self._last_up_to_date: dict[NodeId, tuple[Incarnation, tuple[RunId, ...]]] = {}
+        """The replicas that each node last reported as up to date, with the incarnation that reported."""
         self._final_positions: dict[NodeId, FinalPosition] = {}
         """The last final position reported for each node. It is kept here because a restarted bus
         forgets it.
@@ -55,11 +55,11 @@ class IncarnationTable:
             fsync_always=report.fsync_always,
         )
         self._final_positions.update({end.incarnation.node_id: end for end in report.final_positions})
-        self._primary_reports.update(
+        self.record_up_to_date_replicas(
             {
-                node_id: each
-                for node_id, each in incarnations.items()
-                if each.data and each.data.up_to_date_replicas is not None
+                each.incarnation: each.data.up_to_date_replicas or ()
+                for each in report.incarnations
+                if each.data is not None
             }
         )
         self._by_node.update({node_id: (host_id, each) for node_id, each in incarnations.items()})
@@ -68,6 +68,16 @@ class IncarnationTable:
             node_id for node_id in nodes if known.incarnations.get(node_id) != incarnations.get(node_id)
         }
         return changed | {incarnation.node_id for incarnation in exited ^ known.exited}
+
+    def record_up_to_date_replicas(self, replicas: Mapping[Incarnation, tuple[RunId, ...]]) -> None:
+        """Record the replicas that each of these incarnations regards as up to date."""
+        for primary, run_ids in replicas.items():
+            self._last_up_to_date[primary.node_id] = primary, run_ids
+
+    def bus_incarnation(self, host_id: HostId) -> int | None:
+        """Return a number that changes when a host's bus restarts, or None if the host has not reported."""
+        known = self._hosts.get(host_id)
+        return None if known is None else known.seq // SEQ_NUMBERS_PER_INCARNATION
 
     def latest_seq(self, host_id: HostId) -> int:
         """Return the highest sequence number among this host's reports."""
@@ -114,16 +124,9 @@ class IncarnationTable:
         return end if end is not None and end.incarnation == incarnation else None
 
     def was_up_to_date_at_last_report(self, replica: Incarnation, primary: Incarnation) -> bool:
-        """Whether a replica was up to date in the last report of a primary, whose host may since have been
-        lost.
-        """
-        last_report = self._primary_reports.get(primary.node_id)
-        up_to_date = (
-            last_report.data.up_to_date_replicas
-            if last_report is not None and last_report.incarnation == primary and last_report.data
-            else None
-        )
-        return up_to_date is None or replica.run_id in up_to_date
+        """Whether the last report of a primary lists a replica as up to date. False if there is none."""
+        reporter, run_ids = self._last_up_to_date.get(primary.node_id, (None, ()))
+        return reporter == primary and replica.run_id in run_ids
 
     def may_accept_writes(self, incarnation: Incarnation, host_id: HostId) -> bool:
         """Whether an incarnation may still accept writes: it is not known to have exited, and its host's

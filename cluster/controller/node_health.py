@@ -11,7 +11,7 @@ from collections.abc import Collection, Container, Iterable, Mapping
 
 import attrs
 
-from pycluster.cluster.map.cluster_map import Incarnation
+from pycluster.cluster.map.cluster_map import Incarnation, RunId
 from pycluster.cluster.messages.incarnations import (
     CleanShutdown,
     FinalPosition,
@@ -86,6 +86,11 @@ class LocalNodeState:
     def is_loading(self) -> bool:
         """Whether the node is connected and loading its files or a full sync."""
         return self.link is LinkState.CONNECTED and (self.data is None or self.data.is_syncing)
+
+    @property
+    def up_to_date_replicas(self) -> tuple[RunId, ...]:
+        """The replicas that the node, as a primary, has confirmed to be up to date."""
+        return () if self.data is None else self.data.up_to_date_replicas or ()
 
     @property
     def report(self) -> IncarnationReport | None:

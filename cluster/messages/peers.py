@@ -12,6 +12,11 @@ from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETT
 from pycluster.cluster.view import AnnouncedAddress, Health, LinkState, NodeId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
+SEQ_NUMBERS_PER_INCARNATION = 2**32
+"""The range of sequence numbers that each start of the bus reserves for its reports and views. The next start
+continues above this range, so the numbers themselves need not be persisted.
+"""
+
 MESSAGE_SET_REVISION = 1
 """The revision of the message set that this host supports. The first release has revision 0."""
 
@@ -356,6 +361,7 @@ class NodeGossip:
             PFAIL.
         is_loading: The node is loading its files or a full sync.
         replication_fault: Only set for a primary.
+        up_to_date_replicas: The replicas that the node, as a primary, has confirmed to be up to date.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -368,6 +374,7 @@ class NodeGossip:
     is_unresponsive: bool = attrs.field(default=False, metadata={LATER: True})
     is_loading: bool = attrs.field(default=False, metadata={LATER: True})
     replication_fault: ReplicationFault | None = attrs.field(default=None, metadata={LATER: True})
+    up_to_date_replicas: tuple[RunId, ...] = attrs.field(default=(), metadata={LATER: True})
 
 
 @message_class

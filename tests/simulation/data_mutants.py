@@ -4,6 +4,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import attrs
+from simulation.bus_restart_scenarios import (
+    bus_dies_with_primary_of_lagging_replica,
+    bus_restarts_while_primary_loads,
+    coordinator_is_lost_with_primary,
+    new_coordinator_lacks_report_of_live_host,
+)
 from simulation.data_scenarios import (
     coordinator_restarts_while_a_node_loads,
     deleted_keys_stay_deleted,
@@ -24,23 +30,33 @@ from simulation.world import World
 
 from pycluster.cluster.controller import candidates, failover, incarnation_table
 from pycluster.cluster.controller.candidates import FILE_TIME_TOLERANCE_MS
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
 from pycluster.cluster.controller.node_health import NodeHealth
 from pycluster.cluster.controller.reporter import HostReporter
 from pycluster.cluster.map.cluster_map import Incarnation, ShardRecord
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import Ballot
-from pycluster.cluster.replication_position import is_up_to_date
 
 
 def _is_linked(
     replica: IncarnationReport | None, primary: Incarnation | None, _primary_report: object
 ) -> bool:
-    return is_up_to_date(replica, primary, None)
+    if replica is None or replica.data is None or primary is None:
+        return False
+    return replica.data.upstream_run_id == primary.run_id
 
 
 def _was_in_sync_set(incarnation: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
     return incarnation in shard.in_sync_set
+
+
+def _assume_up_to_date_if_unknown(
+    incarnation: Incarnation, data: Any, shard: ShardRecord, incarnations: IncarnationTable, *args: Any
+) -> bool:
+    if shard.primary is not None and incarnations.final_position_of(shard.primary) is None:
+        return incarnation in shard.in_sync_set
+    return _original_was_up_to_date(incarnation, data, shard, incarnations, *args)
 
 
 def _is_written_later(data: ReplicationState, other: ReplicationState) -> bool:
@@ -75,6 +91,7 @@ def _ignore_no_failover(*args: Any) -> candidates.Candidates:
     return attrs.evolve(candidates.collect_candidates(*args), barred=frozenset())
 
 
+_original_was_up_to_date = candidates._was_up_to_date
 _original_handle_time = HostReporter.handle_time
 
 DATA_MUTANTS = (
@@ -160,6 +177,30 @@ DATA_MUTANTS = (
         name="replica with no-failover is promoted",
         patches=((failover, "collect_candidates", _ignore_no_failover),),
         caught_by=only_replica_has_no_failover,
+        seed=1,
+    ),
+    Mutant(
+        name="replica with an unknown lag is promoted immediately",
+        patches=((candidates, "_was_up_to_date", _assume_up_to_date_if_unknown),),
+        caught_by=bus_dies_with_primary_of_lagging_replica,
+        seed=1,
+    ),
+    Mutant(
+        name="node timeouts continue across a restart of the bus",
+        patches=((IncarnationTable, "bus_incarnation", lambda *_args: None),),
+        caught_by=bus_restarts_while_primary_loads,
+        seed=1,
+    ),
+    Mutant(
+        name="failover does not wait for the first report of a live host",
+        patches=((IncarnationTable, "awaits_first_report", lambda *_args: False),),
+        caught_by=new_coordinator_lacks_report_of_live_host,
+        seed=1,
+    ),
+    Mutant(
+        name="replica of a lost host is assumed to be up to date",
+        patches=((IncarnationTable, "was_up_to_date_at_last_report", lambda *_args: True),),
+        caught_by=coordinator_is_lost_with_primary,
         seed=1,
     ),
 )

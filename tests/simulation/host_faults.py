@@ -25,6 +25,15 @@ class HostFaults(TemporaryFaults):
         self.undo_later(rng, partial(self._start, host), 500)
         return f"kill the bus of {host.host_id[-2:]}"
 
+    def kill_bus_and_node(self, rng: random.Random) -> str:
+        """Kill a host's bus together with one of its nodes, whose final offset is therefore lost."""
+        host = self._pick_host(rng)
+        host.core = None
+        self.undo_later(rng, partial(self._start, host), 500)
+        if processes := self.world.live_processes(host.host_id):
+            self.world.kill(rng.choice(processes).incarnation)
+        return f"kill the bus of {host.host_id[-2:]} and a node"
+
     def stop_host(self, rng: random.Random) -> str:
         """Freeze a host while its clock keeps running."""
         host = self._pick_host(rng)
@@ -111,9 +120,7 @@ class HostFaults(TemporaryFaults):
         return "bad network"
 
     def _pick_host(self, rng: random.Random) -> SimulatedHost:
-        host = rng.choice(list(self.world.hosts.values()))
-        self.mark_unstable(host)
-        return host
+        return rng.choice(list(self.world.hosts.values()))
 
     def _start(self, host: SimulatedHost) -> None:
         if host.core is None:
@@ -149,5 +156,4 @@ class HostFaults(TemporaryFaults):
 
     def _cut(self, rng: random.Random, cuts: set[tuple[str, str]]) -> None:
         self.world.network.cuts |= cuts
-        self.mark_unstable(*self.world.hosts.values())
         self.undo_later(rng, lambda: self.world.network.cuts.difference_update(cuts), FAULT_DURATION_MAX_MS)

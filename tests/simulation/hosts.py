@@ -27,7 +27,7 @@ class SimulatedHost:
     """One machine: a bus that may be down, a disk, and a drifting clock.
 
     `lease_unsafe_until` is set after the clock was suspended: until then, the host's nodes may rely on an
-    expired lease.
+    expired lease. `impaired_at` is the last time at which :attr:`is_impaired` was true.
     """
 
     world: "World"
@@ -37,7 +37,7 @@ class SimulatedHost:
     clock_rate: float = 1.0
     clock_offset: float = 0.0
     lease_unsafe_until: float = 0.0
-    stable_since: float = 0.0
+    impaired_at: float = float("-inf")
     started_at: float = 0.0
     disk_ms: float = 3.0
     is_disk_full: bool = False
@@ -63,13 +63,23 @@ class SimulatedHost:
 
     @property
     def is_healthy(self) -> bool:
-        """Whether other hosts can receive reports about this host's nodes. A fault may last for many node
-        timeouts.
+        """Whether other hosts can receive reports about this host's nodes."""
+        return self.core is not None and not self.is_impaired
+
+    @property
+    def is_impaired(self) -> bool:
+        """Whether the other hosts may have given up on this host, or a fault suppresses its reports.
+
+        A restart of the bus or of the whole host is no impairment, unless it lasts until the host is fenced.
         """
-        network = self.world.network
+        network, record = self.world.network, self.world.invariants.newest.hosts_by_id.get(self.host_id)
         # With a short node timeout, consecutive losses can drop everything that the host sends in that time.
         is_cut = network.loss_rate > 0 or any(self.host_id in pair for pair in network.cuts)
-        return self.core is not None and not (self.is_stopped or self.is_disk_full or is_cut)
+        return self.is_stopped or self.is_disk_full or is_cut or record is None or record.is_fenced
+
+    def is_unimpaired_since(self, when: float) -> bool:
+        """Whether the host has had no impairment from the time `when` until now."""
+        return self.impaired_at < when and not self.is_impaired
 
     def set_clock_back(self, milliseconds: float) -> None:
         """Set the clock back by the time that the host was suspended."""
@@ -78,7 +88,7 @@ class SimulatedHost:
 
     def start(self) -> None:
         """Start the bus from the state on disk."""
-        self.stable_since = self.started_at = self.world.timeline.now
+        self.started_at = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
         self._deposed = DeposedPrimaries()
         self.core = Host(self.disk, self.world.rules, rng, now_ms=self.now_ms)

@@ -101,7 +101,7 @@ def _half_is_enough(self: ClusterMap, hosts: set[str]) -> bool:
 
 def _report_exit_without_kill(self: SimulatedHost, incarnation: Incarnation) -> None:
     assert self.core is not None
-    self.core.nodes.handle_exited(incarnation, unix_ms=0)
+    self.core.nodes.handle_exited(incarnation, self._final_position(incarnation), unix_ms=0)
 
 
 def _trust_own_state(self: StaleStateCheck, *_args: object) -> None:

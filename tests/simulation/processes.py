@@ -92,13 +92,9 @@ class SimulatedNode:
     @property
     def is_stable(self) -> bool:
         """Whether it and its host have been healthy for so long that the other hosts must know about it."""
+        since = self.world.timeline.now - 3 * self.world.rules.node_timeout_ms
         host = self.world.hosts[self.host_id]
-        since = max(self.stable_since, host.stable_since)
-        return (
-            self.is_running
-            and host.is_healthy
-            and self.world.timeline.now - since > 3 * self.world.rules.node_timeout_ms
-        )
+        return self.is_running and self.stable_since < since and host.is_unimpaired_since(since)
 
     def replication_state(self) -> ReplicationState | None:
         """Return the replication state that it reports, or None while it loads its files."""

@@ -115,7 +115,7 @@ class RollbackCheck:
             host = world.hosts[member.host_id]
             if member.shard_id != shard_id or node_id == exclude.incarnation.node_id:
                 continue
-            if not host.is_healthy or host.stable_since > last - MARGIN_MS:
+            if not host.is_unimpaired_since(last - MARGIN_MS):
                 continue
             process = processes.get(node_id)
             if process is None:

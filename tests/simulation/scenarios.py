@@ -4,6 +4,13 @@ if it fails.
 
 from collections.abc import Callable
 
+from simulation.bus_restart_scenarios import (
+    bus_dies_with_primary_of_lagging_replica,
+    bus_restarts_while_last_replica_hangs,
+    bus_restarts_while_primary_loads,
+    coordinator_is_lost_with_primary,
+    new_coordinator_lacks_report_of_live_host,
+)
 from simulation.data_scenarios import (
     coordinator_restarts_while_a_node_loads,
     deleted_keys_stay_deleted,
@@ -93,4 +100,9 @@ SCENARIOS: tuple[Callable[[int], None], ...] = (
     only_replica_has_no_failover,
     primary_and_replica_hang,
     primary_dies_while_replica_hangs,
+    bus_dies_with_primary_of_lagging_replica,
+    bus_restarts_while_last_replica_hangs,
+    bus_restarts_while_primary_loads,
+    coordinator_is_lost_with_primary,
+    new_coordinator_lacks_report_of_live_host,
 )

@@ -41,6 +41,16 @@ def test_invariants_hold_under_random_faults(plan):
         assert run.world.invariants.committed
 
 
+@pytest.mark.parametrize("seed", [36036, 36040])
+def test_lagging_replica_is_not_promoted_if_an_older_host_reports_no_lag(seed):
+    assert run_plan(Plan(seed=seed, hosts=2)).world.invariants.primary_changes
+
+
+def test_invariants_hold_if_buses_crash_with_their_nodes():
+    faults = ("kill_bus_and_node", "slow_copy", "block_replication", "delay_node")
+    assert run_plan(Plan(seed=1, hosts=2, pause_ms=700, only=faults)).world.invariants.primary_changes
+
+
 def test_seed_replays_a_run_exactly():
     """The replay is identical across processes with different string hash seeds."""
     code = (

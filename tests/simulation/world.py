@@ -145,6 +145,9 @@ class World:
 
     def _write(self) -> None:
         """Send one client write to every process that accepts writes, and schedule the next round."""
+        for host in self.hosts.values():
+            if host.is_impaired:
+                host.impaired_at = self.timeline.now
         for process in [] if self.is_idle else self.live_processes():
             if process.accepts_plain_port and process.is_running:
                 self.invariants.handle_accept(process)

@@ -63,7 +63,8 @@ class HostHarness:
 
     def report_state(self, index: int, run: int = 1, **data: object) -> None:
         """Report an incarnation's replication state."""
-        self.host.nodes.update_replication_state(incarnation_of(index, run), ReplicationState(**data))  # type: ignore[arg-type]
+        state = ReplicationState(**{"replication_id": "first", **data})  # type: ignore[arg-type]
+        self.host.nodes.update_replication_state(incarnation_of(index, run), state)
         self.settle()
 
     def confirm_in_sync_set(self, index: int) -> None:
@@ -73,11 +74,12 @@ class HostHarness:
             for directive in self.directives
             if directive.incarnation == incarnation_of(index) and directive.proposed_in_sync_set
         ]
-        self.report_state(index, caught_up_set=proposed[-1])
+        replication_id = self.host.nodes.node_states[node_id(index)].replication_id
+        self.report_state(index, replication_id=replication_id, caught_up_set=proposed[-1])
 
     def exit_node(self, index: int, run: int = 1, *, offset: int | None = None, counted: int = 0) -> None:
         """Report that an incarnation has exited. `offset` is its final offset, and `counted` its offset a
-        second earlier.
+        second earlier. Without `offset`, the final position is unknown.
         """
         incarnation = incarnation_of(index, run)
         position = (

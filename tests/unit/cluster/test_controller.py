@@ -6,7 +6,7 @@ from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map
 
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.map.changes import PromotePrimary, apply_changes
-from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
+from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
 
@@ -59,12 +59,16 @@ def test_failover_is_recorded_if_another_replica_is_proposed_before_the_commit()
     controller.handle_cluster_map(cluster_map)
 
     def propose(seq, offsets):
-        states = (ReplicationState(fence_version=shard.entry_version, offset=each) for each in offsets)
+        states = (
+            ReplicationState(fence_version=shard.entry_version, replication_id="a", offset=each)
+            for each in offsets
+        )
         reports = tuple(
             IncarnationReport(incarnation=replica, is_connected=True, data=state)
             for replica, state in zip(replicas, states, strict=True)
         )
-        report = HostReport(seq=seq, incarnations=reports, exited=(incarnation_of(0),))
+        end = FinalPosition(incarnation=incarnation_of(0), replication_id="a", offset=6, up_to_date_offset=0)
+        report = HostReport(seq=seq, incarnations=reports, exited=(end.incarnation,), final_positions=(end,))
         controller.handle_report(HOST_ID, report)
         (change,), _directives = controller.reconcile(now_ms=seq)
         return change

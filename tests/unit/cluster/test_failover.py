@@ -306,3 +306,34 @@ def test_lagging_replica_leaves_the_in_sync_set_even_if_its_link_flaps(is_flappi
     assert world.shard().in_sync_set == ()
     world.report_state(0, replication_id="a", offset=500, up_to_date_replicas=(run_id(1),))
     assert world.shard().in_sync_set == (incarnation_of(1),)
+
+
+def test_failover_waits_for_the_files_of_a_primary_whose_final_offset_is_unknown() -> None:
+    world = served()
+    world.report_state(0, replication_id="a", offset=100, up_to_date_replicas=(run_id(1),))
+    world.exit_node(0)
+    report_fenced(world, 1, 100, data_version=1)
+    world.advance(TIMEOUT_MS - 100)
+    assert world.shard().primary == incarnation_of(0)
+    world.start(0, run=2, replication_id="a", offset=900, data_version=1)
+    assert world.shard().primary == incarnation_of(0, 2)
+
+
+def test_restarted_bus_does_not_admit_a_replica_because_its_link_is_open() -> None:
+    world = served()
+    without_replicas = attrs.evolve(world.shard(), in_sync_set=())
+    restarted = HostHarness(cluster_map=attrs.evolve(world.host.cluster_map, shards=(without_replicas,)))
+    restarted.start(1, upstream_run_id=run_id(0), replication_id="a", offset=100)
+    restarted.host.nodes.handle_hello(incarnation_of(0), 1, "", 7000, unix_ms=0)
+    restarted.advance(LONG_MS)
+    assert restarted.shard().in_sync_set == ()
+    restarted.report_state(0, replication_id="a", offset=100, up_to_date_replicas=(run_id(1),))
+    assert restarted.shard().in_sync_set == (incarnation_of(1),)
+
+
+def test_in_sync_set_is_kept_while_the_state_of_the_primary_is_unknown() -> None:
+    restarted = HostHarness(cluster_map=served().host.cluster_map)
+    restarted.start(1, upstream_run_id=run_id(0), replication_id="a", offset=100)
+    restarted.host.nodes.handle_hello(incarnation_of(0), 1, "", 7000, unix_ms=0)
+    restarted.advance(LONG_MS)
+    assert restarted.shard().in_sync_set == (incarnation_of(1),)

@@ -35,7 +35,7 @@ def fail_over():
     world.start_all()
     world.host.take_primary_changes()
     version = world.shard().entry_version
-    world.exit_node(0)
+    world.exit_node(0, offset=19)
     world.now_ms += 5
     world.report_state(3, fence_version=version, offset=12)
     (change,) = world.host.take_primary_changes()

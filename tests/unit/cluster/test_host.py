@@ -50,7 +50,7 @@ def test_replica_joins_the_in_sync_set_once_it_has_synced():
 
 def test_failover_promotes_the_replica_after_it_reports_its_offset(world):
     version = world.shard().entry_version
-    world.exit_node(0)
+    world.exit_node(0, offset=12)
     assert world.shard().primary == incarnation_of(0)
     assert world.directives == [NodeDirective(incarnation=incarnation_of(3), fence_version=version)]
     world.report_state(3, fence_version=version, offset=12)
@@ -61,7 +61,7 @@ def test_failover_promotes_the_replica_after_it_reports_its_offset(world):
 
 def test_restarted_primary_does_not_regain_the_shard_after_a_failover(world):
     version = world.shard().entry_version
-    world.exit_node(0)
+    world.exit_node(0, offset=12)
     world.report_state(3, fence_version=version)
     world.start(0, run=2, keys_count=1_000, offset=99)
     world.advance(10_000)
@@ -89,7 +89,7 @@ def test_replica_that_has_not_synced_is_not_promoted():
 
 
 def test_replica_with_the_highest_offset_is_promoted(two_replicas):
-    two_replicas.exit_node(0)
+    two_replicas.exit_node(0, offset=12)
     version = two_replicas.shard().entry_version
     two_replicas.report_state(2, fence_version=version, offset=7)
     two_replicas.report_state(1, fence_version=version, offset=5)
@@ -98,7 +98,7 @@ def test_replica_with_the_highest_offset_is_promoted(two_replicas):
 
 
 def test_eventual_mode_waits_only_briefly_for_a_late_replica(two_replicas):
-    two_replicas.exit_node(0)
+    two_replicas.exit_node(0, offset=12)
     two_replicas.report_state(1, fence_version=two_replicas.shard().entry_version, offset=5)
     assert two_replicas.shard().primary == incarnation_of(0)
     two_replicas.advance(50)
@@ -121,12 +121,12 @@ def two_replicas():
 def test_failover_backs_off_if_the_new_primary_dies_immediately(world):
     """A command that crashes its server must not reach all replicas within moments."""
     version = world.shard().entry_version
-    world.exit_node(0)
+    world.exit_node(0, offset=12)
     world.report_state(3, fence_version=version)
     world.start(0, run=2)
     world.report_state(0, run=2, upstream_run_id=run_id(3))
     version = world.shard().entry_version
-    world.exit_node(3)
+    world.exit_node(3, offset=12)
     world.report_state(0, run=2, fence_version=version, offset=1)
     world.advance(900)
     assert world.shard().primary == incarnation_of(3)
@@ -139,7 +139,7 @@ def test_first_failover_after_a_bus_restart_has_no_backoff(world):
     for index in range(6):
         restarted.start(index, upstream_run_id=run_id(index - 3) if index > 2 else None)
     version = restarted.shard().entry_version
-    restarted.exit_node(0)
+    restarted.exit_node(0, offset=12)
     restarted.report_state(3, fence_version=version)
     assert restarted.shard().primary == incarnation_of(3)
 
@@ -156,7 +156,7 @@ def test_stopped_primary_is_killed_before_its_replica_is_promoted(world):
         world.settle()
     assert world.killed == [incarnation_of(0)]
     assert world.directives == []
-    world.exit_node(0)
+    world.exit_node(0, offset=12)
     world.report_state(3, fence_version=version)
     assert world.shard().primary == incarnation_of(3)
 
@@ -275,7 +275,7 @@ def test_primary_paused_by_a_previous_coordinator_is_resumed(world):
 
 def test_restarted_bus_remembers_the_primaries(world):
     version = world.shard().entry_version
-    world.exit_node(0)
+    world.exit_node(0, offset=12)
     world.report_state(3, fence_version=version)
     restarted = HostHarness(cluster_map=world.saved_state.committed_map)
     assert restarted.shard().primary == incarnation_of(3)
@@ -318,11 +318,11 @@ def test_switchover_is_not_blocked_by_another_shard_without_a_primary(world):
 
 def test_reports_from_an_exited_incarnation_are_ignored(world):
     version = world.shard().entry_version
-    world.exit_node(0)
+    world.exit_node(0, offset=12)
     world.report_state(3, fence_version=version)
     cluster_map = world.host.cluster_map
     world.report_state(0, fence_version=version, offset=1_000_000)
-    world.exit_node(0)
+    world.exit_node(0, offset=12)
     assert world.host.cluster_map is cluster_map
 
 

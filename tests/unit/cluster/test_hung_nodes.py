@@ -22,6 +22,7 @@ def serving(world: HostHarness) -> HostHarness:
         world.advance(TIMEOUT_MS)
         world.confirm_in_sync_set(PRIMARY)
     assert world.shard().in_sync_set == (incarnation_of(REPLICA),)
+    world.report_state(PRIMARY, up_to_date_replicas=(incarnation_of(REPLICA).run_id,))
     hang(world, for_ms=CHECK_INTERVAL_MS)
     return world
 
@@ -83,7 +84,7 @@ def test_hung_primary_is_not_killed_if_only_a_lagging_replica_resumes() -> None:
 
 def test_restarted_primary_waits_for_a_hung_replica(world: HostHarness) -> None:
     version = world.shard().entry_version
-    world.exit_node(PRIMARY)
+    world.exit_node(PRIMARY, offset=10, counted=10)
     world.start(PRIMARY, 2)
     hang(world, REPLICA)
     assert world.killed == []

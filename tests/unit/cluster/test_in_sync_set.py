@@ -89,6 +89,8 @@ def test_status_warns_if_only_the_primary_host_acknowledges_writes() -> None:
 def test_last_in_sync_replica_is_removable_only_from_an_empty_shard() -> None:
     cluster_map = two_host_map(incarnation_of(2))
     (shard,), incarnations, leaving = cluster_map.shards, IncarnationTable(), incarnation_of(2).node_id
+    primary = IncarnationReport(incarnation=incarnation_of(0), is_connected=True, data=ReplicationState())
+    incarnations.handle_report(HOST_ID, HostReport(seq=1, incarnations=(primary,), exited=()))
 
     def decide_for(shard: ShardRecord) -> ChangeInSyncSet | NodeDirective | None:
         return InSyncSetTracker().decide(

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.waiting import wait_until
+from unit.cluster.plans import incarnation_of
 
 from pycluster.bus.runner.watched_process import WatchedProcess
 from pycluster.files.heartbeat_page import HeartbeatPage
@@ -91,6 +92,14 @@ def test_heartbeat_page_is_readable_after_the_process_has_exited(sleeping):
     sleeping.process.wait()
     heartbeat = sleeping.watched.read_heartbeat()
     assert (heartbeat.command, heartbeat.replication_offset, heartbeat.up_to_date_offset) == ("debug", 99, 90)
+
+
+def test_final_position_uses_the_offset_of_the_node_if_the_bus_has_only_an_old_sample(sleeping):
+    sleeping.write_heartbeat(2, 0, 10, 0)
+    assert sleeping.watched.is_responsive()
+    sleeping.write_heartbeat(4, 0, 99, 90)
+    end = sleeping.watched.final_offsets(incarnation_of(0))
+    assert (end.offset, end.up_to_date_offset) == (99, 90)
 
 
 def test_closed_page_returns_no_heartbeat(sleeping):
