@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, Final, Self, Unpack
 
 from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import NodeError, NoNodeReachableError, UsageError
+from pycluster.client.errors import NoNodeReachableError, UsageError
 from pycluster.client.options import Settings
+from pycluster.client.patterns.spreading.missed_writes import UNREACHABLE_ERRORS, MissedWrites
 from pycluster.client.patterns.spreading.ring import Ring
+from pycluster.client.protocol.command_table import Access, CommandTable
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
@@ -22,8 +24,8 @@ class RingClient:
     """A thread-safe client that shards keys across independent servers by consistent hashing.
 
     While a server is unreachable, its keys map to the next server on the ring. The unreachable server's
-    values appear to be missing, as after an eviction, and may reappear later. Set an expiry on values that
-    must not be stale.
+    values appear to be missing, as after an eviction. When it returns, the keys that were written in the
+    meantime are deleted (see :mod:`~pycluster.client.patterns.spreading.missed_writes`).
 
     Args:
         nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights.
@@ -50,13 +52,22 @@ class RingClient:
         self._clients = self._new_clients()
         self._closed = False
         self._down_until_ms: dict[Address, int] = {}
+        self._commands = CommandTable()
+        self._missed = MissedWrites(self.ring, copies, self._execute_on, self._is_down)
 
     def _new_clients(self) -> dict[Address, Cluster[bytes]]:
         return {node: Cluster(*node, **self._settings) for node in self.ring.weights}
 
     def client(self, key: Argument) -> Cluster[bytes]:
-        """Return the client of the server that currently owns ``key``, for running arbitrary commands."""
-        return self._clients[next(self._servers_of(key))]
+        """Return the client of the server that currently owns ``key``, for running arbitrary commands.
+
+        If that server is a fallback, the key counts as written.
+        """
+        nodes = self._servers_of(key)
+        index = next((index for index, node in enumerate(nodes) if self._is_usable(node)), 0)
+        for skipped in nodes[:index]:
+            self._missed.record(skipped, encode(key))
+        return self._clients[nodes[index]]
 
     def get(self, key: Argument) -> bytes | None:
         """Return the value of ``key``, or None if no reachable server has it."""
@@ -78,13 +89,13 @@ class RingClient:
         for the unreachable server.
         """
         existed, reply_count, failed = False, 0, list[Exception]()
-        for node in self.ring.nodes(encode(key), len(self.ring)):
+        for node in self._servers_of(key):
             try:
                 existed |= bool(self._clients[node].execute("DEL", key, repeatable=True))
-            except (NodeError, NoNodeReachableError, TimeoutError) as exc:
+            except UNREACHABLE_ERRORS as exc:
                 failed.append(exc)
                 continue
-            reply_count += 1
+            reply_count += self._missed.catch_up(node)  # until then, a fallback server may have the key too
             if reply_count == self._copies:
                 break
         if failed:
@@ -92,38 +103,69 @@ class RingClient:
         return existed
 
     def execute(self, *args: Argument) -> Any:
-        """Execute a command whose first argument is a key, on the first reachable server for that key."""
+        """Execute a command whose first argument is a key, and return the reply of the key's first server.
+
+        A write is executed on all ``copies`` servers.
+        """
         if len(args) < 2:
             raise UsageError("cannot route a command without a key; use client(key) to choose a server")
-        return next(self._execute_on_copies(args[1], *args))
+        replies = self._execute_on_copies(args[1], *args)
+        first, *_others = replies if self._is_write(args) else [next(replies)]
+        return first
 
-    def _servers_of(self, key: Argument) -> Iterator[Address]:
-        """Return a key's servers clockwise, skipping those marked as down unless all of them are."""
-        nodes = self.ring.nodes(encode(key), len(self.ring))
-        if self._down_until_ms:
-            now_ms = clock.monotonic_ms()
-            nodes = [node for node in nodes if self._down_until_ms.get(node, 0) <= now_ms] or nodes
-        return iter(nodes)
+    def _servers_of(self, key: Argument) -> list[Address]:
+        return self.ring.nodes(encode(key), len(self.ring))
+
+    def _is_down(self, node: Address) -> bool:
+        return node in self._down_until_ms and self._down_until_ms.get(node, 0) > clock.monotonic_ms()
+
+    def _is_usable(self, node: Address) -> bool:
+        """Return whether to try a server. If all servers are marked as down, each is tried anyway."""
+        is_skipped = self._is_down(node) and not all(map(self._is_down, self._clients))
+        return not is_skipped and self._missed.catch_up(node)
+
+    def _execute_on(self, node: Address, *command: Argument) -> Any:
+        """Run a command on one server, and record whether the server is reachable."""
+        try:
+            reply = self._clients[node].execute(*command)
+        except UNREACHABLE_ERRORS:
+            self._down_until_ms[node] = clock.monotonic_ms() + DOWN_BACKOFF_MS
+            raise
+        self._down_until_ms.pop(node, None)
+        return reply
 
     def _execute_on_copies(self, key: Argument, *command: Argument) -> Iterator[Any]:
         """Run a command on ``copies`` servers and yield the replies. An unreachable server is replaced by the
         next.
         """
-        reply_count, failed = 0, list[tuple[Address, Exception]]()
+        reply_count, skipped, failed = 0, list[Address](), list[tuple[Address, Exception]]()
         for node in self._servers_of(key):
+            if not self._is_usable(node):
+                skipped.append(node)
+                continue
             try:
-                reply = self._clients[node].execute(*command)
-            except (NodeError, NoNodeReachableError, TimeoutError) as exc:
-                self._down_until_ms[node] = clock.monotonic_ms() + DOWN_BACKOFF_MS
+                reply = self._execute_on(node, *command)
+            except UNREACHABLE_ERRORS as exc:
+                skipped.append(node)
                 failed.append((node, exc))
                 continue
-            self._down_until_ms.pop(node, None)
-            reply_count += 1
+            self._record_if_write(skipped, key, command)
+            reply_count, skipped = reply_count + 1, []
             yield reply
             if reply_count == self._copies:
                 return
         if not reply_count:
-            raise NoNodeReachableError(failed) from failed[-1][1]
+            raise NoNodeReachableError(failed) from (failed[-1][1] if failed else None)
+        self._record_if_write(skipped, key, command)
+
+    def _is_write(self, command: Sequence[Argument]) -> bool:
+        spec = self._commands.find(command)
+        return spec is None or spec.access is not Access.READ
+
+    def _record_if_write(self, skipped: list[Address], key: Argument, command: Sequence[Argument]) -> None:
+        if skipped and self._is_write(command):
+            for node in skipped:
+                self._missed.record(node, encode(key))
 
     def close(self) -> None:
         """Close all connections; a new ``with`` block reopens the client."""

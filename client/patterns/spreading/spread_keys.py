@@ -1,5 +1,9 @@
 # Generated from async_spread_keys.py by scripts/blocking. Do not edit.
-"""Stores several copies of a value across the cluster, for keys that are read too often for one server."""
+"""Stores several copies of a value across the cluster, for keys that are read too often for one server.
+
+Copy 0 is the *source*. Every change reaches the source first. A caller that has written other copies reads
+the source again. If the source has changed, the caller deletes the copies, which may hide a later change.
+"""
 
 from __future__ import annotations
 
@@ -16,15 +20,15 @@ from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
-from pycluster.client.protocol.resp import Argument
+from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
 COPIES_DEFAULT = 8
 COPY_TTL_MS: Final = 5_000
-"""TTL of an on-demand copy of a hot key. It is short because the copy may have been made just before a
-write.
+"""TTL of an on-demand copy of a hot key. It is short because a reader may die before it has verified the
+copy.
 """
 HOT_KEYS_QUERY_INTERVAL_MS: Final = 1_000
 HOT_KEYS_QUERY_BACKOFF_MS: Final = 60_000
@@ -57,38 +61,46 @@ class _SpreadSteps:
             has_copies = yield from self._is_hot(source_key)
         name = self.copy_key(key, int(clock.random_fraction() * self._copies)) if has_copies else source_key
         value: bytes | None = yield Send(read_request("GET", name))
-        if value is None and self._hot.reads and name != source_key:
-            value = yield from self._create_copy(source_key, name)
+        if value is not None or name == source_key:
+            return value
+        if self._hot.reads:
+            return (yield from self._create_copy(source_key, name))
+        value = yield Send(read_request("GET", source_key))
         return value
 
     def set(self, key: str, value: Argument, ttl: Duration) -> Steps[None]:
         ttl_ms = to_milliseconds(ttl, "ttl")
-        names = self._copy_keys(key)
-        if self._hot.reads:
-            yield from self._write_all([write_request("SET", names[0], value, "PX", ttl_ms, repeatable=True)])
-            yield from self._write_all([write_request("UNLINK", name, repeatable=True) for name in names[1:]])
-            return
-        yield from self._write_all(
-            [write_request("SET", name, value, "PX", ttl_ms, repeatable=True) for name in names]
+        source_key, *names = self._copy_keys(key)
+        source, *copies = (
+            write_request("SET", name, value, "PX", ttl_ms, repeatable=True) for name in (source_key, *names)
         )
+        yield from self._write_all(source, _unlink_requests(names) if self._hot.reads else copies)
+        if names and not self._hot.reads:
+            yield from self._verify_copies(source_key, names, encode(value))
 
     def delete(self, key: str) -> Steps[None]:
-        names = self._copy_keys(key)
-        if self._hot.reads:
-            # Delete the source key first, so that no new copies are made from it.
-            yield from self._write_all([write_request("UNLINK", names.pop(0), repeatable=True)])
-        yield from self._write_all([write_request("UNLINK", name, repeatable=True) for name in names])
+        source, *copies = _unlink_requests(self._copy_keys(key))
+        yield from self._write_all(source, copies)
 
     def _copy_keys(self, key: str) -> list[str]:
         return [self.copy_key(key, copy) for copy in range(self._copies)]
 
-    def _write_all(self, requests: list[Any]) -> Steps[None]:
-        failed = [reply for reply in (yield SendAll(requests)) if isinstance(reply, Exception)]
+    def _write_all(self, source: Request[Any], copies: list[Request[Any]]) -> Steps[None]:
+        replies = [*(yield SendAll([source])), *((yield SendAll(copies)) if copies else ())]
+        failed = [reply for reply in replies if isinstance(reply, Exception)]
         if failed:
             failed[0].add_note(
-                f"{len(failed)} of {len(requests)} copies could not be updated and may be stale"
+                f"{len(failed)} of {len(replies)} copies could not be updated and may be stale"
             )
             raise failed[0]
+
+    def _verify_copies(self, source_key: str, names: list[str], value: bytes) -> Steps[None]:
+        """Delete the copies unless the source is known to still have ``value``."""
+        (current,) = yield SendAll([read_request("GET", source_key)])
+        if current != value:
+            for reply in (yield SendAll(_unlink_requests(names))):
+                if isinstance(reply, Exception):
+                    raise reply
 
     # On-demand copies, for hot keys only.
 
@@ -126,8 +138,13 @@ class _SpreadSteps:
             yield Send(
                 write_request("SET", name, value, "PX", min(remaining_ms, COPY_TTL_MS), repeatable=True)
             )
+            yield from self._verify_copies(source_key, [name], value)
         found: bytes | None = value
         return found
+
+
+def _unlink_requests(names: list[str]) -> list[Request[Any]]:
+    return [write_request("UNLINK", name, repeatable=True) for name in names]
 
 
 class SpreadKeys:
@@ -137,7 +154,7 @@ class SpreadKeys:
 
     Args:
         cluster: The client to use.
-        copies: The number of copies of each value.
+        copies: The number of copies of each value. All clients of a key must use the same number.
         hot_reads: If nonzero, only keys with more reads per second than this, from this process or from all
             clients combined, are copied. Such a copy may be stale for up to five seconds.
     """
@@ -151,7 +168,7 @@ class SpreadKeys:
         return self._steps.counts
 
     def get(self, key: str) -> bytes | None:
-        """Return the value from a random copy."""
+        """Return the value from a random copy, or from the first copy if that one is missing."""
         return self._driver.run(self._steps.get(key))
 
     def set(self, key: str, value: Argument, ttl: Duration) -> None:

@@ -1,9 +1,12 @@
 """`RingClient` shards keys over independent servers and survives the loss of one."""
 
-import pytest
-from client_servers.valkey import StandaloneValkey
+from contextlib import AbstractContextManager
+from unittest.mock import patch
 
-from pycluster.client.errors import ClusterError, NoNodeReachableError, UsageError
+import pytest
+from client_servers.valkey import StandaloneValkey, send_command
+
+from pycluster.client.errors import ClusterError, ConnectionFailedError, NoNodeReachableError, UsageError
 from pycluster.client.patterns import RingClient
 
 KEYS = [f"key:{number}" for number in range(60)]
@@ -41,6 +44,42 @@ def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
             first.server.stop()
             with pytest.raises(NoNodeReachableError):
                 ring.get("key:1")
+
+
+def test_no_client_reads_a_stale_value_after_a_server_returns() -> None:
+    with StandaloneValkey() as first, StandaloneValkey() as second:
+        nodes = [first.address, second.address]
+        with RingClient(nodes) as writer, RingClient(nodes) as reader:
+            changed, counted, unchanged = [key for key in KEYS if writer.ring.node(key) == second.address][:3]
+
+            def outage() -> AbstractContextManager[object]:
+                """Make the second server unreachable for the writer only."""
+                failure = ConnectionFailedError(second.address, "partitioned")
+                writer._down_until_ms.clear()
+                return patch.object(writer._clients[second.address], "execute", side_effect=failure)
+
+            for key in (changed, counted, unchanged):
+                writer.set(key, 5)
+            assert reader.get(changed) == b"5"
+            with outage():
+                writer.set(changed, "fallback")
+                assert (writer.get(changed), writer.execute("INCR", counted)) == (b"fallback", 1)
+                assert writer.execute("STRLEN", unchanged) == 0
+            assert [reader.get(key) for key in (changed, counted, unchanged)] == [None, None, b"5"]
+            reader.set(changed, "new")
+            with outage():
+                assert writer.get(changed) is None
+            assert send_command(first.address, "DBSIZE") == 0
+
+
+def test_executed_write_changes_every_copy() -> None:
+    with (
+        StandaloneValkey() as first,
+        StandaloneValkey() as second,
+        RingClient([first.address, second.address], copies=2) as ring,
+    ):
+        ring.set("key", "old")
+        assert (ring.execute("DEL", "key"), ring.get("key")) == (1, None)
 
 
 def test_ring_client_rejects_excess_copies_and_keyless_commands() -> None:

@@ -1,6 +1,8 @@
 """`SpreadKeys` copies hot keys on read, and deletes the copies when the value changes."""
 
-from collections.abc import Callable
+import contextlib
+import random
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
@@ -87,6 +89,33 @@ def test_server_without_hotkeys_is_queried_only_once(set_time: Callable[[int], N
         set_time(now_ms)
         assert {servers.run(spread.get("k")) for _ in range(50)} == {b"1"}
     assert (servers.hotkeys_queries, spread.counts.silent, len(servers.values)) == (1, 1, 1)
+
+
+@pytest.mark.parametrize("hot_reads", [0, 1])
+def test_all_copies_agree_after_concurrent_calls(set_time: Callable[[int], None], hot_reads: int) -> None:
+    for seed in range(200):
+        rng, servers, spread = random.Random(seed), FakeServers(), _SpreadSteps(3, hot_reads)
+        servers.run(spread.set("k", b"0", 60))
+        calls = [spread.set("k", b"1", 60), spread.set("k", b"2", 60), spread.delete("k")][: 2 + seed % 2]
+        running = [one_command_at_a_time(servers, call) for call in (*calls, *map(spread.get, "kkkk"))]
+        while running:
+            if next(call := rng.choice(running), "done") == "done":
+                running.remove(call)
+        source = servers.values.get(spread.copy_key("k", 0))
+        assert source != b"0"
+        assert {servers.run(spread.get("k")) for _ in range(20)} == {source}
+
+
+def one_command_at_a_time(servers: FakeServers, steps: Steps[Any]) -> Iterator[None]:
+    reply: Any = None
+    with contextlib.suppress(StopIteration):
+        while True:
+            step: Any = steps.send(reply)
+            replies = []
+            for request in [step.request] if isinstance(step, Send) else step.requests:
+                yield
+                replies.append(servers._reply(request))
+            reply = replies[0] if isinstance(step, Send) else replies
 
 
 def test_zero_threshold_copies_every_key_on_write() -> None:
