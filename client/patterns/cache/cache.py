@@ -17,7 +17,7 @@ from pycluster.client.patterns.cache.cached_function import (
     check_blocking,
     copy_function_metadata,
 )
-from pycluster.client.patterns.cache.call_keys import check_id_placeholder
+from pycluster.client.patterns.cache.call_keys import batch_key, check_id_placeholder
 from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
@@ -237,7 +237,7 @@ class Cache:
         common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
         request = {
             name: CacheRequest(
-                self.prefix + key.format(name),
+                self.prefix + batch_key(key, name),
                 *common,
                 None if guard is None else guard.for_id(cast(GuardId, name)),
             )

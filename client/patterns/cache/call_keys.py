@@ -23,6 +23,7 @@ log = logging.getLogger(__name__)
 
 ARGS_LENGTH_MAX: Final = 200
 """Longer argument strings are hashed, because keys use memory too."""
+_ADDRESS_TEXT: Final = " object at 0x"
 
 
 class CallKeys:
@@ -84,7 +85,11 @@ class CallKeys:
         signature.
         """
         if self._template is not None:
-            return self._prefix + self._template.format_map(self._bind(args, kwargs))
+            bound = self._bind(args, kwargs)
+            text = self._template.format_map(bound)
+            if _ADDRESS_TEXT in text:
+                _reject_addresses(self._template, (), bound)
+            return self._prefix + text
         if len(args) == 1 and type(args[0]) is int and not kwargs and self._count == 1:
             return f"{self._name}:{args[0]}"  # fast path for the most common call
         if kwargs or self._names is None or len(args) != len(self._names):
@@ -181,6 +186,32 @@ def _check_template(template: str, parameters: Mapping[str, inspect.Parameter], 
             raise UsageError(
                 f"template {template!r} refers to {{{field}}}, but {function} has no such parameter"
             )
+
+
+def batch_key(template: str, name: Any) -> str:
+    """Fill in a multi-key template. Raises UsageError if the key would contain a memory address."""
+    text = template.format(name)
+    if _ADDRESS_TEXT in text:
+        _reject_addresses(template, (name,), {})
+    return text
+
+
+def _reject_addresses(template: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+    """Raise UsageError if a placeholder formats as a memory address, which a later object can reuse."""
+    for field in _placeholder_names(template):
+        is_unnamed = field[:1] in ("", ".", "[")
+        value = string.Formatter().get_field(f"0{field}" if is_unnamed else field, args, kwargs)[0]
+        if _ADDRESS_TEXT in format(value) and _has_address(value):
+            raise UsageError(
+                f"key template {template!r} formats {{{field}}} as a memory address, which different objects "
+                'can share; name an attribute instead, such as "{user.id}"'
+            )
+
+
+def _has_address(value: Any) -> bool:
+    if isinstance(value, (list, tuple, set, frozenset, dict)):
+        return any(map(_has_address, value.items() if isinstance(value, dict) else value))
+    return type(value).__repr__ is object.__repr__
 
 
 @functools.lru_cache(maxsize=256)

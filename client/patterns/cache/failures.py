@@ -71,7 +71,8 @@ def encode_absent_error(error: Exception, absent_errors: tuple[type[Exception], 
         _warn_once(f"{type(error).__module__}.{type(error).__qualname__}")
         return None
     _, name, _, args, state, *more = json.loads(text)
-    if type(error) in absent_errors and can_rebuild_from_args(type(error)) and not (state or more):
+    is_only_namesake = [kind for kind in absent_errors if kind.__qualname__ == name] == [type(error)]
+    if is_only_namesake and can_rebuild_from_args(type(error)) and not (state or more):
         return [name, args]  # the format that earlier versions can also read
     return [[text], []]
 

@@ -30,10 +30,12 @@ from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
     FLAG_MULTIPART,
     FLAG_TYPE_CONVERTED,
+    FLAG_UNWRITTEN,
     Entry,
     LoadLock,
     parse_envelope,
 )
+from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.resp import encode
@@ -210,7 +212,7 @@ class Lookup:
             found = parse_envelope(raw)
             if isinstance(found, LoadLock):
                 return ReadResult(raw, load_lock=found)
-            if found.tags == tag_versions:
+            if found.tags == tag_versions or found.flags & FLAG_UNWRITTEN:
                 return ReadResult(raw, (yield from self.values.reassemble(request.key, found)))
         except UnreadableValueError as exc:
             if is_redis_py_lock_token(raw):
@@ -242,7 +244,12 @@ class Lookup:
 
     def _decode_value(self, entry: Entry, request: CacheRequest) -> Any:
         value = self.values.decode(entry)
-        shape = request.get_shape() if entry.flags & FLAG_TYPE_CONVERTED else None
+        if not entry.flags & FLAG_TYPE_CONVERTED:
+            return value
+        # The conversion depends on the serializer, which may support some of the types natively.
+        if bytes([entry.code]) not in (self.values.codec.serializer.code, BYTES_SERIALIZER_CODE):
+            raise UnreadableValueError("it was converted for another serializer")
+        shape = request.get_shape()
         return value if shape is None else shape.decode(value)
 
     def handle_cluster_error(self, error: ClusterError, key: str) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import datetime
 import decimal
 import enum
 import functools
 import hashlib
+import inspect
 import logging
 import re
 import types
@@ -82,10 +84,13 @@ def _format_value(value: Any, item_text: Callable[[Any], str | None]) -> str | N
         return _join_reprs("[", map(item_text, value), "]")
     if isinstance(value, (set, frozenset)):
         texts = [item_text(one) for one in value]
+        if not texts:
+            return "set()"  # unlike an empty dict
         return None if None in texts else f"{{{','.join(sorted(map(str, texts)))}}}"
     if isinstance(value, dict):
         items = [_join_reprs("", (item_text(key), item_text(item)), "", ":") for key, item in value.items()]
-        return None if None in items else f"{{{','.join(sorted(map(str, items)))}}}"
+        order = list if isinstance(value, collections.OrderedDict) else sorted
+        return None if None in items else f"{{{','.join(order(map(str, items)))}}}"
     return None
 
 
@@ -130,6 +135,11 @@ class FunctionName:
             name = cls.of(function.func)
             for position, value in enumerate(function.args):
                 name._add(f"argument {position}", value)
+            # A keyword that names a parameter becomes its default, and so is part of each call's key.
+            parameters = inspect.signature(function).parameters if function.keywords else {}
+            for keyword, value in sorted(function.keywords.items()):
+                if keyword not in parameters or parameters[keyword].default is not value:
+                    name._add(keyword, value, is_captured=True)
             return name
         if isinstance(function, types.MethodType):
             name, owner = cls.of(function.__func__), function.__self__
@@ -179,6 +189,8 @@ class FunctionName:
             text = None if "<" in value.__qualname__ else f"{value.__module__}.{value.__qualname__}"
         elif callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial)):
             inner = FunctionName.of(value)
+            for parameter, default in _bound_defaults(value).items():
+                inner._add(parameter, default, is_captured=True)
             self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]
             self.captured |= {f"{variable}.{name}": one for name, one in inner.captured.items()}
             text = inner.text
@@ -193,6 +205,16 @@ class FunctionName:
             self.unrepresentable.append(variable)
         else:
             self.text += f"[{variable}={text}]"
+
+
+def _bound_defaults(function: Any) -> dict[str, Any]:
+    """Return the values that a partial binds as keywords, or a lambda as defaults."""
+    if isinstance(function, functools.partial):
+        return dict(sorted(function.keywords.items()))
+    if not isinstance(function, types.FunctionType) or function.__name__ != "<lambda>":
+        return {}
+    parameters = inspect.signature(function, follow_wrapped=False).parameters
+    return {name: one.default for name, one in parameters.items() if one.default is not one.empty}
 
 
 def _unwrap_function(function: Any) -> tuple[Any, tuple[str, ...]]:

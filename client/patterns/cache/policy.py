@@ -10,7 +10,7 @@ import attrs
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
-from pycluster.client.patterns.values.envelope import Entry
+from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN, Entry
 
 
 class PolicySettings(TypedDict, total=False):
@@ -124,7 +124,7 @@ class Policy:
         """
         remaining_ms = entry.fresh_until_ms - now_ms
         if remaining_ms <= self.ahead_ms:
-            return True
+            return not entry.flags & FLAG_UNWRITTEN
         window_ms = self.early * entry.cost_us / 1_000
         # Far from expiry, no random number can trigger a refresh, so most reads skip the logarithm.
         return remaining_ms < window_ms * _NEGATIVE_LOG_RANDOM_MAX and remaining_ms <= window_ms * -math.log(

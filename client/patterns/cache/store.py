@@ -11,7 +11,7 @@ from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
-from pycluster.client.patterns.values.envelope import FLAG_ERROR, Entry, parse_envelope
+from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.runtime import clock
 
@@ -38,7 +38,8 @@ class Store:
         found = parse_envelope(raw)
         if not isinstance(found, Entry) or found.flags & FLAG_ERROR:
             return default
-        if found.tags and not (yield from tags_of(self.prefix, found).has_versions(found.tags)):
+        has_tags_to_check = found.tags and not found.flags & FLAG_UNWRITTEN
+        if has_tags_to_check and not (yield from tags_of(self.prefix, found).has_versions(found.tags)):
             return default
         complete = yield from self.values.reassemble(self.prefix + key, found)
         return default if complete is None else self.values.decode(complete)

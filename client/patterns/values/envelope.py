@@ -4,7 +4,7 @@
 
     byte  0       0xFC, which never starts valid UTF-8
           1       format version, 1
-          2       flags: COMPRESSED, MULTIPART, ERROR, JOURNALED, TYPE_CONVERTED
+          2       flags: COMPRESSED, MULTIPART, ERROR, JOURNALED, TYPE_CONVERTED, UNWRITTEN
           3       the serializer's code, or ``l`` for a load lock
           4-11    the time until which the value is fresh, in Unix ms
           12-15   the duration of the load, in microseconds
@@ -36,6 +36,8 @@ FLAG_ERROR: Final = 4
 FLAG_JOURNALED: Final = 8
 FLAG_TYPE_CONVERTED: Final = 16
 """The value was converted to plain types; see :mod:`~pycluster.client.patterns.values.shapes`."""
+FLAG_UNWRITTEN: Final = 32
+"""A write-behind value that the database does not have yet. A reload would return an older value."""
 
 _HEADER: Final = struct.Struct(">BBBBQLH")
 _FRESH_UNTIL_STRUCT: Final = struct.Struct(">Q")

@@ -14,6 +14,7 @@ import pytest
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, SerializationError
+from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN
 
 
 @dataclass
@@ -61,6 +62,28 @@ def test_get_or_load_uses_the_return_annotation_of_the_loader(address: tuple[str
         assert cache.counts.hits == 3
         with pytest.raises(SerializationError, match="User"):
             cache.get_or_load("none", lambda: User(1, []), 60)
+
+
+def test_result_keeps_its_type_when_the_serializer_changes(address: tuple[str, int]) -> None:
+    def load() -> dict[int, tuple[int, int]]:
+        return {1: (2, 3)}
+
+    with Cluster(*address) as cluster:
+        for serializer in ("json", "msgpack", "json", "pickle"):
+            cache = Cache(cluster, prefix="switched:", serializer=serializer)
+            assert [cache.get_or_load("pairs", load, 60) for _ in range(2)] == [load()] * 2
+            if serializer == "msgpack":
+                cache.delete("pairs")
+
+
+def test_unwritten_value_is_not_replaced_by_a_load(address: tuple[str, int]) -> None:
+    with Cluster(*address) as cluster:
+        cache = Cache(cluster, prefix="unwritten:")
+        cache.set("row", "new", 60, tags=["rows"])
+        cluster.setrange("unwritten:row", 2, bytes([FLAG_UNWRITTEN]))
+        cache.invalidate("rows")
+        assert cache.get_or_load("row", lambda: "old", 600, tags=["rows"], refresh_ahead=300) == "new"
+        assert cache.get("row") == "new"
 
 
 def returning(user: User) -> Callable[[], User]:

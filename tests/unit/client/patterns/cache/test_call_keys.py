@@ -1,8 +1,10 @@
 """How cache keys are derived from a call's arguments."""
 
+import collections
 import dataclasses
 import datetime
 import enum
+import functools
 from typing import Any
 
 import attrs
@@ -12,7 +14,7 @@ import pytest
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Cache
-from pycluster.client.patterns.cache.call_keys import CallKeys
+from pycluster.client.patterns.cache.call_keys import CallKeys, batch_key
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.slots import key_slot
 
@@ -50,6 +52,10 @@ def test_arguments_that_differ_have_different_keys() -> None:
         key(1, flag=True),
         key(None),
         key(b"1"),
+        key(set()),
+        key({}),
+        key(collections.OrderedDict(a=1, b=2)),
+        key(collections.OrderedDict(b=2, a=1)),
     ]
     assert len(set(calls)) == len(calls)
 
@@ -65,6 +71,33 @@ def test_object_without_a_stable_representation_needs_an_explicit_key() -> None:
     with pytest.raises(UsageError, match=r"argument of type User.*key="):
         CallKeys(page, None, ()).key((User(),), {})
     assert CallKeys(page, "page:{user.id}", ()).key((User(),), {}) == "page:7"
+
+
+def test_template_must_not_contain_a_memory_address() -> None:
+    keys = CallKeys(page, "page:{user}", ())
+    for call in (
+        lambda: keys.key((User(),), {}),
+        lambda: keys.key(([User()],), {}),
+        lambda: batch_key("{}", User()),
+    ):
+        with pytest.raises(UsageError, match="memory address"):
+            call()
+    assert keys.key(("<User object at 0x1>",), {}) == "page:<User object at 0x1>"
+
+
+def test_bound_keywords_and_captured_defaults_are_part_of_the_key() -> None:
+    def render(number: int, locale: str = "en", **options: str) -> None: ...
+
+    def calling(inner: Any) -> Any:
+        return lambda number: inner(number)
+
+    def functions(text: str) -> list[Any]:
+        bound = [functools.partial(render, theme=text), functools.partial(render, locale=text)]
+        return [*bound, *map(calling, [*bound, lambda number, text=text: text])]
+
+    keys = [CallKeys(function, None, ()).key((1,), {}) for text in "aba" for function in functions(text)]
+    assert keys[:5] == keys[10:]
+    assert len(set(keys)) == 10
 
 
 @dataclasses.dataclass(frozen=True)

@@ -107,6 +107,13 @@ def test_plain_exception_format_is_compatible_with_earlier_versions() -> None:
         decode_absent_error(["KeyError", ["ada"]], (ValueError,))
 
 
+def test_absent_errors_of_the_same_name_keep_their_classes() -> None:
+    kinds = tuple(type("NotFoundError", (Exception,), {"__module__": name}) for name in ("users", "orders"))
+    assert [type(decode_absent_error(encode_absent_error(kind(), kinds), kinds)) for kind in kinds] == [
+        *kinds
+    ]
+
+
 def test_decoding_neither_imports_modules_nor_instantiates_non_exceptions() -> None:
     for module, name in (("this", "Error"), ("subprocess", "Popen"), ("builtins", "KeyboardInterrupt")):
         encoded = json.dumps([module, name, "", ["true"], {}]).encode()
