@@ -4,6 +4,7 @@ import logging
 import os
 from functools import partial
 
+import attrs
 import trio
 
 from pycluster.bus.hosts import Peers
@@ -19,7 +20,7 @@ from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.sessions import SessionManager, reply_sender
 from pycluster.bus.requests.settings_handler import stream_settings
 from pycluster.bus.requests.view_handler import stream_view
-from pycluster.bus.runner.runner import HostRunner
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.controller.view_builder import unavailable_shards
 from pycluster.cluster.host import Host
@@ -59,6 +60,8 @@ log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX = 4_096
 """Connection limit. A thousand nodes, a supervisor and a few CLI sessions need far fewer."""
+MEMBERSHIP_SAVE_TIMEOUT_S = 20.0
+"""How long a committed change of members waits to be saved. The supervisor waits 30 s for the reply."""
 
 
 class Bus:
@@ -140,7 +143,8 @@ class Bus:
     async def _reply_once_saved(self, frames: FrameSender, reply: object) -> None:
         """Reply to the supervisor or the CLI. A change is confirmed once this host has saved it."""
         if isinstance(reply, MembershipReply | RequestDone) and not reply.problem:
-            await self.runner.wait_until_saved(reply.version)
+            timeout_s = MEMBERSHIP_SAVE_TIMEOUT_S if isinstance(reply, MembershipReply) else COMMIT_TIMEOUT_S
+            reply = attrs.evolve(reply, problem=await self.runner.wait_until_saved(reply.version, timeout_s))
         await frames.send(encode(reply))
 
     async def serve_host(self, stream: PeerStream, incarnation: Incarnation | None) -> None:

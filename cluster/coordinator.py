@@ -48,6 +48,11 @@ class CoordinatorDuties:
         self._host_health = HostHealth()
         self._voter_selector = VoterSelector()
         self._next_heartbeat_ms = now_ms
+        self._coordinator_seen_ms = now_ms
+
+    def record_heartbeat(self, *, now_ms: int) -> None:
+        """Record that another host is acting as the coordinator."""
+        self._coordinator_seen_ms = now_ms
 
     def handle_report(self, sender: HostId, report: VoterReport) -> None:
         """Record a voter's report on the other hosts."""
@@ -80,7 +85,7 @@ class CoordinatorDuties:
         `report` is this host's own voter report, or None in a single-host cluster.
         """
         if self.controller is None:
-            self.controller = Controller(self._rules)
+            self.controller = Controller(self._rules, election_ms=now_ms - self._coordinator_seen_ms)
             # The host of the previous coordinator may be lost, and would then never report.
             self.controller.incarnations.record_up_to_date_replicas(self._gossip.up_to_date_replicas())
             self.controller.handle_cluster_map(cluster_map)
@@ -97,6 +102,7 @@ class CoordinatorDuties:
             self._send_heartbeats(
                 {*cluster_map.voters, *cluster_map.previous_voters, *unresponsive}, cluster_map
             )
+        self._coordinator_seen_ms = now_ms
         if report is not None:
             self._reconcile_hosts(self.controller, cluster_map, report, now_ms)
         changes, directives = self.controller.reconcile(now_ms=now_ms)

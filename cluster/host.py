@@ -311,6 +311,7 @@ class Host:
                 self._lease_holder.handle_reply(sender, message, self.cluster_map)
             case Heartbeat():
                 if self._coordinator.handle_heartbeat(message.ballot, now_ms=now_ms):
+                    self._duties.record_heartbeat(now_ms=now_ms)
                     report, is_stale = self._voter_report(now_ms), self._consensus.is_stale
                     self._outbox.send(
                         sender, HeartbeatReply(ballot=message.ballot, report=report, is_stale=is_stale)

@@ -4,11 +4,13 @@ import json
 import logging
 import os
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import attrs
 
+from pycluster.cluster.controller.failover_waits import COMMIT_WAIT
 from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.view import NodeId
@@ -46,6 +48,8 @@ class FailoverRecord:
         counted_ms: The time from the same start to the commit.
         first_write_ms: The time from the same start to the new primary's first write; None if there was no
             write within a second.
+        waits_ms: What the change waited for, in order, with the durations. This includes waits before the old
+            primary was known to have failed, such as for its lease to expire.
         before_id, after_id: The node ids of the old and new primary, if the cluster has several hosts.
         before_at, after_at: Their addresses as `HOST:PORT`, if the cluster has several hosts.
     """
@@ -61,16 +65,22 @@ class FailoverRecord:
     decided_ms: int
     counted_ms: int
     first_write_ms: int | None = None
+    waits_ms: Mapping[str, int] = attrs.field(factory=dict)
     before_id: NodeId = attrs.field(default="", metadata={LATER: True})
     after_id: NodeId = attrs.field(default="", metadata={LATER: True})
     before_at: str = attrs.field(default="", metadata={LATER: True})
     after_at: str = attrs.field(default="", metadata={LATER: True})
 
 
-def failover_record(change: PrimaryChange, cluster_map: ClusterMap, **observed: object) -> FailoverRecord:
-    """Build the record of a primary change. `observed` supplies the fields that the controller does not
-    know.
+def failover_record(
+    change: PrimaryChange, cluster_map: ClusterMap, *, counted_ms: int, **observed: object
+) -> FailoverRecord:
+    """Build the record of a primary change. `counted_ms` and `observed` supply the fields that the controller
+    does not know.
     """
+    decided_ms, waits_ms = change.decided_ms - change.began_ms, dict(change.waits_ms)
+    if commit_ms := waits_ms.pop(COMMIT_WAIT, 0) + counted_ms - decided_ms:
+        waits_ms[COMMIT_WAIT] = commit_ms
     names = {member.node_id: member.name for member in cluster_map.members}
     shard = cluster_map.shards_by_id[change.shard_id]
     before_id = "" if change.old_primary is None else change.old_primary.node_id
@@ -82,7 +92,10 @@ def failover_record(change: PrimaryChange, cluster_map: ClusterMap, **observed: 
         "offsets": {
             cluster_map.display_names_by_id[node_id]: offset for node_id, offset in change.offsets.items()
         },
-        "decided_ms": change.decided_ms - change.began_ms,
+        "lost_bytes": change.lost_bytes,
+        "decided_ms": decided_ms,
+        "counted_ms": counted_ms,
+        "waits_ms": waits_ms,
         **observed,
     }
     if len({member.host_id for member in cluster_map.members}) > 1:
@@ -93,6 +106,22 @@ def failover_record(change: PrimaryChange, cluster_map: ClusterMap, **observed: 
             "after_at": cluster_map.display_names_by_id[after_id],
         }
     return FailoverRecord(**fields)  # type: ignore[arg-type]
+
+
+def describe_failover(failover: FailoverRecord) -> str:
+    """Describe a record in one line, for `history` and the log."""
+    before, after = failover.before_at or failover.before, failover.after_at or failover.after
+    transition = f"{before} -> {after}" if before and failover.reason != "started" else after
+    outcome = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
+    if before and failover.lost_bytes is not None:
+        outcome += f", {failover.lost_bytes} B lost"
+    elif before and failover.reason not in ("started", "stopped"):
+        outcome += ", loss unknown"
+    steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
+    if failover.first_write_ms is not None:
+        steps.append(f"first write after {failover.first_write_ms} ms")
+    waits = ", ".join(f"{duration_ms} ms for {reason}" for reason, duration_ms in failover.waits_ms.items())
+    return f"{failover.slots}  {transition}: {outcome}; {', '.join(steps)}{waits and f'; waited {waits}'}"
 
 
 class HistoryFile:
@@ -120,20 +149,27 @@ def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[Fail
         path: The history file. Rotated and legacy files in the same directory are read too.
         bytes_max: The maximum number of bytes to read from the end of each file.
     """
-    legacy = path.with_name(LEGACY_HISTORY_FILE_NAME)
-    files = (_rotated_path(legacy), legacy, _rotated_path(path), path)
-    return parse_failover_records(line for file in files for line in read_last_lines(file, bytes_max))
+    return parse_failover_records(
+        line for file in _history_files(path) for line in read_last_lines(file, bytes_max)
+    )
 
 
 def read_recent_history_lines(path: Path, bytes_max: int) -> list[str]:
-    """Return the last lines of the file, preceded by those of the legacy file, up to `bytes_max` in total."""
-    lines = read_last_lines(path, bytes_max)
-    remaining_bytes = bytes_max - sum(len(line.encode()) + 1 for line in lines)
-    return (
-        [*read_last_lines(path.with_name(LEGACY_HISTORY_FILE_NAME), remaining_bytes), *lines]
-        if remaining_bytes > 0
-        else lines
-    )
+    """Return the last lines of a history file and its predecessors, up to `bytes_max` in total."""
+    lines: list[str] = []
+    for file in reversed(_history_files(path)):
+        lines[:0] = read_last_lines(file, bytes_max)
+        with suppress(FileNotFoundError):
+            bytes_max -= file.stat().st_size
+        if bytes_max <= 0:
+            break
+    return lines
+
+
+def _history_files(path: Path) -> list[Path]:
+    """Return a history file and its rotated and legacy predecessors, oldest first."""
+    names = (LEGACY_HISTORY_FILE_NAME, path.name) if path.name == HISTORY_FILE_NAME else (path.name,)
+    return [file for each in map(path.with_name, names) for file in (_rotated_path(each), each)]
 
 
 def _rotated_path(path: Path) -> Path:
@@ -157,9 +193,7 @@ def parse_failover_records(lines: Iterable[str]) -> list[FailoverRecord]:
 
 
 def _should_serialize(field: "attrs.Attribute[Any]", value: object) -> bool:
-    """Whether to serialize a field. The multi-host fields are omitted at their defaults, because the first
-    release skips lines with unknown fields.
-    """
+    """Whether to serialize a field. The multi-host fields are omitted at their defaults."""
     return LATER not in field.metadata or value != field.default
 
 

@@ -5,13 +5,14 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+import attrs
 import trio
 
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.requests.node_requests import handle_move_replica, handle_switchover
 from pycluster.bus.requests.sessions import SessionManager
 from pycluster.bus.requests.user_updates import ValidatedChanges
-from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NOT_RECEIVED_ERROR, HostRunner
 from pycluster.cluster.controller.node_health import HelloRefusedError
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.map.cluster_settings import ClusterSettings
@@ -159,6 +160,8 @@ class NodeLinks:
                     await self._runner.wait_until(
                         lambda: self._runner.host.cluster_map.version >= message.version
                     )
+                if self._runner.host.cluster_map.version < message.version:
+                    message = attrs.evolve(message, problem=message.problem or NOT_RECEIVED_ERROR)
                 link.replies.append(message)
                 self._runner.wake_links()
             else:

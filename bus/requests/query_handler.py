@@ -23,7 +23,7 @@ from pycluster.cluster.messages.host_requests import (
 )
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
-from pycluster.files.history import HISTORY_FILE_NAME, read_last_lines, read_recent_history_lines
+from pycluster.files.history import HISTORY_FILE_NAME, read_recent_history_lines
 from pycluster.files.restarts import RESTARTS_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError
@@ -105,7 +105,7 @@ class HostQueryHandler:
                 bytes_max = min(bytes_max, HISTORY_BYTES_MAX)
                 lines = read_recent_history_lines(self._directory / HISTORY_FILE_NAME, bytes_max)
                 if with_restarts:
-                    lines += read_last_lines(self._directory / RESTARTS_FILE_NAME, bytes_max)
+                    lines += read_recent_history_lines(self._directory / RESTARTS_FILE_NAME, bytes_max)
                 return HistoryReply(lines=tuple(lines))
             case RestartHost():
                 log.info("restarting this host at the request of another host")

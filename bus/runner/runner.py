@@ -8,6 +8,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from contextlib import contextmanager
 from functools import partial
 
+import attrs
 import trio
 
 from pycluster.bus.runner.failover_priority import FailoverPriority
@@ -32,7 +33,7 @@ from pycluster.cluster.messages.published_view import (
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.files.final_positions import load_final_position
 from pycluster.files.heartbeat_page import HeartbeatPage
-from pycluster.files.history import HistoryFile, failover_record
+from pycluster.files.history import HistoryFile, describe_failover, failover_record
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -55,6 +56,8 @@ COMMIT_TIMEOUT_S = 5.0
 """How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
 NOT_COMMITTED_ERROR = "the cluster could not decide"
 NO_QUORUM_ERROR = f"{NOT_COMMITTED_ERROR}: a quorum of hosts is not reachable, or the bus has just started"
+NOT_APPLIED_ERROR = "the change is committed, but this host has not applied it yet"
+NOT_RECEIVED_ERROR = f"{NOT_APPLIED_ERROR}: it has lost contact with the coordinator"
 
 
 class HostRunner:
@@ -162,14 +165,18 @@ class HostRunner:
         while not predicate():
             await self._event_processed.wait()
 
-    async def wait_until_saved(self, version: int) -> None:
-        """Wait up to `COMMIT_TIMEOUT_S` until this host's state file has a committed version of the map.
+    async def wait_until_saved(self, version: int, timeout_s: float) -> str:
+        """Wait until this host's state file has a committed version of the map. Return an error message, or
+        an empty string on success.
 
-        The CLI reads that file, so a command that follows a confirmed change must find the change in it. The
-        change remains committed if this wait times out.
+        The CLI reads that file, so a command that follows a confirmed change must find the change in it.
         """
-        with trio.move_on_after(COMMIT_TIMEOUT_S):
+        with trio.move_on_after(timeout_s):
             await self.wait_until(lambda: self._saved_version >= version)
+            return ""
+        if self.host.cluster_map.version < version:
+            return NOT_RECEIVED_ERROR
+        return f"{NOT_APPLIED_ERROR}: {self._disk_error or f'writing {self._state_file.path} is slow'}"
 
     @property
     def commit_error(self) -> str:
@@ -279,30 +286,25 @@ class HostRunner:
         end = self._exits.get(change.old_primary.node_id) if change.old_primary is not None else None
         if end is None or end.incarnation != change.old_primary:
             end = None
-        offset = change.offsets.get(change.new_primary.node_id)
-        lost = (
-            None
-            if end is None or end.heartbeat is None or offset is None
-            else end.heartbeat.replication_offset - offset
+        record = failover_record(
+            change,
+            cluster_map,
+            unix_ms=unix_ms,
+            reason=primary_change_reason(change, end, cluster_map),
+            command="" if end is None or end.heartbeat is None else end.heartbeat.command,
+            counted_ms=committed_ms,
         )
-        first_write_ms = None
+        log.log(
+            logging.WARNING if record.lost_bytes else logging.INFO,
+            "new primary of %s",
+            describe_failover(record),
+        )
         try:
-            first_write_ms = await self._first_write_ms(change)
+            record = attrs.evolve(record, first_write_ms=await self._first_write_ms(change))
         finally:
             # Record the change even if the bus exits meanwhile: adding a plain port restarts the bus
             # immediately.
-            self._history.append(
-                failover_record(
-                    change,
-                    cluster_map,
-                    unix_ms=unix_ms,
-                    reason=primary_change_reason(change, end, cluster_map),
-                    command="" if end is None or end.heartbeat is None else end.heartbeat.command,
-                    lost_bytes=0 if change.is_planned else None if lost is None else max(lost, 0),
-                    counted_ms=committed_ms,
-                    first_write_ms=first_write_ms,
-                )
-            )
+            self._history.append(record)
             self._pending_records.remove(recorded)
             recorded.set()
 
@@ -388,6 +390,7 @@ class HostRunner:
     async def _check_liveness(self) -> None:
         """Periodically check the nodes' liveness. The check is passive, so idle nodes are not woken up."""
         previously_waiting: Container[ShardId] = ()
+        logged: Mapping[ShardId, str] = {}
         while True:
             await trio.sleep(self._node_timeout_ms / CHECKS_PER_TIMEOUT / 1_000)
             responsive = {run.node_id for run, watched in self._processes.items() if watched.is_responsive()}
@@ -400,6 +403,10 @@ class HostRunner:
                     shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
                 }
                 previously_waiting = waits.keys()
+                for shard_id, text in self._waits.items() - logged.items():
+                    shard = host.cluster_map.shards_by_id[shard_id]
+                    log.warning("the shard of %s is waiting for %s", shard.display_name, text)
+                logged = self._waits
             self._hangs.record_left_running(self.host.nodes.node_states.values(), self.host.cluster_map)
 
     def _build_view(self, version: int) -> ClusterView:

@@ -11,7 +11,7 @@ import attrs
 import click
 
 from pycluster.cli.options.common import directory_option
-from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord
+from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord, describe_failover
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.diagnostics.history import collect_history
@@ -29,7 +29,7 @@ FOLLOW_INTERVAL_S = 0.2
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 @click.option("-f", "--follow", is_flag=True, help="Keep printing cluster events until Ctrl-C.")
 def history(*, path: Path, as_json: bool, follow: bool) -> None:
-    """Show past failovers with their cause, data loss and timing.
+    """Show past failovers with their cause, data loss, timing and waits.
 
     Lists every change of a shard's primary, and failed scheduled backups. With --json, failed backups appear
     only with --follow.
@@ -104,12 +104,4 @@ def _format_time(unix_ms: int) -> str:
 
 def format_failover(failover: FailoverRecord) -> str:
     """Format a failover record as one line."""
-    when = _format_time(failover.unix_ms)
-    before, after = failover.before_at or failover.before, failover.after_at or failover.after
-    transition = f"{before} -> {after}" if before and failover.reason != "started" else after
-    reason = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
-    lost = f", {failover.lost_bytes} B lost" if failover.lost_bytes is not None and failover.before else ""
-    steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
-    if failover.first_write_ms is not None:
-        steps.append(f"first write after {failover.first_write_ms} ms")
-    return f"{when}  {failover.slots}  {transition}: {reason}{lost}; {', '.join(steps)}"
+    return f"{_format_time(failover.unix_ms)}  {describe_failover(failover)}"

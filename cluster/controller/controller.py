@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 import attrs
 
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
+from pycluster.cluster.controller.failover_waits import WaitLog
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
@@ -24,10 +25,15 @@ from pycluster.cluster.view import NodeId, ShardId
 class Controller:
     """Runs on the coordinator and reconciles each shard whose state has changed or whose timer has
     expired.
+
+    Args:
+        rules: The failover rules.
+        election_ms: How long the cluster had no coordinator before this host was elected.
     """
 
-    def __init__(self, rules: FailoverRules) -> None:
+    def __init__(self, rules: FailoverRules, *, election_ms: int = 0) -> None:
         self._rules = rules
+        self._election_ms = election_ms
         self._shard_controllers: dict[ShardId, ShardController] = {}
         self._dirty_shards: set[ShardId] = set()
         self._changed_nodes: set[NodeId] = set()
@@ -47,7 +53,9 @@ class Controller:
                 self._dirty_shards.add(shard.shard_id)
         for shard in cluster_map.shards:
             self._record_primary_change(shard, before)
-            self._shard_controllers.setdefault(shard.shard_id, ShardController())
+            if shard.shard_id not in self._shard_controllers:
+                waits = WaitLog(self._election_ms if before is None else 0)
+                self._shard_controllers[shard.shard_id] = ShardController(waits=waits)
         self._shard_controllers = {
             shard.shard_id: self._shard_controllers[shard.shard_id] for shard in cluster_map.shards
         }

@@ -5,15 +5,16 @@ If a replica was up to date when the primary failed, it is promoted at once. Oth
 the old primary to restart and load its files, and then promotes the node with the most data.
 """
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 
 import attrs
 
 from pycluster.cluster.controller.candidates import Candidates, collect_candidates, is_ahead
+from pycluster.cluster.controller.failover_waits import describe_awaited_nodes, describe_barred_replicas
 from pycluster.cluster.controller.hung_nodes import REPLICA_KILL_GRACE_TIMEOUTS
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.changes import PromotePrimary
-from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, display_names
+from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
@@ -129,10 +130,17 @@ class Failover:
             offset_deadline_ms = (
                 now_ms if self._fence_sent_ms is None else self._fence_sent_ms + REPLICA_OFFSET_TIMEOUT_MS
             )
-            if now_ms < offset_deadline_ms and any(
-                report.incarnation in shard.in_sync_set for report in candidates.pending
-            ):
-                return Decision(directives=directives, wake_ms=offset_deadline_ms)
+            late = {
+                report.incarnation.node_id
+                for report in candidates.pending
+                if report.incarnation in shard.in_sync_set
+            }
+            if now_ms < offset_deadline_ms and late:
+                return Decision(
+                    directives=directives,
+                    wake_ms=offset_deadline_ms,
+                    waits_for=describe_awaited_nodes(shard, members, candidates, incarnations, late),
+                )
             if not rules.accepts_loss and _primary_saved_more(shard, candidates, incarnations):
                 restart_deadline_ms = self._wait_start_ms + rules.node_timeout_ms
                 restarted = incarnations.get(shard.primary_id)
@@ -141,7 +149,9 @@ class Failover:
                     return Decision(
                         directives=directives,
                         wake_ms=None if is_loading else restart_deadline_ms,
-                        waits_for=_wait_reason(shard, members, candidates, {shard.primary_id}),
+                        waits_for=describe_awaited_nodes(
+                            shard, members, candidates, incarnations, {shard.primary_id}
+                        ),
                     )
             return _promote_best(shard, candidates, rules)
         hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, incarnations, self._hung)
@@ -160,11 +170,13 @@ class Failover:
         if not awaited and _has_in_sync_candidate(shard, candidates):
             if not (barred := _blocking_no_failover_replicas(shard, candidates, rules)):
                 return _promote_best(shard, candidates, rules)
-            return Decision(directives=directives, waits_for=_no_failover_wait_reason(shard, members, barred))
+            return Decision(directives=directives, waits_for=describe_barred_replicas(shard, members, barred))
         return Decision(
             directives=directives,
             wake_ms=min((each.until_ms for each in awaited if each.until_ms is not None), default=None),
-            waits_for=_wait_reason(shard, members, candidates, {each.node_id for each in awaited}),
+            waits_for=describe_awaited_nodes(
+                shard, members, candidates, incarnations, {each.node_id for each in awaited}
+            ),
         )
 
     def _awaited_nodes(
@@ -309,34 +321,6 @@ def _may_hold_unique_writes(
         in_map.get(incarnation.node_id) == incarnation for incarnation in candidates.reported
     )
     return not has_in_sync_report and not incarnations.is_reporting(member.host_id)
-
-
-def _wait_reason(
-    shard: ShardRecord, members: Sequence[MemberRecord], candidates: Candidates, awaited: Container[NodeId]
-) -> str:
-    """Describe what the failover is waiting for, for display."""
-    names = display_names(members)
-    pending = [
-        report.incarnation.node_id for report in candidates.pending if report.incarnation.node_id in awaited
-    ]
-    if pending:
-        return f"the replication offsets of {', '.join(names[node_id] for node_id in pending)}"
-    missing = [name for node_id, name in names.items() if node_id in awaited]
-    return (
-        f"the data files of {', '.join(missing) or names.get(shard.primary_id, 'its primary')} to be loaded"
-    )
-
-
-def _no_failover_wait_reason(
-    shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Incarnation]
-) -> str:
-    """Describe the wait of a shard whose most advanced replicas are barred from automatic promotion."""
-    names = display_names(members)
-    barred_names = ", ".join(sorted(names[incarnation.node_id] for incarnation in barred))
-    return (
-        f"{names.get(shard.primary_id, 'its primary')}, because cluster-replica-no-failover "
-        f"prevents promoting {barred_names}"
-    )
 
 
 def _promote_best(shard: ShardRecord, candidates: Candidates, rules: FailoverRules) -> Decision:

@@ -17,6 +17,7 @@ import attrs
 
 from pycluster.cluster.controller.candidates import collect_candidates, replicas_with_acked_writes
 from pycluster.cluster.controller.failover import Decision
+from pycluster.cluster.controller.failover_waits import PAUSE_WAIT, describe_awaited_nodes
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
@@ -124,11 +125,14 @@ class PartitionFailover:
             for report in candidates.pending
         )
         if not candidates.eligible:
-            return Decision(directives=directives, wake_ms=deadline_ms)
+            pending = {report.incarnation.node_id for report in candidates.pending}
+            waits_for = describe_awaited_nodes(shard, members, candidates, incarnations, pending)
+            return Decision(directives=directives, wake_ms=deadline_ms, waits_for=waits_for)
         if not _is_fenced(primary, version, incarnations):
             return Decision(
                 directives=(*directives, NodeDirective(incarnation=primary, pause_version=version)),
                 wake_ms=deadline_ms,
+                waits_for=PAUSE_WAIT,
             )
         best = candidates.best(shard)
         # The old primary is left out of the in-sync set: its history may have diverged.

@@ -6,6 +6,7 @@ import attrs
 
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision, Failover
+from pycluster.cluster.controller.failover_waits import COMMIT_WAIT, WaitLog
 from pycluster.cluster.controller.hung_nodes import deferred_kill_wait_reason
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
@@ -33,6 +34,8 @@ class PrimaryChange:
         began_ms: When the shard lost its primary, or when the switchover began.
         is_cold_start: All processes of the shard had been stopped.
         is_partitioned: The previous primary was alive, but its replicas could not reach it.
+        lost_bytes: How much of the previous primary's stream the new primary lacks; None if unknown.
+        waits_ms: What the change waited for until `decided_ms`, with the durations.
     """
 
     shard_id: ShardId
@@ -44,6 +47,8 @@ class PrimaryChange:
     decided_ms: int
     is_cold_start: bool = False
     is_partitioned: bool = False
+    lost_bytes: int | None = None
+    waits_ms: Mapping[str, int] = attrs.field(factory=dict)
 
 
 @attrs.define
@@ -63,6 +68,7 @@ class ShardController:
     in_sync_set: InSyncSetTracker = attrs.field(factory=InSyncSetTracker)
     write_errors: WriteErrorMonitor = attrs.field(factory=WriteErrorMonitor)
     partition: PartitionFailover = attrs.field(factory=PartitionFailover)
+    waits: WaitLog = attrs.field(factory=WaitLog)
     switchover: Switchover | None = None
     move: ReplicaMove | None = None
     wake_ms: int | None = None
@@ -112,6 +118,7 @@ class ShardController:
         """
         proposed = None if primary is None else self.proposed_changes.get(primary.node_id)
         self.proposed_changes, self.vacant_since_ms = {}, None
+        self.waits.clear()
         return proposed if proposed is not None and proposed.new_primary == primary else None
 
     def reconcile(
@@ -145,6 +152,7 @@ class ShardController:
             decision = self._reconcile_with_primary(
                 shard, primary, cluster_map, incarnations, rules, changes, now_ms
             )
+        self._record_wait(shard, cluster_map, incarnations, rules, decision, now_ms)
         if decision.change is not None:
             changes.append(decision.change)
             self.proposed_changes[decision.change.incarnation.node_id] = self._build_primary_change(
@@ -160,6 +168,24 @@ class ShardController:
         busy = {directive.incarnation for directive in decision.directives}
         return changes, (*decision.directives, *(probe for probe in probes if probe.incarnation not in busy))
 
+    def _record_wait(
+        self,
+        shard: ShardRecord,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        rules: FailoverRules,
+        decision: Decision,
+        now_ms: int,
+    ) -> None:
+        if decision.change is not None:
+            self.waits.record(COMMIT_WAIT, now_ms=now_ms)
+        elif decision.waits_for:
+            self.waits.record(decision.waits_for, now_ms=now_ms)
+        elif not self.waits.record_silent_primary(
+            shard, cluster_map, incarnations, node_timeout_ms=rules.node_timeout_ms, now_ms=now_ms
+        ):
+            self.waits.clear()
+
     def _build_primary_change(
         self,
         shard: ShardRecord,
@@ -171,17 +197,23 @@ class ShardController:
         began_ms = now_ms if self.switchover is None else self.switchover.deadline_ms - SWITCHOVER_TIMEOUT_MS
         partition_ms = self.partition.started_at_ms(shard) if self.vacant_since_ms is None else None
         began_ms = began_ms if partition_ms is None else partition_ms
+        is_planned = self.vacant_since_ms is None and partition_ms is None
+        end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+        offset = decision.offsets.get(change.incarnation.node_id)
+        lost_bytes = None if end is None or offset is None else max(end.offset - offset, 0)
         return PrimaryChange(
             shard_id=shard.shard_id,
             old_primary=shard.primary,
             new_primary=change.incarnation,
-            is_planned=self.vacant_since_ms is None and partition_ms is None,
+            is_planned=is_planned,
             offsets=decision.offsets,
             began_ms=began_ms if self.vacant_since_ms is None else self.vacant_since_ms,
             decided_ms=now_ms,
             is_cold_start=self.last_live_primary != shard.primary
             and not any(map(incarnations.live_report, shard.in_sync_set)),
             is_partitioned=partition_ms is not None,
+            lost_bytes=0 if is_planned else lost_bytes,
+            waits_ms=self.waits.totals_ms(),
         )
 
     def _advance_failover(

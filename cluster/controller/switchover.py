@@ -11,6 +11,7 @@ import attrs
 
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision
+from pycluster.cluster.controller.failover_waits import PAUSE_WAIT
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
@@ -98,7 +99,7 @@ class Switchover:
                 and self._expects_candidate(shard, members, incarnations)
             ):
                 # The primary keeps accepting writes until there is a candidate.
-                return Decision(wake_ms=candidate_deadline_ms)
+                return Decision(wake_ms=candidate_deadline_ms, waits_for="a replica to be up to date")
             self._candidates = frozenset(up_to_date)
         candidates = [
             report
@@ -121,7 +122,7 @@ class Switchover:
             return Decision(change=_promote(shard, primary, shard.in_sync_set)) if is_paused else Decision()
         if not is_paused or primary_report.data is None:
             directive = NodeDirective(incarnation=primary, pause_version=shard.entry_version)
-            return Decision(directives=(directive,), wake_ms=self.deadline_ms)
+            return Decision(directives=(directive,), wake_ms=self.deadline_ms, waits_for=PAUSE_WAIT)
         offset = primary_report.data.offset
         caught_up = [
             report for report in replicas if _has_reached_offset(report, shard.entry_version, offset)

@@ -43,7 +43,7 @@ def test_failover_waits_for_the_loading_primary_if_the_replica_lags() -> None:
     world = served()
     world.exit_node(0, offset=200, counted=150)
     report_fenced(world, 1, 149)
-    assert "files" in world.host.shard_wait_reasons[world.shard().shard_id]
+    assert world.host.shard_wait_reasons[world.shard().shard_id] == "node-0 to start"
     world.advance(TIMEOUT_MS - 100)
     world.host.nodes.handle_hello(incarnation_of(0, 2), 1, "", 7000, unix_ms=0)
     world.settle()

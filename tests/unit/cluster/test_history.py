@@ -24,7 +24,6 @@ OBSERVED: dict[str, Any] = {
     "unix_ms": 0,
     "reason": "exited",
     "command": "debug",
-    "lost_bytes": 7,
     "counted_ms": 9,
 }
 
@@ -58,10 +57,29 @@ def test_failover_record_has_the_reason_offsets_and_timings():
     )
     assert record.decided_ms == 5
     text = format_failover(record)
-    assert (
-        "0-5460  node-0 -> node-3: exited in DEBUG, 7 B lost; elected after 5 ms, committed after 9 ms"
-        in text
+    assert text.endswith(
+        "0-5460  node-0 -> node-3: exited in DEBUG, 7 B lost; elected after 5 ms, committed after 9 ms; "
+        "waited 5 ms for the replication offsets of node-3, 4 ms for a quorum to commit the change"
     )
+
+
+def test_record_without_waits_or_a_known_loss_is_read():
+    line = (
+        '{"unix_ms": 1, "slots": "0-5", "reason": "not heard", "before": "7000", "after": "7001", '
+        '"offsets": {}, "lost_bytes": null, "decided_ms": 2, "counted_ms": 3}'
+    )
+    (record,) = parse_failover_records([line])
+    assert format_failover(record).endswith(
+        "7000 -> 7001: not heard, loss unknown; elected after 2 ms, committed after 3 ms"
+    )
+
+
+def test_recent_lines_continue_in_the_rotated_file(tmp_path):
+    path = tmp_path / HISTORY_FILE_NAME
+    path.with_name(f"{HISTORY_FILE_NAME}.1").write_text("first\nsecond\n")
+    path.write_text("third\n")
+    assert read_recent_history_lines(path, 100) == ["first", "second", "third"]
+    assert read_recent_history_lines(path, 15) == ["second", "third"]
 
 
 def test_nodes_with_the_same_name_on_different_hosts_are_shown_by_address():
@@ -101,7 +119,7 @@ def test_failover_from_a_fenced_host_is_recorded_as_unreachable():
     assert primary_change_reason(change, None, fenced) == "not heard"
 
 
-def test_single_host_writes_records_that_the_first_release_can_read(tmp_path):
+def test_single_host_omits_the_fields_for_several_hosts(tmp_path):
     HistoryFile(tmp_path / HISTORY_FILE_NAME).append(failover_record(*fail_over(), **OBSERVED))
     fields = json.loads((tmp_path / HISTORY_FILE_NAME).read_text())
     assert not fields.keys() & {"before_id", "after_id", "before_at", "after_at"}

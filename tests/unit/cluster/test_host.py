@@ -85,7 +85,7 @@ def test_replica_that_has_not_synced_is_not_promoted():
     world.exit_node(0)
     world.advance(60_000)
     assert world.shard().primary_id == node_id(0)
-    assert "files" in world.host.shard_wait_reasons[world.shard().shard_id]
+    assert world.host.shard_wait_reasons[world.shard().shard_id] == "node-0 to start"
 
 
 def test_replica_with_the_highest_offset_is_promoted(two_replicas):
@@ -311,9 +311,7 @@ def test_switchover_is_not_blocked_by_another_shard_without_a_primary(world):
     world.report_state(0, pause_version=version, offset=20)
     world.report_state(3, fence_version=version, offset=20)
     assert (switchover.outcome, world.shard().primary) == (SwitchoverOutcome.DONE, incarnation_of(3))
-    assert world.host.shard_wait_reasons == {
-        world.shard(1).shard_id: "the data files of node-1, node-4 to be loaded"
-    }
+    assert world.host.shard_wait_reasons == {world.shard(1).shard_id: "node-1, node-4 to start"}
 
 
 def test_reports_from_an_exited_incarnation_are_ignored(world):

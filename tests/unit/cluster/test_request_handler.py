@@ -10,8 +10,10 @@ from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.bus_clients import connect, join, next_of, next_view, running_bus
 from unit.cluster.plans import CLUSTER_ID, node_id, plan, shard_ids
 
+from pycluster.bus import connections
 from pycluster.bus.requests import request_handler
 from pycluster.bus.requests.request_handler import Request
+from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map, initial_state
 from pycluster.cluster.controller.migration import CANCELLED_ERROR
@@ -137,3 +139,16 @@ async def test_duplicate_request_id_closes_the_connection(spec: BusSpec) -> None
             await requester.send(encode(TRANSFER))
         while await requester.receive() is not None:
             pass
+
+
+async def test_change_that_this_host_has_not_saved_is_not_confirmed(
+    spec: BusSpec, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A host that is not the sole voter learns of a commit before it has saved the map."""
+    monkeypatch.setattr(HostRunner, "_saved_version", property(lambda _: 0, lambda *_: None), raising=False)
+    monkeypatch.setattr(connections, "COMMIT_TIMEOUT_S", 0.05)
+    change = ChangeSlots(request_id=4, unassign=(UnassignSlots(slots=MOVED),))
+    assert await send_request(await connect(spec), change) == (
+        "the change is committed, but this host has not applied it yet: "
+        f"writing {spec.directory / STATE_FILE_NAME} is slow"
+    )
