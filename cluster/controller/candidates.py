@@ -46,7 +46,11 @@ class Candidates:
         eligible = self.eligible - self.barred
         writable = [incarnation for incarnation in eligible if not self.reported[incarnation].write_error]
         pool = writable or eligible or self.reported.keys() - self.barred
-        survivors = [self.reported[each] for each in pool if each in shard.in_sync_set]
+        survivors = [
+            self.reported[each]
+            for each in pool
+            if each in shard.in_sync_set or each.node_id == shard.primary_id
+        ]
         pool = [
             each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
         ]
@@ -144,9 +148,10 @@ def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
 
 
 def _precedes(data: ReplicationState, survivor: ReplicationState) -> bool:
-    """Whether `data` is older than that of a running in-sync replica, although a data version is unknown.
+    """Whether `data` is older than that of a running in-sync replica or of the restarted primary, although a
+    data version is unknown.
 
-    The replica has the shard's current history, and offsets continue across promotions. Data at a lower
+    The survivor has the shard's current history, and offsets continue across promotions. Data at a lower
     offset therefore cannot continue that history, however recently its files were written. An offset of 0
     proves nothing, because it also stands for files without a position.
     """

@@ -337,3 +337,10 @@ def test_in_sync_set_is_kept_while_the_state_of_the_primary_is_unknown() -> None
     restarted.host.nodes.handle_hello(incarnation_of(0), 1, "", 7000, unix_ms=0)
     restarted.advance(LONG_MS)
     assert restarted.shard().in_sync_set == (incarnation_of(1),)
+
+
+def test_recently_written_file_without_a_version_does_not_outrank_the_primary_at_a_higher_offset() -> None:
+    restarted = HostHarness(cluster_map=served().host.cluster_map)
+    restarted.start(1, run=2, replication_id="a", offset=50, keys_count=5, written_unix_ms=10**12)
+    restarted.start(0, run=2, replication_id="b", offset=90, keys_count=9, written_unix_ms=1)
+    assert restarted.shard().primary == incarnation_of(0, 2)
