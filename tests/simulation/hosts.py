@@ -157,7 +157,7 @@ class SimulatedHost:
         return FinalPosition(
             incarnation=incarnation,
             offset=len(process.log),
-            up_to_date_offset=process.offset_history.in_sync_offset,
+            up_to_date_offset=max(process.offset_history.in_sync_offset, process.lag_tracker.required_offset),
         )
 
     def run_core(self) -> None:

@@ -8,6 +8,7 @@ from simulation.exports import LogEntry
 from simulation.slot_writers import InvariantViolationError
 
 from pycluster.bus.runner.watched_process import OffsetHistory
+from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS
 from pycluster.cluster.view import ShardId
 
@@ -34,6 +35,11 @@ class ReplicaLagTracker:
     _offsets: OffsetHistory = attrs.field(factory=OffsetHistory)
     _next_check: float = 0.0
 
+    @property
+    def required_offset(self) -> int:
+        """The offset that a replica must have reached, as the primary writes it to its heartbeat page."""
+        return self._offsets.in_sync_offset
+
     def add_replica(self, replica: "SimulatedNode") -> None:
         """Register a replica that has connected."""
         self._replicas[replica.incarnation.run_id] = replica
@@ -44,7 +50,7 @@ class ReplicaLagTracker:
             return False
         self._next_check = now + CHECK_INTERVAL_MS
         self._offsets.record(len(primary.log), now_ms=int(now))
-        before, needed = self.up_to_date, self._offsets.in_sync_offset
+        before, needed = self.up_to_date, self.required_offset
         self.up_to_date = tuple(
             run_id
             for run_id, replica in sorted(self._replicas.items())
@@ -58,7 +64,7 @@ class ReplicaLagTracker:
 
 @attrs.define
 class RollbackCheck:
-    """S5: a new primary never lacks writes older than the node timeout that an available node has.
+    """S5: a new primary never lacks writes older than the lag limit that an available node has.
 
     Unacknowledged writes are exempt if the replicas could not reach the old primary, or if an in-sync replica
     replaces it in acknowledged mode. Such a replica is promoted at once, and no client has seen those writes.
@@ -81,7 +87,10 @@ class RollbackCheck:
         before = self._writers.get(shard_id)
         if before is not None and (before.was_unreachable or self._has_acknowledged_for(primary, before)):
             length = min(length, before.confirmed_offset)
-        age_ms = max(self.world.rules.node_timeout_ms, MAX_REPLICA_LAG_MS + 3 * CHECK_INTERVAL_MS)
+        age_ms = MAX_REPLICA_LAG_MS + 3 * CHECK_INTERVAL_MS * self.world.pace
+        if before is not None and not self.world.hosts[before.host_id].is_unimpaired_since(last):
+            # The primary may have written for the rest of its lease after its last report.
+            age_ms += LEASE_DURATION_MS
         while length > 0 and self._write_time(log, length) > last - age_ms:
             length -= 1
         common_length = _common_prefix_length(primary.log, log, length)
