@@ -152,6 +152,7 @@ class NodeRecord:
         plain_port: The port at which clients that are not cluster-aware reach the node's shard, which then
             has no slots. 0 for all other nodes.
         imports, open_slots: For a primary, the slots that are migrating to or from its shard.
+        is_empty: The node is a replica that has no copy of its shard's data yet.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -175,6 +176,7 @@ class NodeRecord:
     plain_port: int = attrs.field(default=0, validator=is_port, metadata={LATER: True})
     imports: tuple[SlotImport, ...] = attrs.field(default=(), metadata={LATER: True})
     open_slots: tuple[OpenSlot, ...] = attrs.field(default=(), metadata={LATER: True})
+    is_empty: bool = attrs.field(default=False, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if not are_normalized(self.slots):

@@ -170,6 +170,7 @@ class Gossip:
                 is_loading=node_state.is_loading,
                 replication_fault=node_state.replication_fault,
                 up_to_date_replicas=node_state.up_to_date_replicas,
+                is_empty=node_state.is_empty,
             )
             known = self._own.nodes.get(node_state.node_id)
             if known is None or attrs.evolve(known, seq=seq) != update:

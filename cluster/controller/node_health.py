@@ -88,6 +88,12 @@ class LocalNodeState:
         return self.link is LinkState.CONNECTED and (self.data is None or self.data.is_syncing)
 
     @property
+    def is_empty(self) -> bool:
+        """Whether the node has reported that it has no copy of its shard's data."""
+        data = self.data
+        return data is not None and not (data.upstream_run_id or data.data_version or data.keys_count)
+
+    @property
     def up_to_date_replicas(self) -> tuple[RunId, ...]:
         """The replicas that the node, as a primary, has confirmed to be up to date."""
         return () if self.data is None else self.data.up_to_date_replicas or ()

@@ -55,6 +55,7 @@ def build_view(
             node_state.run_id,
             node_state.changed_unix_ms,
             node_state.announced,
+            node_state.is_empty,
             waits_for,
         )
         cached = records.get(member.node_id)
@@ -127,6 +128,7 @@ def _build_node_record(
         plain_port=shard.plain_port,
         imports=shard.imports if is_primary else (),
         open_slots=shard.open_slots if is_primary else (),
+        is_empty=node_state.is_empty and not is_primary,
         is_in_sync=any(
             (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
             for incarnation in shard.in_sync_set

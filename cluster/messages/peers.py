@@ -362,6 +362,7 @@ class NodeGossip:
         is_loading: The node is loading its files or a full sync.
         replication_fault: Only set for a primary.
         up_to_date_replicas: The replicas that the node, as a primary, has confirmed to be up to date.
+        is_empty: The node has no copy of its shard's data.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -375,6 +376,7 @@ class NodeGossip:
     is_loading: bool = attrs.field(default=False, metadata={LATER: True})
     replication_fault: ReplicationFault | None = attrs.field(default=None, metadata={LATER: True})
     up_to_date_replicas: tuple[RunId, ...] = attrs.field(default=(), metadata={LATER: True})
+    is_empty: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class

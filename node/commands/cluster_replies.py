@@ -57,7 +57,7 @@ class ClusterReplies:
         return self._me
 
     def slots(self, local_address: str) -> PlainValue:
-        """``CLUSTER SLOTS``: the start, end, primary and live replicas of each slot range.
+        """``CLUSTER SLOTS``: the start, end, primary and live replicas with data of each slot range.
 
         Args:
             local_address: The address that the client connected to. It replaces wildcard hosts.
@@ -151,7 +151,7 @@ class ClusterReplies:
     def _render_slots(self, local_address: str) -> PlainValue:
         entries: dict[SlotRange, PlainValue] = {}
         for primary in self.view.slot_owners:
-            up = [replica for replica in self.view.replicas_of(primary) if not replica.is_failing]
+            up = [each for each in self.view.replicas_of(primary) if not (each.is_failing or each.is_empty)]
             members = [self._render_slots_node(node, local_address) for node in (primary, *up)]
             entries |= {slots: [slots.start, slots.end, *members] for slots in primary.slots}
         return [entries[slots] for slots in sorted(entries)]

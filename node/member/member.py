@@ -101,6 +101,8 @@ class Member:
         self._cached_replies: ClusterReplies | None = None
         self._has_view = self._has_left = False
         self._is_primary = False
+        self._synced_shard_id: ShardId | None = None
+        """The shard of which this process has been the primary or a synced replica."""
         self._view_topology = self._topology = EMPTY_TOPOLOGY
         self._set_topology(EMPTY_TOPOLOGY)
 
@@ -157,6 +159,14 @@ class Member:
         self._cached_replies = None
         self._view_topology = self._build_topology(self._view.view)
         self._set_topology(attrs.evolve(self._topology, endpoints=self._view_topology.endpoints))
+
+    def handle_link_change(self) -> None:
+        """Start serving replica reads once the first sync with this shard's primary is complete."""
+        me = self._own_record
+        is_waiting = me.role is Role.REPLICA and self._synced_shard_id is None
+        if is_waiting and self._engine.replication().get("link") == "up":
+            self._synced_shard_id = me.shard_id
+            self._set_topology(self._view_topology)
 
     def _read_settings(self) -> None:
         settings = self._engine.config_get("cluster-*")
@@ -274,6 +284,12 @@ class Member:
         is_primary = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id
         if me.role is Role.PRIMARY and not is_primary:
             topology = attrs.evolve(topology, down_reason=topology.down_reason or no_primary_reason(me))
+        if is_primary:
+            self._synced_shard_id = me.shard_id
+        elif me.role is Role.REPLICA and self._synced_shard_id != me.shard_id:
+            # Reads would miss keys, so redirect them. Without `importing`, the engine hides no keys.
+            topology = attrs.evolve(topology, mine=None, importing=None, open_slots=())
+            self._synced_shard_id = None
         if (
             not self._has_view
             or topology.down_reason != self._topology.down_reason

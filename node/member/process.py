@@ -117,7 +117,6 @@ async def serve_member(
     shard_state = ShardState(
         engine, replication, turns, origin, written_ms, drain_clients=plain_port.drain, export=export
     )
-    replication.on_change = shard_state.report_state_change
     if export is not None:
         export.on_change = shard_state.report_state_change
     replication.stand_by()
@@ -133,6 +132,12 @@ async def serve_member(
             switch_notifier.handle_view(view)
 
     member = Member(spec, os.getpid(), engine, import_link, shard_state, on_new_version, plain_port, export)
+
+    def on_link_change() -> None:
+        member.handle_link_change()
+        shard_state.report_state_change()
+
+    replication.on_change = on_link_change
     port = listen(engine, spec.bind, spec.port)
     listen_local_socket(engine, spec.bus_socket.parent, port)
     overrides = SettingOverrides(spec.directory, baseline)

@@ -165,3 +165,29 @@ def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: C
     with redis.Redis(port=config.port, decode_responses=True) as client:
         assert client.config_get("save") == {"save": "900 1 300 10"}
         assert client.config_get("consistency") == {"consistency": "acknowledged"}
+
+
+def test_replica_without_data_redirects_reads_and_is_not_listed() -> None:
+    with LocalCluster(nodes=2, replicas=1, settings={"save": ""}) as cluster:
+        write(cluster, "kept")
+        ((primary, replica),) = pairs(cluster)
+        with node(primary) as at_primary:
+            at_primary.config_set("repl-diskless-sync-delay", 3_600)
+            assert replica.pid is not None
+            os.kill(replica.pid, signal.SIGKILL)
+
+            def listed_count() -> int:
+                return len(at_primary.execute_command("CLUSTER", "SLOTS")[0][3:])
+
+            def read_replica() -> str | None:
+                try:
+                    with node(replica) as client:
+                        return client.get(KEYS[0])  # type: ignore[no-any-return]
+                except redis.RedisError as exc:
+                    return type(exc).__name__
+
+            wait_until(lambda: read_replica() == "MovedError", "the restarted replica to redirect")
+            wait_until(lambda: listed_count() == 0, "CLUSTER SLOTS to omit the replica")
+            assert read_replica() == "MovedError"
+            at_primary.config_set("repl-diskless-sync-delay", 0)
+            wait_until(lambda: read_replica() == "kept" and listed_count() == 1, "the replica to sync")

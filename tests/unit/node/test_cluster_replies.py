@@ -61,6 +61,12 @@ def test_cluster_slots_sorts_scattered_ranges() -> None:
     ]
 
 
+def test_cluster_slots_omits_empty_replicas() -> None:
+    view = with_change(online_view(), 3, is_empty=True)
+    ports = [[port for _, port, *_ in members] for _, _, *members in slots(view)]
+    assert ports == [[7000], [7001, 7004], [7002, 7005]]
+
+
 def test_cluster_slots_omits_failing_replicas_but_not_failing_primaries() -> None:
     view = with_change(with_change(online_view(), 3, health=Health.FAIL), 4, health=Health.PFAIL)
     view = with_change(view, 1, health=Health.FAIL)

@@ -91,6 +91,24 @@ def test_member_serves_after_its_first_view() -> None:
     assert state.replies.view == served_view()
 
 
+def test_replica_redirects_reads_until_it_has_synced_with_its_current_shard(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    engine, view, link = FakeEngine(), served_view(), {"link": "loading"}
+    monkeypatch.setattr(FakeEngine, "replication", lambda _self: link)
+    member = Member(node_spec(3), 1, engine, FakeReplication(), FakeShardState())
+    moved = view.with_node(attrs.evolve(view.nodes[3], shard_id=view.nodes[1].shard_id))
+    for each in (view, moved):
+        member.apply(each)
+        member.handle_link_change()
+        assert (engine.topologies[-1].mine, engine.topologies[-1].importing) == (None, None)
+        for state in ("up", "down"):
+            link["link"] = state
+            member.handle_link_change()
+            member.apply(each)
+            assert engine.topologies[-1] == build_topology(each, node_id(3))
+
+
 def test_view_without_routing_changes_does_not_update_the_engine() -> None:
     engine = FakeEngine()
     member = Member(node_spec(), 1, engine, FakeReplication(), FakeShardState())
