@@ -211,7 +211,7 @@ def _reject_addresses(template: str, args: Sequence[Any], kwargs: Mapping[str, A
 def _has_address(value: Any) -> bool:
     if isinstance(value, (list, tuple, set, frozenset, dict)):
         return any(map(_has_address, value.items() if isinstance(value, dict) else value))
-    return type(value).__repr__ is object.__repr__
+    return repr(value) == object.__repr__(value)
 
 
 @functools.lru_cache(maxsize=256)

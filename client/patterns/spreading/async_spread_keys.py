@@ -64,8 +64,8 @@ class _SpreadSteps:
             return value
         if self._hot.reads:
             return (yield from self._create_copy(source_key, name))
-        value = yield Send(read_request("GET", source_key))
-        return value
+        source_value: bytes | None = yield Send(read_request("GET", source_key))
+        return source_value
 
     def set(self, key: str, value: Argument, ttl: Duration) -> Steps[None]:
         ttl_ms = to_milliseconds(ttl, "ttl")

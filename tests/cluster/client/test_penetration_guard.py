@@ -2,11 +2,14 @@
 
 import enum
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from pathlib import Path
 from typing import Any, cast
 
 import anyio
+import attrs
 import pytest
 from client_servers.valkey import ValkeyCluster
+from differential.server import start_subject
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
@@ -19,7 +22,9 @@ from pycluster.client.patterns import (
     PenetrationGuard,
     StaleCacheError,
 )
+from pycluster.client.patterns.cache import guard_scripts
 from pycluster.client.patterns.cache.guard_filter import BATCH_IDS_MAX, CAPACITY_MAX, PENDING_IDS_MAX
+from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.slots import key_slot
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -174,6 +179,36 @@ def test_filter_of_an_earlier_rebuild_fails_open(shop: Shop) -> None:
     shop.guard.rebuild(lambda: [-1])
     shop.client.rename(STAGING + ":aside", FILTER)
     assert shop.loads(-1)
+
+
+def test_restored_filter_and_record_fail_open_on_a_server_without_filters_loaded(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, script in list(vars(guard_scripts).items()):
+        if isinstance(script, Script):
+            source = script.source.replace("filters_loaded", "missing_field")
+            monkeypatch.setattr(guard_scripts, name, attrs.evolve(script, source=source))
+    assert shop.guard.rebuild(list)
+    assert not shop.loads(1)
+    older = {key: shop.client.dump(key) or b"" for key in (FILTER, RECORD)}
+    shop.guard.add(1)
+    for key, payload in older.items():
+        shop.client.restore(key, 0, payload, replace=True)
+    assert shop.loads(1)
+
+
+def test_database_that_is_swapped_back_fails_open(tmp_path: Path) -> None:
+    node = start_subject(tmp_path)
+    try:
+        with Cluster("127.0.0.1", node.port) as client:
+            shop = Shop(client)
+            assert shop.guard.rebuild(list)
+            client.execute("SWAPDB", 0, 1)
+            shop.guard.add(1)
+            client.execute("SWAPDB", 0, 1)
+            assert shop.loads(1)
+    finally:
+        node.stop()
 
 
 def test_evicted_record_fails_open(shop: Shop) -> None:

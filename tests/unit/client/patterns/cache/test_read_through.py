@@ -1,6 +1,7 @@
 """Simulates many processes on one cache: a single load, no stale read after a delete, and no deadlock."""
 
 import random
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -95,7 +96,8 @@ def test_no_caller_receives_a_result_that_predates_an_invalidation(case: str, ta
     for seed in range(300 if RUN_ALL else 15):
         rng = random.Random(seed)
         world = Simulation(rng, server=SERVERS[seed % 3], policy=policy, tagged=tagged, **simulation_args)
-        events = [world.change, world.evict, *[world.call] * 5, *[world.call_many] * (seed % 2) * 3]
+        events: list[Callable[[], object]] = [world.change, world.evict]
+        events += [*[world.call] * 5, *[world.call_many] * (seed % 2) * 3]
         for _ in range(600):
             if len(world.tasks) < 10 and rng.random() < 0.3:
                 rng.choice(events)()
