@@ -1,4 +1,8 @@
-"""The rate limiting algorithms, as server-side Lua scripts. Both clients run the same steps."""
+"""The rate limiting algorithms, as server-side Lua scripts. Both clients run the same steps.
+
+A pycluster node recognises the limiters' keys, and does not evict them
+(``node/engine/src/evict/coordination.rs``).
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ end
 local used = redis.call('LLEN', key)
 if used + cost > limit then
     local blocking = redis.call('LINDEX', key, used + cost - limit - 1)
-    return {0, limit - used, blocking + period - now}
+    return {0, math.max(limit - used, 0), blocking + period - now}
 end
 for _ = 1, cost do
     redis.call('RPUSH', key, string.format('%.0f', now))
@@ -56,13 +60,13 @@ local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local size, interval, cost = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local full = math.max(tonumber(redis.call('GET', key) or 0), now)
-local after = full + cost * interval
-local wait = after - now - size * interval
-if wait > 0 then
-    return {0, math.floor((size * interval - (full - now)) / interval), math.ceil(wait)}
+local tokens = size - (full - now) / interval
+if tokens < cost then
+    return {0, math.max(math.floor(tokens), 0), math.ceil((cost - tokens) * interval)}
 end
+local after = full + cost * interval
 redis.call('SET', key, string.format('%.0f', after), 'PXAT', math.ceil(after / 1000))
-return {1, math.floor(-wait / interval), 0}
+return {1, math.floor(tokens - cost), 0}
 """,
     repeatable=True,
 )
@@ -93,7 +97,7 @@ class Limiter:
     name: str
     script: Script
     size: int
-    interval: int
+    interval: float
     outage: OutagePolicy
 
     def try_acquire(self, key: str, cost: int) -> Steps[Permit]:
@@ -137,7 +141,7 @@ def token_bucket(client: AnyCluster, name: str, size: int, rate: float, outage: 
         name,
         _TOKEN_BUCKET_SCRIPT,
         _check_positive_int(size, "size"),
-        round(1e6 / rate),
+        1e6 / rate,
         OutagePolicy.from_mode(client, outage),
     )
 

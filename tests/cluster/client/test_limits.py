@@ -78,6 +78,13 @@ def test_empty_token_bucket_reports_retry_after(scripted: tuple[str, int]) -> No
         assert 0 < permit.retry_after_s <= 100
 
 
+def test_token_bucket_keeps_a_rate_that_does_not_divide_a_second(scripted: tuple[str, int]) -> None:
+    with Cluster(*scripted) as cluster:
+        bucket = TokenBucket(cluster, "bytes", rate=700_000, size=700_000_000)
+        assert bucket.allow(cost=700_000_000).remaining == 0
+        assert 900 < bucket.allow(cost=700_000_000).retry_after_s <= 1_000.001
+
+
 def test_limiter_keys_expire_once_they_have_no_effect(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         SlidingWindow(cluster, "gone", limit=3, period=1).allow("k")
