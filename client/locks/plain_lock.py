@@ -11,7 +11,7 @@ import time
 from typing import Any, Literal, Self
 
 from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
-from pycluster.client.locks.plain_locking import PlainLocking
+from pycluster.client.locks.plain_locking import TOKEN_PREFIX, PlainLocking
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.runtime import clock
@@ -31,8 +31,10 @@ class PlainLock(PlainLocking):
     ) -> bool:
         """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
         defaults.
+
+        A lock with a ``token`` of your own is protected from eviction only by ``eviction-protect``.
         """
-        own_token = encode(clock.new_token() if token is None else token)
+        own_token = encode(TOKEN_PREFIX + clock.new_token() if token is None else token)
         sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
         wait_s = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         end_ms = None if wait_s is None else clock.monotonic_ms() + round(wait_s * 1_000)

@@ -14,6 +14,11 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.routing.circuit_breaker import RetryBudget
 
+TOKEN_PREFIX: Final = b"pyc-lock".hex()
+"""Marks a token, so that a pycluster node does not evict the lock
+(``node/engine/src/evict/coordination.rs``). The token keeps redis-py's format of 32 hex digits.
+"""
+
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
 _ACQUIRE_SCRIPT: Final = """
 local holder = redis.call('GET', KEYS[1])
@@ -83,7 +88,8 @@ class PlainLocking:
         return getattr(self.local, "token", None)
 
     def _acquire_request(self, token: bytes) -> Request[Any]:
-        request = script_request(_ACQUIRE_SCRIPT, [self.name], [token, round((self.timeout or 0) * 1_000)])
+        ttl_ms = (round(self.timeout * 1_000) or 1) if self.timeout else 0  # 0 means no expiry
+        request = script_request(_ACQUIRE_SCRIPT, [self.name], [token, ttl_ms])
         request.access = Access.IDEMPOTENT
         return request
 
