@@ -3,6 +3,9 @@
 A lease-based lock can be lost while its holder is working: the process is suspended, the network is
 partitioned, or a primary fails before the lock is replicated. Each holder therefore gets a fencing token that
 is higher than all earlier tokens. The store of the protected data should reject lower tokens.
+
+A pycluster node recognises the owner and fencing tokens, and does not evict them
+(``node/engine/src/evict/coordination.rs``).
 """
 
 from __future__ import annotations
@@ -44,10 +47,13 @@ end
 """
 # A token is the time in microseconds, or the previous token plus one if that is higher. Tokens therefore
 # increase even if the previous token expired or was lost in a failover, without a permanent counter per lock.
+# A server enforces its memory limits only on a script's first write, and never on PEXPIRE. Starting with
+# PEXPIRE therefore exempts a renewal, and an acquisition with ARGV[3] set.
 _ACQUIRE_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA
     + """
 if holder and holder ~= ARGV[1] then return {0, redis.call('PTTL', KEYS[aside and 2 or 1])} end
+if ARGV[3] == '1' then redis.call('PEXPIRE', KEYS[2], ARGV[2]) end
 local token = redis.call('GET', KEYS[3])
 if not holder then
     local time = redis.call('TIME')
@@ -63,6 +69,7 @@ _RENEW_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA
     + """
 if holder ~= ARGV[1] then return 0 end
+redis.call('PEXPIRE', KEYS[2], ARGV[2])
 hold(ARGV[1], ARGV[2])
 return 1
 """,
@@ -121,7 +128,8 @@ class LockSteps:
         ttl: How long the lock is held without renewal.
         wait: How long to wait for the lock.
         wait_slice_s: How long one blocking command may wait.
-        outage: The behaviour while the cluster is unavailable.
+        outage: The behaviour during an outage.
+        ignores_memory_limits: Whether the lock can be acquired on a server whose memory is full.
     """
 
     def __init__(
@@ -131,6 +139,8 @@ class LockSteps:
         wait: Duration,
         wait_slice_s: float,
         outage: OutagePolicy | None = None,
+        *,
+        ignores_memory_limits: bool = False,
     ) -> None:
         self.name, self._wakeup_key = name, same_slot_key(name, ":free")
         self._keys = [name, same_slot_key(name, ":held")]
@@ -138,7 +148,7 @@ class LockSteps:
         self.ttl_ms = to_milliseconds(ttl, "ttl")
         self._wait_ms = to_milliseconds(wait, "wait", allow_zero=True)
         self._wait_slice_ms = round(wait_slice_s * 1_000)
-        self._outage = outage
+        self._outage, self._ignores_memory_limits = outage, ignores_memory_limits
 
     def acquire(self, wait_ms: int | None = None) -> Steps[Held]:
         """Acquire the lock, waiting up to ``wait_ms`` (default: ``wait``). Raises LockTimeoutError."""
@@ -149,7 +159,9 @@ class LockSteps:
 
     def _acquire_in_outage(self, allowed: bool) -> Held:
         if not allowed:
-            raise LockTimeoutError(self.name, "cannot be acquired because the cluster is unavailable")
+            raise LockTimeoutError(
+                self.name, "cannot be acquired because the cluster is unavailable or refuses writes"
+            )
         log.info("continuing without lock %r because the cluster is unavailable", self.name)
         return Held(self.name, 0, "", FOREVER_MS)
 
@@ -180,7 +192,7 @@ class LockSteps:
     def _try_acquire(self, owner: str) -> Steps[tuple[int, int]]:
         try:
             acquired, detail = yield from _ACQUIRE_SCRIPT.call(
-                [*self._keys, self._fence_key], owner, self.ttl_ms
+                [*self._keys, self._fence_key], owner, self.ttl_ms, int(self._ignores_memory_limits)
             )
         except GeneratorExit:
             raise

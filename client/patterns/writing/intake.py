@@ -19,8 +19,9 @@ from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
-from pycluster.client.patterns.values.envelope import Entry, parse_envelope
-from pycluster.client.patterns.writing.journal import EntryId, Journal
+from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN, Entry, parse_envelope
+from pycluster.client.patterns.writing.journal import Journal
+from pycluster.client.patterns.writing.unwritten import EntryId, settle
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -55,12 +56,19 @@ class ChangeIntake:
         tag_versions = yield from tags.ensure_versions(self.ttl_ms)
         until_ms = clock.unix_ms() + self.ttl_ms
         encoded = store.values.encode(
-            full_key, value, fresh_until_ms=until_ms, tags=tag_versions, entry_id=entry_id
+            full_key,
+            value,
+            fresh_until_ms=until_ms,
+            tags=tag_versions,
+            flags=FLAG_UNWRITTEN,
+            entry_id=entry_id,
+            never_split=True,  # parts could be evicted
         )
-        yield from store.values.store_parts(encoded, self.ttl_ms)
         store.flights.forget(full_key)
         yield from self._put(full_key, encoded.head, entry_id)
         store.flights.forget(full_key)
+        if not (yield from self.journal.contains(entry_id)):  # the writer was faster than this caller
+            yield from settle({full_key: entry_id})
 
     def _put(self, full_key: str, head: bytes, entry_id: EntryId) -> Steps[None]:
         for _ in range(CAS_ATTEMPTS_MAX):

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import attrs
 
@@ -14,6 +14,7 @@ from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
     Renewal,
@@ -26,6 +27,7 @@ from pycluster.client.patterns.steps.steps import (
     write_request,
 )
 from pycluster.client.patterns.values.serializers import Codec
+from pycluster.client.patterns.writing.unwritten import EntryId, settle
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 
@@ -38,9 +40,7 @@ POLL_INTERVAL_MS: Final = 100
 XREAD_BLOCK_MS: Final = 500
 RETRY_DELAY_MS_MAX: Final = 30_000
 
-
-EntryId: TypeAlias = tuple[int, int]
-"""A change's ID in the journal, which is its stream entry ID. IDs increase over time."""
+_CONTAINS_SCRIPT: Final = Script("return #redis.call('XRANGE', KEYS[1], ARGV[1], ARGV[1])", read_only=True)
 
 
 @attrs.frozen
@@ -69,18 +69,22 @@ class Journal:
         batch: The maximum number of changes per write.
         interval: How long to wait for a batch to fill.
         pending_max: The maximum number of unwritten changes.
+        prefix: The prefix of the cache keys.
     """
 
-    def __init__(self, key: str, codec: Codec, batch: int, interval: Duration, pending_max: int) -> None:
+    def __init__(
+        self, key: str, codec: Codec, batch: int, interval: Duration, pending_max: int, prefix: str = ""
+    ) -> None:
         if batch < 1 or pending_max < 1:
             raise UsageError("batch and pending_max must be at least 1")
         self.batch: Sequence[Change] = ()
         self.closing = False
         self.failure: Exception | None = None
-        self._key, self._codec = key, codec
+        self._key, self._codec, self._prefix = key, codec, prefix
         self._batch_size, self._pending_max = batch, pending_max
         self._interval_ms = to_milliseconds(interval, "interval", allow_zero=True)
-        self._writer_lock = LockSteps(key + ":writer", LOCK_TTL_S, 1.0, 0.5)
+        # Only the writer can shrink a journal that has filled the memory.
+        self._writer_lock = LockSteps(key + ":writer", LOCK_TTL_S, 1.0, 0.5, ignores_memory_limits=True)
         self._pending = 0
         self._exit_at_ms: int | None = None
         self._has_exited = False
@@ -111,6 +115,10 @@ class Journal:
                 self._key,
             )
         return _parse_entry_id(added)
+
+    def contains(self, entry_id: EntryId) -> Steps[bool]:
+        """Return whether a change is still in the journal."""
+        return bool((yield from _CONTAINS_SCRIPT.call([self._key], "{}-{}".format(*entry_id))))
 
     def run_flush_loop(self) -> Steps[None]:
         """Flush changes whenever this process holds the writer lock, until :attr:`closing` is set."""
@@ -171,13 +179,18 @@ class Journal:
                         return
                     yield from self._back_off(held, backoff.next_delay())
                     continue
-                yield Send(
-                    write_request("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True)
-                )
+                yield from self._retire(entries)
                 self.failure = None
                 backoff.reset()
             elif self.closing:
                 return
+
+    def _retire(self, entries: Sequence[Any]) -> Steps[None]:
+        """Settle the cached values of the written batch, and remove its ``entries`` from the journal."""
+        uncached = yield from settle({self._prefix + change.key: change.id for change in self.batch})
+        yield Send(write_request("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True))
+        # A caller of `set` may have cached its value since, and still have found its change in the journal.
+        yield from settle(uncached)
 
     def _next_entries(self) -> Steps[Sequence[Any]]:
         """Return the oldest journal entries. Waits briefly for the first entry, then for the batch to

@@ -33,8 +33,8 @@ class WriteBehind:
         name: The journal's name, which must be the same in all processes.
         write: Writes a batch of changes, the latest for each key, to the database. After an error it may
             receive the same change again.
-        ttl: How long values stay in the cache. It must exceed the longest write delay, or readers will load
-            stale values.
+        ttl: How long values stay in the cache. If a value expires before its change is written, readers
+            get the database's old value until then.
         batch: The maximum number of changes per write.
         interval: How long to wait for a batch to fill.
         pending_max: The maximum number of unwritten changes.
@@ -53,7 +53,9 @@ class WriteBehind:
     ) -> None:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
-        self._journal = Journal(f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max)
+        self._journal = Journal(
+            f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max, cache.prefix
+        )
         self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
         self._thread: threading.Thread | None = None
 
@@ -105,7 +107,9 @@ class AsyncWriteBehind:
     ) -> None:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
-        self._journal = Journal(f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max)
+        self._journal = Journal(
+            f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max, cache.prefix
+        )
         self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
         self._tasks: TaskGroup | None = None
 
