@@ -3,23 +3,40 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator
-from typing import Any, Generic
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import TYPE_CHECKING, Any, Generic
+
+import anyio
 
 from pycluster.client.address import Address
+from pycluster.client.commands import info
 from pycluster.client.commands.replies import Cast
-from pycluster.client.commands.scan import new_key_scan_cursor, page_items
-from pycluster.client.protocol.request import V
-from pycluster.client.protocol.resp import Argument
+from pycluster.client.commands.scan import ScanCursor, new_key_scan_cursor, page_items
+from pycluster.client.commands.scan_coverage import (
+    ALL_SLOTS,
+    Coverage,
+    NodeState,
+    Ownership,
+    has_portable_cursors,
+)
+from pycluster.client.errors import ClusterError, ResponseError
+from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.request import Request, V
+from pycluster.client.protocol.resp import Argument, encode
+from pycluster.client.slots import key_slot
+
+if TYPE_CHECKING:
+    from pycluster.client.executors.async_executor import AsyncExecutor
 
 
 class AsyncIteration(ABC, Generic[V]):
     """The SCAN-based iterators of the async client.
 
-    An element that exists for the entire iteration is returned at least once, unless a failover, a restart or
-    a slot migration occurs meanwhile. As in Redis, a cursor is valid only in the process that returned it.
+    An element that exists for the entire iteration is returned at least once, or the iteration raises an
+    error. pycluster's cursors guarantee this. On other servers, :class:`Coverage` verifies the scan.
     """
 
+    _executor: AsyncExecutor
     hscan: Any
     sscan: Any
     zscan: Any
@@ -34,7 +51,9 @@ class AsyncIteration(ABC, Generic[V]):
         """Load the slot table unless it is already loaded."""
 
     @abstractmethod
-    async def execute(self, *args: Argument, node: Address | tuple[str, int] | None = None) -> Any:
+    async def execute(
+        self, *args: Argument, node: Address | tuple[str, int] | None = None, binary: bool = False
+    ) -> Any:
         """Execute an arbitrary command."""
 
     async def scan_iter(
@@ -45,31 +64,40 @@ class AsyncIteration(ABC, Generic[V]):
         *,
         type: str | None = None,
     ) -> AsyncIterator[V]:
-        """Iterate over all keys with SCAN, one primary at a time, in no particular order.
+        """Iterate over all keys, in no particular order.
 
-        A key that exists for the entire iteration is returned at least once, and may be returned twice. Keys
-        that are added or deleted during the iteration, and keys in migrating slots, may be missed. So may the
-        keys of a node that restarts meanwhile.
+        A key that exists for the entire iteration is returned at least once, also across failovers, restarts
+        and slot migrations. It may be returned more than once.
 
         Args:
             match: Return only keys that match this glob pattern.
             count: A hint for how many keys the server examines per call.
             type: Return only keys of this data type.
             _type: Alias of ``type``, for compatibility with redis-py.
-        """
-        await self._ensure_loaded()
-        for node in self.primaries:
-            cursor = new_key_scan_cursor(match, count, type, _type)
-            while (args := cursor.next_command()) is not None:
-                for key in cursor.advance(await self.execute(*args, node=node)):
-                    yield key
 
-    async def _scan_items(self, scan: Any, name: Argument, **scan_options: Any) -> AsyncIterator[Any]:
-        cursor = None
-        while cursor != 0:
-            cursor, page = await scan(name, cursor or 0, **scan_options)
-            for item in page_items(page):
-                yield item
+        Raises:
+            TryAgainError: The scan could not be completed, because slots keep moving.
+        """
+        cursor = new_key_scan_cursor(match, count, type, _type)
+        await self._ensure_loaded()
+        server = await self._query_server_info()
+        if self._executor.router.slots.sharded:
+            cursor = cursor.restarted("CLUSTERSCAN")
+            # A user who may not run INFO may still be allowed to run CLUSTERSCAN.
+            is_portable = (not server or has_portable_cursors(server)) and await self._start_cluster_scan(
+                cursor
+            )
+        else:
+            is_portable = has_portable_cursors(server)
+        if is_portable:
+            pages = self._key_pages(cursor)
+        else:
+            pages = self._verified_pages(
+                ALL_SLOTS, lambda: self.primaries, lambda node: self._key_pages(cursor.restarted(), node)
+            )
+        async for page in pages:
+            for key in page:
+                yield key
 
     def hscan_iter(
         self,
@@ -98,3 +126,108 @@ class AsyncIteration(ABC, Generic[V]):
     ) -> AsyncIterator[tuple[V, Any]]:
         """Iterate over the ``(member, score)`` pairs of a sorted set with ZSCAN."""
         return self._scan_items(self.zscan, name, match=match, count=count, score_cast_func=score_cast_func)
+
+    async def _start_cluster_scan(self, cursor: ScanCursor) -> bool:
+        """Send the first CLUSTERSCAN, which returns no keys. Returns false if the server refuses it."""
+        reply = await self._execute_if_allowed(cursor.next_command() or ())
+        if reply is not None:
+            cursor.advance(reply)
+        return reply is not None
+
+    async def _key_pages(self, cursor: ScanCursor, node: Address | None = None) -> AsyncIterator[Any]:
+        """Yield the pages of ``node``, or of the primaries that the cursor routes to."""
+        while (args := cursor.next_command()) is not None:
+            yield cursor.advance(await self._send(args, key=args[1], node=node))
+
+    async def _scan_items(self, scan: Any, name: Argument, **scan_options: Any) -> AsyncIterator[Any]:
+        async def pages_from(cursor: int) -> AsyncIterator[Any]:
+            while True:
+                cursor, page = await scan(name, cursor, **scan_options)
+                yield page
+                if cursor == 0:
+                    return
+
+        def owner() -> Address:
+            return self._executor.router.node_for(name, None)
+
+        cursor, first_page = await scan(name, 0, **scan_options)
+        if cursor == 0 or has_portable_cursors(await self._query_server_info(key=name)):
+            for item in page_items(first_page):
+                yield item
+            if cursor == 0:
+                return
+            pages = pages_from(cursor)
+        else:
+            # The process that returned the first page is unknown, so the scan starts again.
+            pages = self._verified_pages(
+                1 << key_slot(encode(name)), lambda: (owner(),), lambda _: pages_from(0)
+            )
+        async for page in pages:
+            for item in page_items(page):
+                yield item
+
+    async def _verified_pages(
+        self,
+        slots: int,
+        nodes: Callable[[], Sequence[Address]],
+        pages_of: Callable[[Address], AsyncIterator[Any]],
+    ) -> AsyncIterator[Any]:
+        """Yield the pages of each node that owns some of ``slots``, until every slot is covered."""
+        coverage, executor = Coverage(slots), self._executor
+        while True:
+            for node in nodes():
+                try:
+                    before = await self._query_node_state(node)
+                    if before.ownership.slots & coverage.remaining:
+                        async for page in pages_of(node):
+                            yield page
+                        coverage.record_pass(before, await self._query_node_state(node))
+                except ClusterError as exc:
+                    if not coverage.record_failure(node, exc):
+                        raise
+            if not coverage.remaining:
+                return
+            await anyio.sleep(coverage.next_round_delay_s())
+            executor.router.refresh.request()
+            await executor.refresh_slots_within(executor.options.timeout_ms)
+
+    async def _query_node_state(self, node: Address) -> NodeState:
+        ownership = Ownership(ALL_SLOTS)
+        if self._executor.router.slots.sharded:
+            nodes = await self._execute_if_allowed(("CLUSTER", "NODES"), node=node)
+            ownership = Ownership.from_cluster_nodes(nodes or b"") or Ownership.from_cluster_slots(
+                await self.execute("CLUSTER", "SLOTS", node=node, binary=True), node
+            )
+        run_id = (await self._query_server_info(node=node)).get("run_id")
+        return NodeState(None if run_id is None else str(run_id), ownership)
+
+    async def _query_server_info(
+        self, *, key: Argument | None = None, node: Address | None = None
+    ) -> dict[str, Any]:
+        """Return the fields of ``INFO server``, or no fields if the server refuses the command."""
+        return info.parse(await self._execute_if_allowed(("INFO", "server"), key=key, node=node) or b"")
+
+    async def _execute_if_allowed(
+        self, args: tuple[Argument, ...], *, key: Argument | None = None, node: Address | None = None
+    ) -> Any:
+        """Like :meth:`_send`, but return strings as bytes, and None if the server refuses the command."""
+        try:
+            return await self._send(args, key=key, node=node, binary=True)
+        except ResponseError as exc:
+            if exc.code in ("ERR", "NOPERM"):
+                return None
+            raise
+
+    async def _send(
+        self,
+        args: tuple[Argument, ...],
+        *,
+        key: Argument | None = None,
+        node: Address | None = None,
+        binary: bool = False,
+    ) -> Any:
+        """Execute a read on ``node`` if it is given, else on the primary of ``key``, else on any primary."""
+        if node is not None:
+            return await self.execute(*args, node=node, binary=binary)
+        request = Request[Any](args, key, Access.IDEMPOTENT, binary=binary)
+        return await self._executor.call(request, self._executor.options.timeout_ms)

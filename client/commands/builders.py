@@ -22,7 +22,7 @@ def request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Requ
 
 def scan_request(*args: Argument, decode: Callable[[Any], Any]) -> Request[Any]:
     """Build the request for one page of a collection. It ignores ``read_from``, which could send each page to
-    another node, because a cursor is valid only on the node that returned it.
+    another node, where the scan would have to start again.
     """
     return Request(args, args[1], Access.IDEMPOTENT, decode)
 

@@ -12,28 +12,34 @@ from pycluster.client.protocol.resp import Argument
 
 @attrs.define
 class ScanCursor:
-    """The state of a SCAN iteration over one node.
+    """The state of one SCAN or CLUSTERSCAN iteration.
 
     Attributes:
         match: Return only keys that match this glob pattern.
         count: A hint for how many keys the server examines per call.
         type: Return only keys of this data type.
+        command: The command that returns a page.
     """
 
     match: Argument | None = None
     count: int | None = None
     type: str | None = None
+    command: str = "SCAN"
     _cursor: Argument | None = attrs.field(default="0", init=False)
 
     def next_command(self) -> tuple[Argument, ...] | None:
-        """Return the next SCAN command to send, or None if the iteration is complete."""
+        """Return the next command to send, or None if the iteration is complete."""
         if self._cursor is None:
             return None
-        args: tuple[Argument, ...] = ("SCAN", self._cursor)
+        args: tuple[Argument, ...] = (self.command, self._cursor)
         for option, value in (("MATCH", self.match), ("COUNT", self.count), ("TYPE", self.type)):
             if value is not None:
                 args += (option, value)
         return args
+
+    def restarted(self, command: str = "SCAN") -> ScanCursor:
+        """Return a cursor with the same options, at the start of a new iteration."""
+        return attrs.evolve(self, command=command)
 
     def advance(self, reply: Any) -> list[Any]:
         """Advance the cursor from a SCAN reply and return the reply's keys."""

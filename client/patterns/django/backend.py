@@ -12,9 +12,9 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import ClusterError
+from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
-from pycluster.client.patterns.django.key_pattern import KeyPattern, escape_glob
+from pycluster.client.patterns.django.key_pattern import KEY_MARKER, KeyPattern, escape_glob
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
@@ -126,9 +126,19 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     def _aclient(self) -> AsyncCluster[Any]:
         return CLIENTS.async_driver(self._config).client
 
+    def _key_affixes(self, version: int | None) -> tuple[str, str]:
+        """Return the text before and after a key in its full name. Raises ``UsageError`` for hashed keys."""
+        prefix, marker, suffix = self.make_key(KEY_MARKER, version=version).partition(KEY_MARKER)
+        if not marker or KEY_MARKER in suffix:
+            raise UsageError(
+                "a pattern cannot match this cache's keys, because KEY_FUNCTION hashes or rewrites them; "
+                "use clear() or delete_many()"
+            )
+        return prefix, suffix
+
     def _make_scan_pattern(self, pattern: str, version: int | None) -> str:
-        mark = "\0"
-        return escape_glob(self.make_key(mark, version=version)).replace(mark, pattern)
+        prefix, suffix = self._key_affixes(version)
+        return escape_glob(prefix) + pattern + escape_glob(suffix)
 
     def _scan(self, pattern: str, itersize: int | None, type: str | None = None) -> Iterator[bytes | str]:
         """Yield the keys that match ``pattern``. With ``ignore_exceptions``, yield nothing during an

@@ -162,25 +162,25 @@ class ClusterCache(Backend):
 
     def keys(self, search: str = "*", version: int | None = None) -> list[str]:
         """Return all keys that match a pattern, such as ``"user:7:*"``."""
-        return list(self.iter_keys(search, version=version))
+        return list(dict.fromkeys(self.iter_keys(search, version=version)))
 
     def iter_keys(
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> Iterator[str]:
-        """Like :meth:`keys`, but iterate over the keys incrementally."""
-        prefix = self.make_key("", version=version)
+        """Like :meth:`keys`, but iterate over the keys incrementally. A key may be returned twice."""
+        prefix, suffix = self._key_affixes(version)
         for name in self._scan(self._make_scan_pattern(search, version), itersize):
             if not is_part_key(name):
-                yield _to_str(name).removeprefix(prefix)
+                yield _to_str(name).removeprefix(prefix).removesuffix(suffix)
 
     async def aiter_keys(
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> AsyncIterator[str]:
         """Async version of :meth:`iter_keys`."""
-        prefix = self.make_key("", version=version)
+        prefix, suffix = self._key_affixes(version)
         async for name in self._ascan(self._make_scan_pattern(search, version), itersize):
             if not is_part_key(name):
-                yield _to_str(name).removeprefix(prefix)
+                yield _to_str(name).removeprefix(prefix).removesuffix(suffix)
 
     def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
         """Delete all keys that match a pattern, such as ``"user:7:*"``, and return how many were deleted."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from os.path import commonprefix
 from typing import Any, Final, NamedTuple
 
-_KEY_MARKER: Final = "pyclusterkeymarker"
+KEY_MARKER: Final = "pyclusterkeymarker"
 _VERSION_MARKER: Final = 918_273_645
 _SAMPLE_KEY_SUFFIXES: Final = ("", " key:with.separators", "k" * 2_000)
 """One sample for each kind of key that key functions may treat differently: short, with whitespace, and
@@ -46,8 +46,8 @@ def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyP
     """
     kind = str if isinstance(version, str) else int
     versions = (version, kind(1), kind(_VERSION_MARKER))
-    pieces = re.split(f"({_KEY_MARKER}|{_VERSION_MARKER})", make_key(_KEY_MARKER, kind(_VERSION_MARKER)))
-    wildcards = {_KEY_MARKER: ".*", str(_VERSION_MARKER): r"-?\d+" if isinstance(version, int) else ".*"}
+    pieces = re.split(f"({KEY_MARKER}|{_VERSION_MARKER})", make_key(KEY_MARKER, kind(_VERSION_MARKER)))
+    wildcards = {KEY_MARKER: ".*", str(_VERSION_MARKER): r"-?\d+" if isinstance(version, int) else ".*"}
     template = "".join(wildcards.get(piece) or re.escape(piece) for piece in pieces)
     forms, samples = set(), []
     for ending in _SAMPLE_KEY_SUFFIXES:

@@ -176,6 +176,19 @@ def test_keys_are_deleted_by_pattern_on_all_nodes(cache: ClusterCache) -> None:
     assert cache.get("other*") == 1
 
 
+def test_patterns_follow_the_key_function_or_raise(with_plain_port: LocalCluster) -> None:
+    suffixed, hashed = (
+        ClusterCache(with_plain_port.url, {"KEY_PREFIX": "patterns", "KEY_FUNCTION": KEY_FUNCTIONS[name]})
+        for name in ("suffix", "hashed")
+    )
+    suffixed.set("user:1", 1)
+    assert suffixed.keys("user:*") == ["user:1"]
+    assert suffixed.delete_pattern("user:*") == 1
+    for method in (hashed.keys, hashed.delete_pattern):
+        with pytest.raises(UsageError, match="KEY_FUNCTION"):
+            method("user:*")
+
+
 def test_cache_lock_is_exclusive(cache: ClusterCache) -> None:
     with cache.lock("job", timeout=5), pytest.raises(LockTimeoutError):
         cache.lock("job", blocking_timeout=0).acquire()
