@@ -17,6 +17,8 @@ const CURSOR_BYTES_MAX: usize = 256 << 20;
 const MEMORY_LIMIT_DIVISOR: usize = 8;
 /// A batch ends after the row that exceeds this size, whatever its `COUNT`.
 const BATCH_BYTES_MAX: usize = 16 << 20;
+/// Ids stay below 2^53, for clients that parse them as doubles.
+const ID_MASK: u64 = (1 << f64::MANTISSA_DIGITS) - 1;
 const DEFAULT_BATCH_SIZE: usize = 1_000;
 /// The default and the upper bound of `MAXIDLE`.
 const IDLE_MS_MAX: i64 = 300_000;
@@ -126,7 +128,8 @@ pub struct Cursors {
 impl Cursors {
     /// Returns the first batch and the cursor's id, which is 0 if no rows remain.
     ///
-    /// The id is the first free positive 63-bit number from `id_seed` upwards. `maxmemory` is the node's memory
+    /// The id is the first free positive 53-bit number from `id_seed` upwards. The seed must be random, so that a
+    /// cursor that was lost in a failover is unknown to the new primary. `maxmemory` is the node's memory
     /// limit, if it has one.
     pub fn open(
         &mut self,
@@ -145,9 +148,9 @@ impl Cursors {
         let cursor = Cursor { rows, index: index.to_vec(), user: user.to_vec(), expires_at_ms };
         self.expire(now_ms);
         self.check_capacity(&cursor, maxmemory)?;
-        let mut id = id_seed & (u64::MAX >> 1);
+        let mut id = id_seed & ID_MASK;
         while id == 0 || self.open.contains_key(&id) {
-            id = (id + 1) & (u64::MAX >> 1);
+            id = (id + 1) & ID_MASK;
         }
         self.memory_bytes += cursor.memory_bytes();
         self.open.insert(id, cursor);

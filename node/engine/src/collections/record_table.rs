@@ -284,12 +284,16 @@ impl<R: Record> RecordTable<R> {
     /// when the scan is complete.
     ///
     /// A record that is present for the entire scan is visited at least once, regardless of other
-    /// modifications. Any number is a valid cursor.
+    /// modifications, and also if the scan continues in another table with the same hasher. A cursor has 16 bits.
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, mut visit: impl FnMut(R::View<'a>)) -> u64 {
-        self.table.scan(cursor, &mut count.max(1), &mut |cell| visit(self.view(cell))).unwrap_or(0)
+        let rehash = |cell: Cell| self.hasher.hash(R::read_key(&self.view(cell)));
+        let next = self
+            .table
+            .scan_by_hash(cursor as u16, &mut count.max(1), &rehash, &mut |cell| visit(self.view(cell)));
+        next.map_or(0, u64::from)
     }
 
-    /// Like [`scan`](Self::scan), but prefetches a fixed-size batch of records so that their cache misses
+    /// Runs one scan step in table order, and prefetches a fixed-size batch of records so that their cache misses
     /// overlap. Each record is visited exactly once if the table is not modified.
     pub fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(R::View<'a>)) -> u64 {
         let (cells, next) = self.next_cells(cursor);
@@ -307,7 +311,7 @@ impl<R: Record> RecordTable<R> {
         (cells, next)
     }
 
-    /// Like [`scan`](Self::scan), but visits only volatile records.
+    /// Runs one scan step in table order that visits only volatile records.
     pub fn scan_volatile<'a>(&'a self, cursor: u64, count: usize, mut visit: impl FnMut(R::View<'a>)) -> u64 {
         self.table.scan_volatile(cursor, &mut count.max(1), &mut |cell| visit(self.view(cell))).unwrap_or(0)
     }

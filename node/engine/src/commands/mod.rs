@@ -22,6 +22,7 @@ mod nested;
 mod options;
 mod replicate;
 pub(crate) mod sampling;
+mod scan_cursor;
 mod scan_options;
 
 mod acl;

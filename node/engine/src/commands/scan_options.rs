@@ -1,6 +1,5 @@
 //! Cursor and option parsing shared by SCAN, HSCAN, SSCAN and ZSCAN.
 
-use super::call::Call;
 use crate::command_table::CommandError;
 use crate::glob;
 use crate::keyspace::type_names;
@@ -83,14 +82,6 @@ impl<'a> ScanOptions<'a> {
     pub fn matches(&self, element: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, element, false))
     }
-}
-
-/// Parses argument `index` as a cursor.
-///
-/// # Errors
-/// Redis's `invalid cursor`.
-pub(super) fn parse_cursor_arg(call: &Call<'_>, index: usize) -> Result<u64, CommandError> {
-    parse_cursor(call.args.get(index)).ok_or(CommandError::INVALID_CURSOR)
 }
 
 fn parse_type(name: &[u8]) -> Result<&'static str, CommandError> {

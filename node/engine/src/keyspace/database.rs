@@ -1,8 +1,10 @@
 //! A logical database: one table per hash slot, plus key counts for finding non-empty tables quickly.
 
 mod expiry;
+mod hash_order;
 
 pub use expiry::TtlSample;
+pub use hash_order::KeyPosition;
 
 use std::collections::BTreeSet;
 
@@ -18,7 +20,7 @@ use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 const SLOT_BITS: u32 = 14;
 const _: () = assert!(1 << SLOT_BITS == SLOT_COUNT);
 
-/// Maximum number of slots visited by one SCAN call, so that scanning a sparse database is not one long
+/// Maximum number of slots visited by one scan step, so that scanning a sparse database is not one long
 /// request.
 const SCAN_SLOTS_MAX: usize = 1_024;
 
@@ -230,7 +232,7 @@ impl Database {
         });
     }
 
-    /// Runs one SCAN step: visits about `count` keys starting at `cursor`, and returns the next cursor, or 0
+    /// Runs one scan step in table order: visits about `count` keys starting at `cursor`, and returns the next cursor, or 0
     /// at the end.
     ///
     /// A key that exists throughout the scan is visited at least once, regardless of changes to other keys.
@@ -265,17 +267,6 @@ impl Database {
     ) -> u64 {
         let position = cursor >> SLOT_BITS << SLOT_BITS;
         self.scan_slots(position | slot.index() as u64, count, ScanScope::Visible, slot.index(), &mut visit)
-    }
-
-    /// Like [`scan`](Self::scan), but stops after slot `last`.
-    pub fn scan_until<'a>(
-        &'a self,
-        last: SlotIndex,
-        cursor: u64,
-        count: usize,
-        mut visit: impl FnMut(EntryRef<'a>),
-    ) -> u64 {
-        self.scan_slots(cursor, count, ScanScope::Visible, last.index(), &mut visit)
     }
 
     fn scan_slots<'a>(

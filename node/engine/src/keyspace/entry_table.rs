@@ -283,6 +283,22 @@ impl EntryTable {
         }
     }
 
+    /// See [`Table::scan_by_hash`].
+    pub fn scan_by_hash<'a>(
+        &'a self,
+        hasher: &KeyHasher,
+        from: u16,
+        budget: &mut usize,
+        visit: &mut dyn FnMut(EntryRef<'a>),
+    ) -> Option<u16> {
+        // SAFETY: every cell points to a live entry that the table owns, and `self` is borrowed for `'a`,
+        // which prevents modification.
+        let entry = |cell: Cell| -> EntryRef<'a> { unsafe { EntryRef::from_pointer(cell.pointer()) } };
+        self.0.scan_by_hash(from, budget, &|cell| hasher.hash(entry(cell).key()), &mut |cell| {
+            visit(entry(cell))
+        })
+    }
+
     /// See [`Table::scan`].
     pub fn scan<'a>(
         &'a self,

@@ -46,7 +46,7 @@ mod value;
 
 pub use access_log::{AccessEvent, AccessKind, AccessLog, KEYS_PER_SAMPLE};
 pub use cell::{Cell, ORDER_BITS};
-pub use database::{Database, TtlSample};
+pub use database::{Database, KeyPosition, TtlSample};
 pub use database_mut::DatabaseMut;
 pub use databases::describe_database_limit;
 pub use defragment_state::DefragmentationStats;

@@ -4,12 +4,13 @@
 //! the next four bits from the top of the hash, and each of those can split in turn. Therefore no operation
 //! costs more than an operation on a single segment, and there is no table-wide rehashing.
 //!
-//! Cells are ordered by hash prefix and then by tag, and a SCAN cursor is a position in that order.
+//! Cells are ordered by hash prefix and then by tag, and a background scan keeps a position in that order.
 //! Insertions, removals and splits never make a scan miss a cell. A split can move an already visited cell to
-//! a later segment, where it is visited again, which SCAN allows. Segments are never merged, because that
+//! a later segment, where it is visited again. Segments are never merged, because that
 //! could move cells behind the cursor. A directory is freed only when it is empty.
 
 mod expiry;
+mod hash_order;
 mod node;
 mod relocate;
 mod scan;

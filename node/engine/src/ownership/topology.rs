@@ -190,6 +190,16 @@ impl Topology {
         !self.open_slots.is_empty()
     }
 
+    /// Returns the slots that are being migrated key by key, in ascending order.
+    pub fn open_slots(&self) -> impl Iterator<Item = SlotIndex> {
+        self.open_slots.iter().map(OpenSlot::slot)
+    }
+
+    /// Returns whether this node answers requests for keys with CLUSTERDOWN.
+    pub fn is_down(&self) -> bool {
+        self.down_reason.is_some()
+    }
+
     /// Returns whether this node serves `slot` regardless of the keys, which is never true for an open slot.
     /// `is_replica_read` means that the request is a read that a replica may serve.
     #[inline]

@@ -1,15 +1,15 @@
 //! CLUSTERSCAN: iterates over the keys of the entire cluster, node by node.
 //!
-//! A cursor has the form `fingerprint-{tag}-position`. The hash tag maps to the scan's current slot, so
-//! clients route a cursor like a key. The position is valid only on the node with that fingerprint; any other
-//! node restarts the slot.
+//! A cursor has Valkey's form `fingerprint-{tag}-position`. The hash tag maps to the scan's current slot, so
+//! clients route a cursor like a key. The first field is always 0, because the position has its own fingerprint.
 
 use super::require_cluster_mode;
 use super::slot_tag::slot_tag;
 use crate::command_table::{Category, CommandError, Flags, Group, InvalidKeysError, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::generic::scan::reply_scan_batch;
+use crate::commands::generic::routed_scan::reply_routed_page;
+use crate::commands::scan_cursor::{KeyCursor, TableCursor, check_is_synced};
 use crate::commands::scan_options::{ScanOptions, ScanTarget};
 use crate::resp::Args;
 use crate::slot::{SlotIndex, key_slot, pattern_slot};
@@ -24,7 +24,7 @@ fn clusterscan(call: &mut Call<'_>) -> CommandResult {
     require_cluster_mode(call)?;
     let text = call.args.get(1);
     let cursor =
-        if text == ZERO_CURSOR { None } else { Some(Cursor::parse(text).ok_or(INVALID_CURSOR_ERROR)?) };
+        if text == ZERO_CURSOR { None } else { Some(parse_cursor(text).ok_or(INVALID_CURSOR_ERROR)?) };
     let options = ScanOptions::parse(call.args, 2, ScanTarget::Slots)?;
     let match_slot = options.pattern.and_then(pattern_slot);
     let Some(cursor) = cursor else {
@@ -39,66 +39,30 @@ fn clusterscan(call: &mut Call<'_>) -> CommandResult {
         reply_empty_page(call, is_ahead.then_some(match_slot));
         return Ok(());
     }
-    let single_slot = options.slot.or(match_slot);
-    let last = single_slot.unwrap_or_else(|| last_contiguous_slot(call, cursor.slot));
-    let own_fingerprint = fingerprint(call);
-    let position = if cursor.fingerprint == own_fingerprint.as_bytes() { cursor.position } else { 0 };
-    let start = if SlotIndex::of_cursor(position) >= cursor.slot && SlotIndex::of_cursor(position) <= last {
-        position
-    } else {
-        first_position(cursor.slot)
-    };
-    call.reply.array(2);
-    reply_scan_batch(call, &options, start, None, Some(last), 0, |next| {
-        if next != 0 {
-            return format!("{own_fingerprint}-{{{}}}-{next}", slot_tag(SlotIndex::of_cursor(next)));
-        }
-        slot_start_cursor(SlotIndex::new(last.get() + 1).filter(|_| single_slot.is_none()))
-    });
-    Ok(())
+    check_is_synced(call)?;
+    let last = options.slot.or(match_slot).unwrap_or(SlotIndex::LAST);
+    reply_routed_page(call, &options, cursor, last, format_cursor)
 }
 
-/// A parsed cursor other than the initial `0`.
-struct Cursor<'a> {
-    fingerprint: &'a [u8],
-    slot: SlotIndex,
-    position: u64,
+/// Parses a cursor other than the initial `0`.
+fn parse_cursor(text: &[u8]) -> Option<KeyCursor> {
+    let mut parts = text.split(|byte| *byte == b'-');
+    let position = std::str::from_utf8(parts.nth(2)?).ok()?.parse().ok()?;
+    parts.next().is_none().then(|| KeyCursor { slot: key_slot(text), table: TableCursor::decode(position) })
 }
 
-impl<'a> Cursor<'a> {
-    fn parse(text: &'a [u8]) -> Option<Self> {
-        let mut parts = text.split(|byte| *byte == b'-');
-        let (fingerprint, _tag, position) = (parts.next()?, parts.next()?, parts.next()?);
-        let position = std::str::from_utf8(position).ok()?.parse().ok()?;
-        parts.next().is_none().then(|| Self { fingerprint, slot: key_slot(text), position })
+/// Formats a cursor. Returns the final cursor `0` for `None`.
+fn format_cursor(cursor: Option<KeyCursor>) -> String {
+    match cursor {
+        Some(cursor) => format!("0-{{{}}}-{}", slot_tag(cursor.slot), cursor.table.encode()),
+        None => "0".to_owned(),
     }
-}
-
-fn first_position(slot: SlotIndex) -> u64 {
-    u64::from(slot.get())
-}
-
-/// Returns the cursor for the start of `slot`, valid on any node. Returns the final cursor `0` for `None`.
-fn slot_start_cursor(slot: Option<SlotIndex>) -> String {
-    slot.map_or_else(|| "0".to_owned(), |slot| format!("0-{{{}}}-0", slot_tag(slot)))
 }
 
 fn reply_empty_page(call: &mut Call<'_>, next: Option<SlotIndex>) {
     call.reply.array(2);
-    call.reply.bulk(slot_start_cursor(next).as_bytes());
+    call.reply.bulk(format_cursor(next.map(KeyCursor::start_of)).as_bytes());
     call.reply.array(0);
-}
-
-/// Returns the fingerprint of this node's scan positions. Tables are ordered by hash, and each process has
-/// its own hash seed.
-fn fingerprint(call: &Call<'_>) -> String {
-    format!("{:08x}", call.keys.hash_key(b"").hash as u32)
-}
-
-/// Returns the last slot of the contiguous range that starts at `first` and belongs to this shard.
-fn last_contiguous_slot(call: &Call<'_>, first: SlotIndex) -> SlotIndex {
-    let slots = SlotIndex::all().skip(first.index());
-    slots.take_while(|slot| call.server.ownership.topology.is_owned_by_shard(*slot)).last().unwrap_or(first)
 }
 
 /// Returns the cursor as the routing key. The initial cursor has no routing key, so any node accepts that

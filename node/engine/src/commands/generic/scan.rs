@@ -1,80 +1,103 @@
 //! SCAN, KEYS, DBSIZE and RANDOMKEY.
 
-use super::proxy_scan::scan_for_proxy;
+use super::routed_scan::reply_routed_page;
 use crate::clients::SessionFlags;
-use crate::command_table::{Category, Flags, Group};
+use crate::command_table::{Category, CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
+use crate::commands::scan_cursor::{Fingerprint, KeyCursor, check_is_synced, parse_cursor_arg, process_hash};
+use crate::commands::scan_options::{ScanOptions, ScanTarget};
 use crate::glob;
-use crate::keyspace::EntryRef;
+use crate::keyspace::{EntryRef, KeyPosition};
+use crate::rdb::crc64::Crc64;
 use crate::slot::{SlotIndex, pattern_slot};
 
-/// Maximum number of table scan steps in one SCAN call. The limit applies while the call has visited fewer
-/// than COUNT keys.
-const SCAN_STEPS_MAX: usize = 16;
+const STALE_CURSOR_ERROR: CommandError = CommandError::from_static(
+    "ERR the scan would miss keys, because the node or its slots have changed: start it again, or use CLUSTERSCAN",
+);
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 fn scan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = parse_cursor_arg(call, 1)?;
+    let bits = parse_cursor_arg(call, 1)?;
     let options = ScanOptions::parse(call.args, 2, ScanTarget::Keys)?;
-    if call.session.flags.contains(SessionFlags::PROXY_LINK) {
-        return scan_for_proxy(call, &options, cursor);
+    let (cursor, is_cluster) = (KeyCursor::decode(bits), call.server.identity.cluster);
+    // A cluster client gets no redirect for SCAN, so it may mistake a restarted node for the primary.
+    if bits != 0 || is_cluster {
+        check_is_synced(call)?;
     }
-    let slot = options.pattern.and_then(|pattern| single_slot_for_pattern(call, pattern));
-    call.reply.array(2);
-    reply_scan_batch(call, &options, cursor, slot, None, 0, |cursor| {
-        itoa::Buffer::new().format(cursor).into()
+    if is_cluster && !call.session.flags.contains(SessionFlags::PROXY_LINK) {
+        return scan_shard(call, &options, cursor);
+    }
+    reply_routed_page(call, &options, cursor, SlotIndex::LAST, format_cursor)
+}
+
+/// Replies with one page of a cluster node's own keys.
+///
+/// Clients combine the scans of all primaries, and would miss a slot that moves meanwhile. Every cursor therefore
+/// has a fingerprint of the shard's slots. Within a slot, that fingerprint also covers the process, because a
+/// cursor has no room for two.
+fn scan_shard(call: &mut Call<'_>, options: &ScanOptions<'_>, cursor: KeyCursor) -> CommandResult {
+    let (slots, process) = (shard_hash(call), process_hash(call));
+    let fingerprint_at =
+        |position: u16| Fingerprint::from_hash(if position == 0 { slots } else { slots ^ process });
+    if ![Fingerprint::NONE, fingerprint_at(cursor.table.position)].contains(&cursor.table.fingerprint) {
+        return Err(STALE_CURSOR_ERROR);
+    }
+    let only_slot = options.pattern.and_then(pattern_slot);
+    let cursor = only_slot.filter(|slot| *slot != cursor.slot).map_or(cursor, KeyCursor::start_of);
+    let (cursor, count) = cursor.resume(call, fingerprint_at(cursor.table.position), options.count)?;
+    reply_page(call, options, cursor.position(), only_slot.unwrap_or(SlotIndex::LAST), count, |next| {
+        format_cursor(next.map(|next| {
+            let mut next = cursor.advance_to(next);
+            next.table.fingerprint = fingerprint_at(next.table.position);
+            next
+        }))
     });
     Ok(())
 }
 
-/// Scans from `cursor`, then writes the next cursor (formatted by `format_cursor`) and the matching keys.
-/// Covers only `slot` if it is given, otherwise all slots up to `last`. The page is extended until the cursor has none of `omitted_bits`.
-pub fn reply_scan_batch(
+/// Returns a hash that is equal on all nodes of a shard. It changes if a slot, or a key of an open slot, leaves or
+/// reaches the shard, and if the node stops serving its slots.
+fn shard_hash(call: &Call<'_>) -> u64 {
+    let topology = &call.server.ownership.topology;
+    let mut state = topology.shard_slots().to_bitmap();
+    state.push(u8::from(topology.is_down()));
+    for slot in topology.open_slots() {
+        state.extend((call.keys.database().slot_len(slot) as u64).to_le_bytes());
+    }
+    Crc64::of(&state)
+}
+
+fn format_cursor(cursor: Option<KeyCursor>) -> String {
+    cursor.map_or(0, KeyCursor::encode).to_string()
+}
+
+/// Scans about `count` keys from `from` to the end of slot `last`, and replies with the next cursor and the
+/// matching keys. `format` receives the position to resume from, or `None` after slot `last`.
+pub(super) fn reply_page(
     call: &mut Call<'_>,
     options: &ScanOptions<'_>,
-    mut cursor: u64,
-    slot: Option<SlotIndex>,
-    last: Option<SlotIndex>,
-    omitted_bits: u64,
-    format_cursor: impl FnOnce(u64) -> String,
+    from: KeyPosition,
+    last: SlotIndex,
+    count: usize,
+    format: impl FnOnce(Option<KeyPosition>) -> String,
 ) {
     let now_ms = call.keys.expiry_now_ms();
-    let database = call.keys.database();
-    let last = last.unwrap_or(SlotIndex::LAST);
     let mut found: Vec<&[u8]> = Vec::new();
     let mut expired: Vec<Vec<u8>> = Vec::new();
-    let mut collect = |entry| {
+    let next = call.keys.database().scan_by_hash(call.keys.keyspace.hasher(), from, last, count, |entry| {
         if !matches_filters(entry, options) {
             return;
         }
         if entry.is_expired(now_ms) { expired.push(entry.key().to_vec()) } else { found.push(entry.key()) }
-    };
-    let mut seen = 0;
-    for _ in 0..SCAN_STEPS_MAX {
-        let remaining = options.count.saturating_sub(seen).max(1);
-        let visit = |entry| {
-            seen += 1;
-            collect(entry);
-        };
-        cursor = match slot {
-            Some(slot) => database.scan_slot(slot, cursor, remaining, visit),
-            None => database.scan_until(last, cursor, remaining, visit),
-        };
-        if cursor == 0 || seen >= options.count {
-            break;
-        }
-    }
-    while cursor & omitted_bits != 0 {
-        cursor = database.scan_until(last, cursor, 1, &mut collect);
-    }
-    call.reply.bulk(format_cursor(cursor).as_bytes());
+    });
+    call.reply.array(2);
+    call.reply.bulk(format(next).as_bytes());
     call.reply.array(found.len());
     found.into_iter().for_each(|key| call.reply.bulk(key));
     // Looking up an expired key deletes it, if this node is allowed to expire keys.
-    for format_cursor in expired {
-        let key = call.keys.hash_key(&format_cursor);
+    for name in expired {
+        let key = call.keys.hash_key(&name);
         call.keys.exists(&key);
     }
 }

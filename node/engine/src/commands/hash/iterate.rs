@@ -7,7 +7,8 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::sampling::{checked_sample_count, parse_sample_count, sample};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
+use crate::commands::scan_cursor::CollectionCursor;
+use crate::commands::scan_options::{ScanOptions, ScanTarget};
 use crate::resp::Reply;
 
 /// HGETALL key
@@ -53,7 +54,7 @@ fn live_len(hash: &HashView<'_>) -> usize {
 
 /// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]
 fn hscan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = parse_cursor_arg(call, 2)?;
+    let cursor = CollectionCursor::parse(call)?;
     let key = call.key(1);
     let Some(hash) = read_hash(&mut call.keys, &key)? else {
         call.reply.array(2);
@@ -63,11 +64,13 @@ fn hscan(call: &mut Call<'_>) -> CommandResult {
     };
     let options = ScanOptions::parse(call.args, 3, ScanTarget::Hash)?;
     let mut found = Vec::new();
-    let next = hash.scan(cursor, options.count, |field| {
-        if options.matches(field.name) {
-            found.push(field);
-        }
-    });
+    let next = cursor.scan(hash.len(), options.count, |position, count| {
+        hash.scan(position, count, |field| {
+            if options.matches(field.name) {
+                found.push(field);
+            }
+        })
+    })?;
     call.reply.array(2);
     call.reply.bulk(itoa::Buffer::new().format(next).as_bytes());
     call.reply.array(if options.names_only { found.len() } else { 2 * found.len() });

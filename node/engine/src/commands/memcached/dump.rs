@@ -10,9 +10,11 @@ use super::fetch::is_string;
 use crate::clients::KeyListingState;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
+use crate::commands::scan_cursor::KeyCursor;
 use crate::commands::string_value::length_of;
 use crate::keyspace::EntryRef;
 use crate::resp::{Args, parse_u64};
+use crate::slot::SlotIndex;
 
 /// Slab class ids are below this limit. All values are reported in class 1.
 const SLAB_CLASS_COUNT: u64 = 64;
@@ -50,15 +52,17 @@ fn write_listing_slice(
     write: impl Fn(&mut Vec<u8>, &EntryRef<'_>, &Call<'_>),
 ) -> CommandResult {
     let (mut out, now_ms) = (Vec::new(), call.now.unix_ms());
-    let start = call.session.listing.map_or(0, |listing| listing.cursor);
-    let cursor = call.keys.database().scan(start, KEYS_PER_SLICE, |entry| {
+    let start = KeyCursor::decode(call.session.listing.map_or(0, |listing| listing.cursor));
+    let (database, hasher) = (call.keys.database(), call.keys.keyspace.hasher());
+    let next = database.scan_by_hash(hasher, start.position(), SlotIndex::LAST, KEYS_PER_SLICE, |entry| {
         if is_string(&entry) && !entry.is_expired(now_ms) {
             write(&mut out, &entry, call);
         }
     });
     call.reply.raw(&out);
-    call.session.listing = (cursor != 0).then_some(KeyListingState { cursor, has_advanced: true });
-    if cursor == 0 {
+    call.session.listing =
+        next.map(|next| KeyListingState { cursor: start.advance_to(next).encode(), has_advanced: true });
+    if next.is_none() {
         call.reply.raw(end);
     }
     Ok(())

@@ -5,11 +5,12 @@ use super::{READ_KEY, reply_member};
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
+use crate::commands::scan_cursor::CollectionCursor;
+use crate::commands::scan_options::{ScanOptions, ScanTarget};
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count]
 fn sscan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = parse_cursor_arg(call, 2)?;
+    let cursor = CollectionCursor::parse(call)?;
     let key = call.key(1);
     let Some(set) = read_set(&mut call.keys, &key)? else {
         call.reply.array(2);
@@ -20,11 +21,13 @@ fn sscan(call: &mut Call<'_>) -> CommandResult {
     let options = ScanOptions::parse(call.args, 3, ScanTarget::Set)?;
     let mut found = Vec::new();
     let mut digits = itoa::Buffer::new();
-    let next = set.scan(cursor, options.count, |member| {
-        if options.matches(member.text(&mut digits)) {
-            found.push(member);
-        }
-    });
+    let next = cursor.scan(set.len(), options.count, |position, count| {
+        set.scan(position, count, |member| {
+            if options.matches(member.text(&mut digits)) {
+                found.push(member);
+            }
+        })
+    })?;
     call.reply.array(2);
     call.reply.bulk(digits.format(next).as_bytes());
     call.reply.array(found.len());

@@ -7,7 +7,8 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::sampling::{checked_sample_count, parse_sample_count, sample};
-use crate::commands::scan_options::{ScanOptions, ScanTarget, parse_cursor_arg};
+use crate::commands::scan_cursor::CollectionCursor;
+use crate::commands::scan_options::{ScanOptions, ScanTarget};
 use crate::resp::format_double;
 
 /// ZRANDMEMBER key [count [WITHSCORES]]
@@ -63,7 +64,7 @@ fn reply_random_members(call: &mut Call<'_>) -> CommandResult {
 
 /// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]
 fn zscan(call: &mut Call<'_>) -> CommandResult {
-    let cursor = parse_cursor_arg(call, 2)?;
+    let cursor = CollectionCursor::parse(call)?;
     let key = call.key(1);
     let Some(set) = ZsetRef::read(&mut call.keys, &key)? else {
         // The options are not validated if the key does not exist.
@@ -75,11 +76,15 @@ fn zscan(call: &mut Call<'_>) -> CommandResult {
     let options = ScanOptions::parse(call.args, 3, ScanTarget::SortedSet)?;
     let mut found: Vec<ScoredMember<'_>> = Vec::new();
     let next = match set {
-        ZsetRef::Object(set) if set.skiplist => set.scan(cursor, options.count, |member| {
-            if options.matches(member.member) {
-                found.push(member);
-            }
-        }),
+        ZsetRef::Object(set) if set.skiplist => {
+            cursor.scan(set.len(), options.count, |position, count| {
+                set.scan(position, count, |member| {
+                    if options.matches(member.member) {
+                        found.push(member);
+                    }
+                })
+            })?
+        }
         // A listpack-encoded set is returned in a single batch.
         _ => {
             found.extend(set.iter(0, Direction::Ascending).filter(|member| options.matches(member.member)));

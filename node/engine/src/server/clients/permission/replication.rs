@@ -9,6 +9,14 @@ const UNCONFIRMED_DATA_ERROR: CommandError = CommandError::from_static(
     "MASTERDOWN this former primary has unconfirmed writes, and serves no data until it has synced with the new primary",
 );
 
+impl Server {
+    /// Returns whether this node is a replica whose link has not been up since it started or was demoted.
+    pub fn awaits_first_sync(&self) -> bool {
+        let upstream = self.replication.upstream.as_ref();
+        upstream.is_some_and(|upstream| upstream.link != LinkState::Up && upstream.down_since_us.is_none())
+    }
+}
+
 /// Returns whether [`check_replication_state`] could reject any command.
 #[inline]
 pub fn needs_replication_check(server: &Server) -> bool {
