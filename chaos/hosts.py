@@ -1,17 +1,16 @@
 """A multi-host cluster on this machine. Each host has its own network namespace, directory and processes."""
 
 import shutil
-import socket
 import subprocess
-import sys
 import tempfile
-from collections.abc import Sequence
-from contextlib import AbstractContextManager, ExitStack, suppress
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import Self
 
 from pycluster.chaos.faults import describe_unhealthy, paused
 from pycluster.chaos.namespaces import Lan, Machine
+from pycluster.chaos.supervisors import START_TIMEOUT_S, Supervisor
 from pycluster.chaos.timeline import wait_for_health
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
@@ -23,13 +22,11 @@ from pycluster.runtime.polling import poll
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
+from pycluster.supervisor.processes.lifeline import last_error_line
 
 PORT, BUS_PORT = 7000, 17000
 SHARDS = 2
 """Every host runs a node of each shard, and the two primaries are on different hosts."""
-START_TIMEOUT_S = 150
-"""Longer than a host's own startup timeout, so that the host can report why it failed."""
 
 
 def load_persistent_state(directory: Path) -> PersistentState:
@@ -48,8 +45,7 @@ class Host:
     def __init__(self, machine: Machine, path: Path) -> None:
         self.machine = machine
         self.directory = ClusterDirectory(path)
-        self._lifeline: socket.socket | None = None
-        self._supervisor: subprocess.Popen[str] | None = None
+        self._supervisor = Supervisor(self.directory, machine.address)
 
     @property
     def name(self) -> str:
@@ -74,25 +70,7 @@ class Host:
         """
         address_options = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
         with self.machine.in_namespace():
-            self._supervisor, self._lifeline = start_with_lifeline(
-                lambda lifeline: [
-                    *self._module_args("up"),
-                    *address_options,
-                    *options,
-                    "--lifeline",
-                    lifeline,
-                ],
-                {},
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.PIPE,
-            )
-        self._lifeline.settimeout(START_TIMEOUT_S)
-        try:
-            # The supervisor writes a line once all nodes serve. EOF means that it has exited.
-            if not self._lifeline.recv(1):
-                raise StartError(f"host {self.name}: {last_error_line(self._supervisor)}")
-        except TimeoutError as exc:
-            raise StartError(f"host {self.name} did not start serving within {START_TIMEOUT_S} s") from exc
+            self._supervisor.start(*address_options, *options)
 
     def join(self, other: "Host") -> None:
         """Start this host and join it to the cluster of ``other``. Raises `StartError` on failure."""
@@ -102,9 +80,7 @@ class Host:
     def kill(self) -> None:
         """Kill all of the host's processes at once, simulating a power failure."""
         self.machine.kill_all()
-        if self._lifeline is not None and self._supervisor is not None:
-            self._lifeline.close()
-            self._supervisor.wait()
+        self._supervisor.close()
 
     def frozen(self) -> AbstractContextManager[None]:
         """Pause all of the host's processes during the block, simulating a paused virtual machine."""
@@ -113,14 +89,7 @@ class Host:
     def start_command(self, *args: str) -> "subprocess.Popen[str]":
         """Start a pycluster command on this host."""
         with self.machine.in_namespace():
-            return subprocess.Popen(
-                [sys.executable, "-m", *self._module_args(args[0]), *args[1:]],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.PIPE,
-                text=True,
-                start_new_session=True,
-            )
+            return self._supervisor.start_command(*args)
 
     def health_problems(self) -> str:
         """Describe the host's unhealthy nodes, or return an empty string if there are none."""
@@ -129,9 +98,6 @@ class Host:
         except SupervisorError as exc:
             return f"host {self.name}: {exc}"
         return describe_unhealthy(nodes, lambda node: f"{self.name}:{node.port}")
-
-    def _module_args(self, command: str) -> list[str]:
-        return ["pycluster.supervisor", command, "--dir", str(self.directory.path)]
 
 
 class HostCluster:
@@ -142,15 +108,26 @@ class HostCluster:
     Args:
         count: The number of hosts.
         options: ``pycluster up`` options that apply to all hosts.
+        spread: Whether to move the primaries to different hosts. Otherwise they stay on the first host.
+        disk: Returns a context manager that provides the file system of a host's directory.
 
     Raises:
         SupervisorError: On entry, if this process may not create network namespaces or the cluster failed to
             start.
     """
 
-    def __init__(self, count: int, options: Sequence[str]) -> None:
+    def __init__(
+        self,
+        count: int,
+        options: Sequence[str],
+        *,
+        spread: bool = True,
+        disk: Callable[[Path], AbstractContextManager[object]] = nullcontext,
+    ) -> None:
         self._count = count
         self._options = options
+        self._spread = spread
+        self._disk = disk
         self._exit_stack = ExitStack()
 
     def __enter__(self) -> Self:
@@ -163,6 +140,7 @@ class HostCluster:
                 Host(machine, Path(folder) / str(number)) for number, machine in enumerate(machines, 1)
             ]
             for host in self.hosts:
+                stack.enter_context(self._disk(host.directory.path))
                 stack.callback(host.kill)
             first, *others = self.hosts
             first.start("--nodes", str(SHARDS), "--replicas", "0", "--save", "", *self._options)
@@ -170,8 +148,9 @@ class HostCluster:
                 host.join(first)
             stack.enter_context(self.outside.in_namespace())
             wait_for_health(self.health_problems, START_TIMEOUT_S, StartError)
-            self.spread_primaries()
-            wait_for_health(self.health_problems, START_TIMEOUT_S, StartError)
+            if self._spread:
+                self.spread_primaries()
+                wait_for_health(self.health_problems, START_TIMEOUT_S, StartError)
             self._exit_stack = stack.pop_all()
         return self
 

@@ -25,7 +25,8 @@ from pycluster.supervisor.processes.process import wait_for_exit
 T = TypeVar("T")
 
 SUBNET = "10.77.0"
-CLONE_NEWNET = 0x40000000
+CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
+MS_REC, MS_PRIVATE = 0x4000, 0x40000
 EXIT_TIMEOUT_MS = 10_000
 BLACKHOLE_MAC = "02:00:00:00:00:00"
 """A MAC address that no machine has, used to drop packets."""
@@ -214,6 +215,12 @@ class Lan:
 def enter_network(namespace: int) -> None:
     """Move this thread into the network namespace with the given descriptor. Raises `OSError` on failure."""
     _check_errno(_libc.setns(namespace, CLONE_NEWNET))
+
+
+def unshare_mounts() -> None:
+    """Move this thread into a new mount namespace, whose mounts do not propagate. Raises `OSError`."""
+    _check_errno(_libc.unshare(CLONE_NEWNS))
+    _check_errno(_libc.mount(None, b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None))
 
 
 _OWN_NAMESPACE_PATH = "/proc/thread-self/ns/net"

@@ -99,7 +99,7 @@ def run_on_hosts(
             options += ["--memcached-port", f"{MEMCACHED_PROXY_PORT}=cluster"]
     if plan.proxy:
         options += ["--proxy-port", str(PROXY_PORT)]
-    with _interrupt_on_signals(), HostCluster(count, options) as cluster:
+    with interrupt_on_signals(), HostCluster(count, options) as cluster:
         plan = attrs.evolve(plan, namespaces=client_namespaces(scenario, cluster))
         connect = client_factory(cluster.addresses)
         faults = HostFaults(cluster, plan.seed, on_event)
@@ -147,7 +147,7 @@ def _bind(actions: Mapping[str, Callable[[ContextT], None]], context: ContextT) 
 
 
 @contextmanager
-def _interrupt_on_signals() -> Iterator[None]:
+def interrupt_on_signals() -> Iterator[None]:
     """Treat SIGTERM and SIGHUP like Ctrl-C during the block, so that its resources are cleaned up."""
     before = {
         each: signal.signal(each, signal.default_int_handler) for each in (signal.SIGTERM, signal.SIGHUP)

@@ -20,6 +20,7 @@ import attrs
 import psutil
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.chaos.disks import fill_disk
 from pycluster.chaos.faults import ProcessFaults
 from pycluster.client import Cluster, ClusterError
 from pycluster.cluster.slots import key_slot
@@ -132,7 +133,7 @@ def disk_full(context: ScenarioContext) -> None:
         raise SkippedError(f"{path} is not on a small, dedicated file system")
     filler = path / "chaos.filler"
     try:
-        _fill_disk(filler)
+        fill_disk(filler)
         context.log("the disk is full", is_fault=True)
         context.signal_and_check_failover(context.primaries()[0], signal.SIGKILL)
     finally:
@@ -224,18 +225,6 @@ def set_keys(cluster: Cluster[str], keys: Iterable[str]) -> None:
         for key in keys:
             pipeline.set(key, LARGE_VALUE)
         pipeline.execute()
-
-
-def _fill_disk(filler: Path) -> None:
-    """Write until the disk is full."""
-    with filler.open("wb", buffering=0) as file:
-        for size in (1024 * 1024, 4_096, 1):
-            try:
-                while file.write(bytes(size)) == size:
-                    pass
-            except OSError:
-                # Smaller writes may still fit.
-                continue
 
 
 @contextmanager

@@ -1,0 +1,67 @@
+"""Runs the supervisor and other commands of a temporary cluster directory."""
+
+import socket
+import subprocess
+import sys
+
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
+
+START_TIMEOUT_S = 150
+"""Longer than a host's own startup timeout, so that the host can report why it failed."""
+
+
+class Supervisor:
+    """The supervisor of one host, which stops the host when this process exits."""
+
+    def __init__(self, directory: ClusterDirectory, host_name: str) -> None:
+        self._directory = directory
+        self._host_name = host_name
+        self._running: tuple[subprocess.Popen[str], socket.socket] | None = None
+
+    def start(self, *options: str) -> None:
+        """Run ``up``, after any earlier supervisor has exited, and wait until the host serves.
+
+        Raises:
+            StartError: The host failed to start. The message gives the reason.
+        """
+        self.close()
+        process, lifeline = self._running = start_with_lifeline(
+            lambda descriptor: [*self._module_args("up"), *options, "--lifeline", descriptor],
+            {},
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+        )
+        lifeline.settimeout(START_TIMEOUT_S)
+        try:
+            # The supervisor writes a line once all nodes serve. EOF means that it has exited.
+            if not lifeline.recv(1):
+                raise StartError(f"host {self._host_name}: {last_error_line(process)}")
+        except TimeoutError as exc:
+            raise StartError(
+                f"host {self._host_name} did not start serving within {START_TIMEOUT_S} s"
+            ) from exc
+
+    def close(self) -> None:
+        """Stop the supervisor if it is running, and wait until it has exited."""
+        if self._running is not None:
+            process, lifeline = self._running
+            self._running = None
+            lifeline.close()
+            process.wait()
+
+    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+        """Start a pycluster command on the host's directory, unless it has the option ``--from``."""
+        command = ["pycluster.supervisor", args[0]] if "--from" in args else self._module_args(args[0])
+        return subprocess.Popen(
+            [sys.executable, "-m", *command, *args[1:]],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
+        )
+
+    def _module_args(self, command: str) -> list[str]:
+        return ["pycluster.supervisor", command, "--dir", str(self._directory.path)]
