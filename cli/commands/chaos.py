@@ -16,6 +16,10 @@ from pycluster.chaos.counterexample import format_counterexample
 from pycluster.chaos.exactly_once import ExactlyOnceReport
 from pycluster.chaos.history import INDETERMINATE_END_TIME, write_history
 from pycluster.chaos.html_report import to_html
+from pycluster.chaos.matrix.command import run_and_report
+from pycluster.chaos.matrix.ports import Port
+from pycluster.chaos.matrix.selection import Selection
+from pycluster.chaos.matrix.workloads import WORKLOADS
 from pycluster.chaos.run import Outcome, RunOptions
 from pycluster.chaos.runner import HOST_PROBE_FAULTS, HOST_PROBE_SCENARIOS, run_on_hosts, run_on_one_host
 from pycluster.chaos.scenarios import SkippedError, UnexpectedBehaviorError
@@ -30,6 +34,7 @@ HOST_FAULT_KINDS = (*host_faults.FAULT_KINDS, *HOST_PROBE_FAULTS)
 SCENARIOS = (*scenarios.SCENARIOS, *stale_reads.SCENARIOS)
 HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
 ERRORS_SHOWN = 8
+MATRIX_OPTIONS = frozenset({"workloads", "ports", "events", "sample", "cell", "single_host", "logs"})
 
 
 @click.command()
@@ -82,6 +87,29 @@ ERRORS_SHOWN = 8
     metavar="FILE",
     help="Save all client operations, as JSON lines.",
 )
+@click.option("--matrix", is_flag=True, help="Run every workload at every kind of port through every event.")
+@click.option(
+    "--workloads", default="", metavar="LIST", help=f"With --matrix: only these of {', '.join(WORKLOADS)}."
+)
+@click.option("--ports", default="", metavar="LIST", help=f"With --matrix: only these of {', '.join(Port)}.")
+@click.option(
+    "--events",
+    default="",
+    metavar="LIST",
+    help="With --matrix: only these events, such as 'crash-*,migration'.",
+)
+@click.option(
+    "--sample", type=click.IntRange(1), metavar="N", help="With --matrix: only N events, chosen by the seed."
+)
+@click.option("--cell", metavar="WORKLOAD/PORT/EVENT", help="With --matrix: only this cell.")
+@click.option(
+    "--single-host", is_flag=True, help="With --matrix: use one host, and skip the cells that need more."
+)
+@click.option(
+    "--logs",
+    type=click.Path(file_okay=False, path_type=Path),
+    help="With --matrix: copy the cluster's logs to this directory after each event that fails.",
+)
 @click.pass_context
 def chaos(
     context: click.Context,
@@ -99,6 +127,14 @@ def chaos(
     keys: int,
     html: Path | None,
     history: TextIO | None,
+    matrix: bool,
+    workloads: str,
+    ports: str,
+    events: str,
+    sample: int | None,
+    cell: str | None,
+    single_host: bool,
+    logs: Path | None,
 ) -> None:
     """Inject faults into a cluster and check its guarantees.
 
@@ -108,6 +144,9 @@ def chaos(
     With --hosts, creates a temporary multi-host cluster on this machine, stops its hosts, and cuts and delays
     the links between them. In acknowledged mode, reads and writes on all ports must be linearizable.
 
+    With --matrix, creates temporary clusters and checks an invariant of each feature through crashes,
+    restarts, migration, full memory and disks, partitions, and backup and restore.
+
     Exits with status 1 if a guarantee was violated or the check is inconclusive.
 
     \b
@@ -115,11 +154,21 @@ def chaos(
       pycluster chaos --seconds 30 --proxy
       pycluster chaos --faults kill-primary,stop --seed 7 --html run.html
       pycluster chaos --hosts 3 --scenario host_cut_off
+      pycluster chaos --matrix --workloads queues,locks --events 'restart-*'
     """
+    _check_matrix_options(context, matrix=matrix)
+    seed = random.randrange(1_000_000) if seed is None else seed
+    if matrix:
+        if cell is not None and (workloads or ports or events):
+            raise InputError("--cell cannot be used with --workloads, --ports or --events")
+        selection = Selection.parse(workloads, ports, events) if cell is None else Selection.parse_cell(cell)
+        selection = selection if sample is None else selection.sample(sample, seed)
+        run_and_report(selection, seed=seed, single_host=single_host, logs=logs, echo=click.echo)
+        return
     plan = RunOptions(
         kinds=_parse_faults(faults, HOST_FAULT_KINDS if hosts else FAULT_KINDS),
         seconds=seconds,
-        seed=random.randrange(1_000_000) if seed is None else seed,
+        seed=seed,
         clients=clients,
         keys=keys,
         exactly_once=exactly_once,
@@ -173,6 +222,16 @@ def chaos(
             f"the linearizability check reached its time or memory limit (seed {plan.seed}); "
             "use fewer --clients, more --keys or fewer --seconds"
         )
+
+
+def _check_matrix_options(context: click.Context, *, matrix: bool) -> None:
+    """Raise `InputError` for an option that belongs to the other mode."""
+    for option in context.command.params:
+        if option.name is None or option.name in ("matrix", "seed"):
+            continue
+        is_given = context.get_parameter_source(option.name) is not ParameterSource.DEFAULT
+        if is_given and (option.name in MATRIX_OPTIONS) != matrix:
+            raise InputError(f"{option.opts[0]} {'cannot be used with' if matrix else 'requires'} --matrix")
 
 
 def _describe_exactly_once(report: ExactlyOnceReport) -> str:

@@ -1,0 +1,249 @@
+"""The temporary clusters of the matrix: several hosts in network namespaces, or one host on loopback."""
+
+import shutil
+import subprocess
+import tempfile
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import attrs
+
+from pycluster.chaos import planned_steps
+from pycluster.chaos.disks import private_tmpfs
+from pycluster.chaos.faults import describe_unhealthy
+from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
+from pycluster.chaos.namespaces import Lan
+from pycluster.chaos.supervisors import Supervisor
+from pycluster.chaos.topology import Topology
+from pycluster.client import Cluster
+from pycluster.cluster.map.cluster_map import ShardRecord
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.processes.lifeline import last_error_line
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+DISK_MB = 256
+COMMAND_TIMEOUT_S = 180
+PROTECTED_PREFIX = "kept:"
+"""Keys with this prefix are exempt from eviction."""
+
+# Offsets from the first node's port. The sharded nodes and the plain port's nodes take the lower ports.
+_PORT_OFFSETS = {
+    Port.PLAIN: 10,
+    Port.RELAY: 10,
+    Port.PROXY: 11,
+    Port.PLAIN_PROXY: 12,
+    Port.MEMCACHED: 13,
+    Port.MEMCACHED_PROXY: 14,
+}
+_METRICS_OFFSET = 15
+
+
+@attrs.frozen(kw_only=True)
+class Profile:
+    """The configuration of a cluster. Events with the same profile share a cluster."""
+
+    options: tuple[str, ...]
+    plain_port_settings: str = ""
+    hosts: int = 3
+
+
+# No failure of these two may lose an acknowledged write.
+_DURABLE = ("--consistency", "acknowledged", "--appendonly", "yes", "--appendfsync", "always")
+STORE = Profile(options=(*_DURABLE, "--maxmemory", "32mb"))
+CACHE = Profile(
+    options=(*_DURABLE, "--cache", "160mb"), plain_port_settings=",maxmemory-policy=allkeys-s3fifo"
+)
+EVENTUAL = Profile(options=("--appendonly", "yes", "--cluster-node-timeout", "20000"), hosts=2)
+"""For events that lose nothing despite asynchronous replication. The long node timeout prevents spurious
+failovers on a busy machine, and is also how long a failover waits for a crashed primary's files.
+"""
+
+
+@attrs.frozen(kw_only=True)
+class Capabilities:
+    """Why this machine cannot provide several hosts, or small disks. An empty reason means that it can."""
+
+    no_hosts: str = ""
+    no_disks: str = ""
+
+
+def probe_capabilities(*, single_host: bool) -> Capabilities:
+    """Try to create a network namespace and to mount a file system."""
+    no_hosts, no_disks = "needs several hosts" if single_host else "", ""
+    try:
+        Lan(1).close()
+    except OSError as exc:
+        no_hosts = f"needs network namespaces, which require root and the `ip` command ({exc})"
+    try:
+        with tempfile.TemporaryDirectory() as folder, private_tmpfs(Path(folder) / "disk", 1):
+            pass
+    except OSError as exc:
+        no_disks = f"needs to mount a tmpfs, which requires root ({exc})"
+    return Capabilities(no_hosts=no_hosts, no_disks=no_disks)
+
+
+class Deployment(ABC):
+    """A running cluster with every kind of port. Between events, its first host runs all primaries."""
+
+    def __init__(self, directories: Sequence[ClusterDirectory], addresses: Sequence[str], port: int) -> None:
+        self.directories = directories
+        self.topology = Topology(directories)
+        self._addresses = addresses
+        self._base_port = port
+        self._first_primaries = {each.shard_id: each.primary_id for each in self.topology.cluster_map.shards}
+
+    @abstractmethod
+    def start_supervisor(self) -> None:
+        """Run ``up`` on the first host, whose supervisor has exited. Raises `StartError`."""
+
+    @abstractmethod
+    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+        """Start a pycluster command on the first host."""
+
+    @abstractmethod
+    def health_problems(self) -> str:
+        """Describe the nodes that are not serving or not in sync, or return an empty string."""
+
+    def run_command(self, *args: str) -> str:
+        """Run a pycluster command on the first host. Return its error, or an empty string on success."""
+        process = self.start_command(*args)
+        try:
+            process.communicate(timeout=COMMAND_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            return f"`{' '.join(args)}` did not finish within {COMMAND_TIMEOUT_S} s"
+        finally:
+            process.kill()
+            process.wait()
+        return f"`{' '.join(args)}` failed: {last_error_line(process)}" if process.returncode else ""
+
+    def address(self, port: Port) -> tuple[str, int]:
+        """Return the address to which clients of ``port`` connect first."""
+        return self._addresses[1 if port is Port.RELAY else 0], self._base_port + _PORT_OFFSETS.get(port, 0)
+
+    def connect(self, port: Port, **settings: Any) -> Cluster[str]:
+        """Create a client for a port that uses the Redis protocol."""
+        settings |= {"unix_sockets": port is Port.UNIX}
+        if port in CLUSTER_PORTS:
+            members = self.topology.cluster_map.members_by_shard
+            shards = [each for each in self.topology.cluster_map.shards if not each.plain_port]
+            settings["seeds"] = [(m.host, m.port) for shard in shards for m in members[shard.shard_id]]
+        return Cluster(*self.address(port), decode_responses=True, **settings)
+
+    def fail_back(self) -> str:
+        """Request a switchover to each original primary that has been replaced, and describe those shards."""
+        return ", ".join(
+            str(self._switch_over(shard, self._first_primaries[shard.shard_id]))
+            for shard in self.topology.cluster_map.shards
+            if shard.primary_id != self._first_primaries[shard.shard_id]
+        )
+
+    def copy_logs(self, target: Path) -> None:
+        """Copy the logs and the failover history of all hosts to ``target``."""
+        for number, directory in enumerate(self.directories, 1):
+            for file in (*directory.path.rglob("*.log"), *directory.path.glob("*.jsonl")):
+                copy = target / f"host-{number}" / file.relative_to(directory.path)
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(file, copy)
+
+    def _switch_over(self, shard: ShardRecord, target: str) -> planned_steps.StepResult:
+        if not shard.plain_port:
+            return planned_steps.switch_over(self.topology, target)
+        # A plain port's nodes have no CLUSTER FAILOVER, and a restart promotes any replica that allows it.
+        with ExitStack() as stack:
+            for node_id in {each.node_id for each in shard.in_sync_set} - {target}:
+                exclude = partial(
+                    planned_steps.send, self.topology, node_id, "CONFIG", "SET", "cluster-replica-no-failover"
+                )
+                exclude("yes")
+                stack.callback(exclude, "no")
+            return planned_steps.restart(self.topology, shard.primary_id)
+
+
+class MultiHost(Deployment):
+    """Hosts in network namespaces. Each runs one node of every shard."""
+
+    def __init__(self, cluster: HostCluster) -> None:
+        self.cluster = cluster
+        super().__init__(
+            [each.directory for each in cluster.hosts], [each.name for each in cluster.hosts], PORT
+        )
+
+    def start_supervisor(self) -> None:
+        self.cluster.hosts[0].start()
+
+    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+        return self.cluster.hosts[0].start_command(*args)
+
+    def health_problems(self) -> str:
+        return self.cluster.health_problems()
+
+
+class SingleHost(Deployment):
+    """One host on loopback, with two replicas per shard. It has no relay."""
+
+    def __init__(self, directory: ClusterDirectory, supervisor: Supervisor, port: int) -> None:
+        self._supervisor = supervisor
+        super().__init__([directory], ["127.0.0.1"], port)
+
+    def start_supervisor(self) -> None:
+        self._supervisor.start()
+
+    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+        return self._supervisor.start_command(*args)
+
+    def health_problems(self) -> str:
+        try:
+            nodes = control.request_report(self.directories[0].control_socket).nodes
+        except SupervisorError as exc:
+            return str(exc)
+        lagging = [
+            each.display_name for each in self.topology.cluster_map.shards if len(each.in_sync_set) < 2
+        ]
+        return describe_unhealthy(nodes, lambda node: node.name) or ", ".join(
+            f"a replica of slots {name} is not in sync" for name in lagging
+        )
+
+
+@contextmanager
+def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]:
+    """Run a temporary cluster during the block. Raises `SupervisorError` if it fails to start."""
+
+    def disk(path: Path) -> AbstractContextManager[None]:
+        return nullcontext() if capabilities.no_disks else private_tmpfs(path, DISK_MB)
+
+    if not capabilities.no_hosts:
+        with HostCluster(profile.hosts, _up_options(profile, PORT), spread=False, disk=disk) as cluster:
+            yield MultiHost(cluster)
+        return
+    with ExitStack() as stack:
+        directory = ClusterDirectory(Path(stack.enter_context(tempfile.TemporaryDirectory())) / "1")
+        stack.enter_context(disk(directory.path))
+        supervisor, port = Supervisor(directory, "127.0.0.1"), find_free_port_range(_METRICS_OFFSET + 1)
+        stack.callback(supervisor.close)
+        # Unlike closing the supervisor, `down` also stops the processes that have outlived theirs.
+        stack.callback(lambda: last_error_line(supervisor.start_command("down")))
+        nodes = ("--nodes", str(3 * SHARDS), "--replicas", "2", "--port", str(port))
+        supervisor.start(*nodes, "--save", "", *_up_options(profile, port))
+        yield SingleHost(directory, supervisor, port)
+
+
+def _up_options(profile: Profile, base_port: int) -> list[str]:
+    ports = {kind: base_port + offset for kind, offset in _PORT_OFFSETS.items()}
+    plain = ports[Port.PLAIN]
+    return [
+        *profile.options,
+        *("--eviction-protect", f"{PROTECTED_PREFIX}*"),
+        *("--plain-port", f"{plain}{profile.plain_port_settings}"),
+        *("--proxy-port", str(ports[Port.PROXY])),
+        *("--proxy-port", f"{ports[Port.PLAIN_PROXY]}={plain}"),
+        *("--memcached-port", f"{ports[Port.MEMCACHED]}={plain}/0"),
+        *("--memcached-port", f"{ports[Port.MEMCACHED_PROXY]}=cluster"),
+        *("--metrics-port", str(base_port + _METRICS_OFFSET)),
+    ]

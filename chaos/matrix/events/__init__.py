@@ -1,0 +1,81 @@
+"""The events of the matrix. To add one, write a function that takes a `Stage` and register it here."""
+
+from collections.abc import Mapping
+from functools import partial
+from itertools import combinations
+
+import attrs
+
+from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL
+from pycluster.chaos.matrix.events import data, network, processes, resources
+from pycluster.chaos.matrix.events.base import Event
+from pycluster.chaos.matrix.ports import PLAIN_PORTS, SHARDED_PORTS, Port
+from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
+
+
+def _crash(*kinds: str) -> Event:
+    return Event(partial(processes.crash, kinds=kinds), needs_hosts="relay" in kinds)
+
+
+def _suspend(*kinds: str) -> Event:
+    return Event(partial(processes.suspend, kinds=kinds), needs_hosts="relay" in kinds)
+
+
+def _terminate(kind: str) -> Event:
+    return Event(partial(processes.terminate, kinds=[kind]), is_planned=True, needs_hosts=kind == "relay")
+
+
+def _beside_suspended(kind: str, event: Event) -> Event:
+    return Event(partial(processes.beside_suspended, kind=kind, act=event.act))
+
+
+def _lag_then_crash(*kinds: str) -> Event:
+    return Event(partial(network.lag_then_crash, kinds=kinds), profile=EVENTUAL, needs_hosts=True)
+
+
+def _backup_from(port: Port) -> Event:
+    return Event(
+        partial(data.backup_and_restore, source=port),
+        is_planned=True,
+        ports=SHARDED_PORTS if port in SHARDED_PORTS else PLAIN_PORTS,
+        needs_hosts=port is Port.RELAY,
+    )
+
+
+_RESTART_PRIMARY = Event(partial(processes.restart_nodes, node_ids=primary_ids), is_planned=True)
+_RESTART_ROLLING = Event(processes.rolling_restart, is_planned=True)
+_MIGRATION = Event(data.migrate, is_planned=True, ports=SHARDED_PORTS)
+
+EVENTS: Mapping[str, Event] = {
+    **{f"crash-{kind}": _crash(kind) for kind in PROCESSES},
+    **{f"crash-{one}+{other}": _crash(one, other) for one, other in combinations(PROCESSES, 2)},
+    "crash-host": Event(network.crash_host, needs_hosts=True),
+    **{f"suspend-{kind}": _suspend(kind) for kind in PROCESSES},
+    **{f"suspend-primary+{kind}": _suspend("primary", kind) for kind in ("replica", "bus", "proxy")},
+    **{
+        f"suspend-{kind}+crash-primary": _beside_suspended(kind, _crash("primary"))
+        for kind in ("replica", "bus", "supervisor")
+    },
+    "suspend-replica+restart-primary": _beside_suspended("replica", _RESTART_PRIMARY),
+    "suspend-proxy+restart-rolling": _beside_suspended("proxy", Event(processes.try_rolling_restart)),
+    "restart-primary": _RESTART_PRIMARY,
+    "restart-replica": Event(partial(processes.restart_nodes, node_ids=replica_ids), is_planned=True),
+    "restart-proxy": Event(processes.restart_proxy, is_planned=True),
+    **{f"restart-{kind}": _terminate(kind) for kind in ("bus", "fork-server", "relay", "metrics")},
+    "restart-rolling": _RESTART_ROLLING,
+    "restart-host": Event(processes.restart_host, is_planned=True),
+    "migration": _MIGRATION,
+    "backup": Event(partial(data.backup_and_restore, source=None), is_planned=True),
+    **{f"backup-from-{port}": _backup_from(port) for port in Port if port is not Port.UNIX},
+    "partition-primary": Event(partial(network.partition, host_index=0), needs_hosts=True),
+    "partition-replica": Event(partial(network.partition, host_index=1), needs_hosts=True),
+    "full-disk": Event(partial(resources.full_disk, hosts=slice(1)), needs_disks=True),
+    "full-disks": Event(partial(resources.full_disk, hosts=slice(None)), needs_disks=True, needs_hosts=True),
+    "full-memory": Event(resources.full_memory),
+    "full-cache": Event(resources.full_cache, profile=CACHE),
+    "eventual-restart-rolling": attrs.evolve(_RESTART_ROLLING, profile=EVENTUAL),
+    "eventual-migration": attrs.evolve(_MIGRATION, profile=EVENTUAL),
+    "lag+crash-primary": _lag_then_crash("primary"),
+    "lag+crash-primary+bus": _lag_then_crash("bus", "primary"),
+}
+"""Events with the same profile are adjacent, so that they share a cluster."""

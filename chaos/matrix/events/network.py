@@ -1,0 +1,91 @@
+"""Partitions, replication lag and the loss of a host."""
+
+import time
+from contextlib import ExitStack, closing
+
+from pycluster.chaos.faults import paused
+from pycluster.chaos.hosts import BUS_PORT, HostCluster
+from pycluster.chaos.matrix.deployments import MultiHost
+from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
+from pycluster.chaos.matrix.events.processes import crash
+from pycluster.chaos.matrix.ports import Port
+from pycluster.chaos.matrix.processes import running_node
+from pycluster.chaos.scenarios import keys_in_slot_ranges
+from pycluster.runtime.polling import poll
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.opening import open_cluster
+
+FAILOVER_TIMEOUT_S = 60.0
+PARTITION_S = 4.0
+LOADING_S = 1.0
+LAG_S = 1.5
+FSYNC_S = 2.0
+"""With ``appendfsync everysec``, older writes are on disk."""
+
+
+def partition(stage: Stage, *, host_index: int) -> None:
+    """Cut one host off from the other hosts until its primaries are replaced. Clients reach all hosts."""
+    cluster = _cluster(stage)
+    isolated = cluster.hosts[host_index]
+    with cluster.lan.partition(
+        [isolated.machine], [each.machine for each in cluster.hosts if each != isolated]
+    ):
+        time.sleep(PARTITION_S)
+        for _ in poll(FAILOVER_TIMEOUT_S):
+            if isolated not in cluster.primary_hosts():
+                return
+    raise NotCarriedOutError(f"the isolated primaries were not replaced within {FAILOVER_TIMEOUT_S:.0f} s")
+
+
+def crash_host(stage: Stage) -> None:
+    """Kill all processes of the host that runs the primaries, and start it again."""
+    _cluster(stage).hosts[0].kill()
+    stage.deployment.start_supervisor()
+
+
+def lag_then_crash(stage: Stage, *, kinds: tuple[str, ...]) -> None:
+    """Block replication, and then crash the primaries, whose files are the only copy of recent writes."""
+    cluster = _cluster(stage)
+    first, *others = (host.machine for host in cluster.hosts)
+    with cluster.lan.drop_tcp_except_ports([first], others, BUS_PORT):
+        _write_to_every_shard(stage)
+        time.sleep(LAG_S)
+        with stage.load.paused():
+            time.sleep(FSYNC_S)
+            crash(stage, kinds=kinds)
+        _delay_restart(stage)
+        for _ in poll(FAILOVER_TIMEOUT_S):
+            if all(
+                (node := running_node(stage.deployment, shard.primary_id))
+                and node.run_id == shard.primary_run_id
+                for shard in cluster.cluster_map.shards
+            ):
+                return
+
+
+def _delay_restart(stage: Stage) -> None:
+    """Suspend the first host's nodes briefly as they start, as if their files took a while to load."""
+    directory, config = open_cluster(stage.deployment.directories[0].path)
+    starting = list(config.nodes)
+    with ExitStack() as stack:
+        for _ in poll(FAILOVER_TIMEOUT_S, 0.002):
+            for plan in list(starting):
+                if node := adoption.running_node(directory, plan):
+                    stack.enter_context(paused(node.identity))
+                    starting.remove(plan)
+            if not starting:
+                break
+        time.sleep(LOADING_S)
+
+
+def _write_to_every_shard(stage: Stage) -> None:
+    """Make every replica lag, whichever workloads are running."""
+    for shard in stage.deployment.topology.cluster_map.shards:
+        ranges = [(each.start, each.end) for each in shard.slots]
+        with closing(stage.deployment.connect(Port.NODE if ranges else Port.PLAIN)) as client:
+            client.set(next(keys_in_slot_ranges(ranges)) if ranges else "lag", 1)
+
+
+def _cluster(stage: Stage) -> HostCluster:
+    assert isinstance(stage.deployment, MultiHost), "the event must be registered with needs_hosts"
+    return stage.deployment.cluster

@@ -1,0 +1,90 @@
+"""Crashes, suspensions and planned restarts of processes."""
+
+import signal
+from collections.abc import Callable, Sequence
+
+from pycluster.chaos import planned_steps
+from pycluster.chaos.faults import paused
+from pycluster.chaos.matrix.deployments import Deployment
+from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
+from pycluster.chaos.matrix.processes import PROCESSES
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.polling import poll
+from pycluster.supervisor.processes.process import wait_for_exit
+
+SUSPENSION_S = 3.0
+"""Longer than the node timeout."""
+EXIT_TIMEOUT_MS = 30_000
+PROXY_RESTARTS = 3
+
+
+def crash(stage: Stage, *, kinds: Sequence[str]) -> None:
+    """Kill processes at once. If one is the supervisor, run ``up`` as a service manager would."""
+    _stop(stage, kinds, signal.SIGKILL)
+    if "supervisor" in kinds:
+        stage.deployment.start_supervisor()
+
+
+def terminate(stage: Stage, *, kinds: Sequence[str]) -> None:
+    """Stop processes with SIGTERM, as an upgrade does. The supervisor starts them again."""
+    _stop(stage, kinds, signal.SIGTERM)
+
+
+def suspend(stage: Stage, *, kinds: Sequence[str]) -> None:
+    """Suspend processes for longer than the node timeout, or until the cluster has killed them."""
+    processes = _find(stage, kinds)
+    with paused(*processes):
+        for _ in poll(SUSPENSION_S):
+            if not any(each.is_alive() for each in processes):
+                return
+
+
+def beside_suspended(stage: Stage, *, kind: str, act: Callable[[Stage], None]) -> None:
+    """Cause another event while a process is suspended."""
+    with paused(*_find(stage, [kind])):
+        act(stage)
+
+
+def restart_nodes(stage: Stage, *, node_ids: Callable[[Deployment], list[str]]) -> None:
+    """Restart nodes gracefully, one at a time."""
+    for node_id in node_ids(stage.deployment):
+        if not (result := planned_steps.restart(stage.deployment.topology, node_id)).is_ok:
+            raise NotCarriedOutError(str(result))
+
+
+def restart_proxy(stage: Stage) -> None:
+    """Restart the proxy several times, because a restart takes only a moment."""
+    for _ in range(PROXY_RESTARTS):
+        stage.run("restart", "proxy")
+
+
+def rolling_restart(stage: Stage) -> None:
+    """Restart the first host's supervisor, fork server, bus, nodes and proxy in turn."""
+    stage.run("restart", "--rolling")
+
+
+def try_rolling_restart(stage: Stage) -> None:
+    """Start a rolling restart that may fail with an error, as long as the host recovers."""
+    stage.deployment.run_command("restart", "--rolling")
+
+
+def restart_host(stage: Stage) -> None:
+    """Stop the first host gracefully, and start it again."""
+    stage.run("down")
+    stage.deployment.start_supervisor()
+
+
+def _stop(stage: Stage, kinds: Sequence[str], signum: signal.Signals) -> None:
+    processes = _find(stage, kinds)
+    for process in processes:
+        process.send_signal(signum)
+    wait_for_exit(processes, timeout_ms=EXIT_TIMEOUT_MS)
+    if any(each.is_alive() for each in processes):
+        raise NotCarriedOutError(f"a process is still running {EXIT_TIMEOUT_MS} ms after {signum.name}")
+
+
+def _find(stage: Stage, kinds: Sequence[str]) -> list[ProcessIdentity]:
+    found = [process for kind in kinds for process in PROCESSES[kind](stage.deployment)]
+    if None in found:
+        raise NotCarriedOutError(f"a process of the kind {' or '.join(kinds)} is not running")
+    return [process for process in found if process is not None]

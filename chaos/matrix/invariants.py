@@ -1,0 +1,172 @@
+"""The invariants of the workloads, as models without I/O that raise `ViolationError` for a bad history.
+
+A write that ended in an error is indeterminate: it may take effect at any later time, or never.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+
+import attrs
+
+CURSOR_LIMIT = 2**53
+"""JavaScript clients parse cursors as doubles, which are exact only below this limit."""
+
+
+class ViolationError(Exception):
+    """A client has observed a wrong result or a loss that no error reported."""
+
+
+@attrs.define
+class GrowingSet:
+    """A set whose elements are never removed. A listing has all acknowledged elements, and no foreign one."""
+
+    what: str
+    attempted: set[str] = attrs.field(factory=set)
+    acknowledged: set[str] = attrs.field(factory=set)
+
+    @contextmanager
+    def adding(self, *elements: str) -> Iterator[None]:
+        """Record the block as an addition, which is acknowledged unless the block raises."""
+        self.attempted.update(elements)
+        yield
+        self.acknowledged.update(elements)
+
+    def check(self, listed: Iterable[str], *, required: Iterable[str] | None = None) -> None:
+        """Check a listing. ``required`` replaces the acknowledged elements if it covers only some of them."""
+        found = set(listed)
+        expected = self.acknowledged if required is None else set(required)
+        if missing := expected - found:
+            raise ViolationError(
+                f"{len(missing)} of {len(expected)} {self.what} are missing, such as {min(missing)}"
+            )
+        if foreign := found - self.attempted:
+            raise ViolationError(f"{len(foreign)} {self.what} were never written, such as {min(foreign)}")
+
+
+@attrs.define
+class CounterBounds:
+    """A counter with one writer. It counts every acknowledged increment, and no increment twice."""
+
+    lowest: int = 0
+    attempts: int = 0
+
+    @contextmanager
+    def incrementing(self) -> Iterator[None]:
+        """Record the block as an increment, which is acknowledged unless the block raises."""
+        self.attempts += 1
+        yield
+        self.lowest += 1
+
+    def check(self, value: int) -> None:
+        """Check a value that was read, below which the counter can then never fall."""
+        if value < self.lowest:
+            raise ViolationError(f"a counter is {value} instead of at least {self.lowest}")
+        if value > self.attempts:
+            raise ViolationError(f"a counter is {value} after only {self.attempts} increments")
+        self.lowest = value
+
+
+@attrs.define
+class JobQueue:
+    """A queue that delivers each job once, except that a failed pop may lose one."""
+
+    jobs: GrowingSet = attrs.field(factory=lambda: GrowingSet("jobs"))
+    delivered: list[str] = attrs.field(factory=list)
+    failed_pops: int = 0
+    disconnected_pops: int = 0
+    """The pops that failed because the server closed the connection. They are not in ``failed_pops``."""
+
+    def check(self, queued: Iterable[str], *, is_planned: bool) -> None:
+        """Check the jobs that remain queued. A planned event must deliver a reply before it disconnects."""
+        counts = Counter([*self.delivered, *queued])
+        if repeated := [job for job, count in counts.items() if count > 1]:
+            raise ViolationError(f"{len(repeated)} jobs were duplicated, such as {repeated[0]}")
+        self.jobs.check(counts, required=())
+        lost = self.jobs.acknowledged - counts.keys()
+        if len(lost) > self.failed_pops + (0 if is_planned else self.disconnected_pops):
+            raise ViolationError(
+                f"{len(lost)} jobs are neither delivered nor queued, such as {min(lost)}; "
+                f"{self.disconnected_pops} pops were disconnected and {self.failed_pops} failed otherwise"
+            )
+
+
+@attrs.define
+class ExclusiveGrants:
+    """Locks that are never released, or limits that never refill. Each is granted at most once."""
+
+    what: str
+    granted: list[str] = attrs.field(factory=list)
+
+    def record(self, name: str, *, is_granted: bool) -> None:
+        """Record the result of a request."""
+        if is_granted and name in self.granted:
+            raise ViolationError(f"{self.what} {name} was granted twice")
+        if is_granted:
+            self.granted.append(name)
+
+
+@attrs.define
+class Register:
+    """A value with one writer. A read returns the last acknowledged write or an indeterminate one."""
+
+    what: str
+    _last: str | None = None
+    _indeterminate: set[str] = attrs.field(factory=set)
+
+    @contextmanager
+    def writing(self, value: str) -> Iterator[None]:
+        """Record the block as a write of a unique value, which is acknowledged unless the block raises."""
+        self._indeterminate.add(value)
+        yield
+        self._indeterminate.remove(value)
+        self._last = value
+
+    def check(self, value: str | None) -> None:
+        """Check a value that was read. None is a miss."""
+        if value != self._last and value not in self._indeterminate:
+            raise ViolationError(f"{self.what} is {value} instead of {self._last}")
+
+
+@attrs.define
+class CachedRow:
+    """A database row behind a cache. A read that starts after an invalidation returns no older version."""
+
+    version: int = 0
+    invalidated: int = 0
+
+    @contextmanager
+    def updating(self) -> Iterator[None]:
+        """Commit a new version, and record the block as its invalidation unless the block raises."""
+        self.version += 1
+        yield
+        self.invalidated = self.version
+
+    def check(self, version: int) -> None:
+        """Check the result of a read that started after the last update."""
+        if not self.invalidated <= version <= self.version:
+            raise ViolationError(
+                f"the cache returned version {version} after the invalidation for version {self.invalidated}"
+            )
+
+
+@attrs.define
+class AtMostOnce:
+    """A channel that may drop messages, but never repeats or invents one."""
+
+    published: set[str] = attrs.field(factory=set)
+    received: set[str] = attrs.field(factory=set)
+
+    def receive(self, message: str) -> None:
+        """Record a message that the subscriber has received."""
+        if message not in self.published:
+            raise ViolationError(f"message {message} was never published")
+        if message in self.received:
+            raise ViolationError(f"message {message} was delivered twice")
+        self.received.add(message)
+
+
+def check_cursor(command: str, cursor: int) -> None:
+    """Check that a double represents ``cursor`` exactly."""
+    if not 0 <= cursor < CURSOR_LIMIT:
+        raise ViolationError(f"{command} returned the cursor {cursor}, which is not below 2^53")

@@ -1,0 +1,77 @@
+"""The kinds of processes that events act on, and how to find them."""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+import psutil
+
+from pycluster.chaos.matrix.deployments import Deployment
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.opening import open_cluster
+
+
+def primary_ids(deployment: Deployment) -> list[str]:
+    """Return the primary of every shard, so that an event affects every key."""
+    return [shard.primary_id for shard in deployment.topology.cluster_map.shards]
+
+
+def replica_ids(deployment: Deployment) -> list[str]:
+    """Return one replica of every shard: the one with the lowest address."""
+    cluster_map = deployment.topology.cluster_map
+    return [
+        min(
+            (
+                each
+                for each in cluster_map.members_by_shard[shard.shard_id]
+                if each.node_id != shard.primary_id
+            ),
+            key=lambda each: (each.host, each.port),
+        ).node_id
+        for shard in cluster_map.shards
+    ]
+
+
+def running_node(deployment: Deployment, node_id: str) -> adoption.RunningNode | None:
+    """Return a node's process. Unlike `Topology.process`, this works without a supervisor."""
+    directory, config = open_cluster(deployment.topology.directory(node_id).path)
+    return adoption.running_node(directory, config.find_node(node_id))
+
+
+def _nodes(deployment: Deployment, node_ids: list[str]) -> list[ProcessIdentity | None]:
+    return [node.identity if (node := running_node(deployment, each)) else None for each in node_ids]
+
+
+def _fork_server(deployment: Deployment) -> ProcessIdentity | None:
+    if (supervisor := adoption.running_supervisor(deployment.directories[0])) is None:
+        return None
+    with suppress(psutil.NoSuchProcess):
+        for child in psutil.Process(supervisor.pid).children():
+            with suppress(psutil.NoSuchProcess):
+                if "pycluster.supervisor.nursery" in child.cmdline():
+                    return ProcessIdentity.from_pid(child.pid)
+    return None
+
+
+PROCESSES: Mapping[str, Callable[[Deployment], list[ProcessIdentity | None]]] = {
+    "primary": lambda it: _nodes(it, primary_ids(it)),
+    "replica": lambda it: _nodes(it, replica_ids(it)),
+    "bus": lambda it: [adoption.running_bus(it.directories[0])],
+    "supervisor": lambda it: [adoption.running_supervisor(it.directories[0])],
+    "fork-server": lambda it: [_fork_server(it)],
+    "proxy": lambda it: [adoption.lock_holder(it.directories[0].proxy_pid_file)],
+    "relay": lambda it: [adoption.lock_holder(each.relay_pid_file) for each in it.directories[1:2]],
+    "metrics": lambda it: [adoption.lock_holder(it.directories[0].metrics_pid_file)],
+}
+"""The processes of each kind, with None for one that is not running."""
+
+
+def recovery_problems(deployment: Deployment) -> str:
+    """Describe why the cluster has not recovered, or return an empty string if it has."""
+    if missing := [kind for kind, find in PROCESSES.items() if None in find(deployment)]:
+        return f"not running: {', '.join(missing)}"
+    for shard in deployment.topology.cluster_map.shards:
+        node = running_node(deployment, shard.primary_id)
+        if node is None or node.run_id != shard.primary_run_id:
+            return f"slots {shard.display_name} have no primary"
+    return deployment.health_problems()

@@ -1,0 +1,126 @@
+"""Runs the selected cells, one event at a time."""
+
+from collections.abc import Generator, Sequence
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from pycluster.chaos.matrix.cells import Cell, Result, Status
+from pycluster.chaos.matrix.deployments import Capabilities, Deployment, Profile, deploy
+from pycluster.chaos.matrix.events import EVENTS
+from pycluster.chaos.matrix.events.base import Event, NotCarriedOutError, Stage
+from pycluster.chaos.matrix.load import CellRun, Load
+from pycluster.chaos.matrix.ports import Port
+from pycluster.chaos.matrix.processes import recovery_problems
+from pycluster.chaos.matrix.selection import Selection
+from pycluster.chaos.matrix.workloads import WORKLOADS
+from pycluster.chaos.matrix.workloads.base import Circumstances
+from pycluster.chaos.timeline import RECOVERY_TIMEOUT_S, RecoveryTimeoutError
+from pycluster.client import ClusterError
+from pycluster.cluster.map.cluster_map import ShardRecord
+from pycluster.runtime.polling import poll
+from pycluster.supervisor.errors import StartError
+
+HEALTH_INTERVAL_S = 0.15
+
+
+def run_matrix(
+    selection: Selection, capabilities: Capabilities, seed: int, logs: Path | None = None
+) -> Generator[tuple[str, dict[Cell, Result]], None, None]:
+    """Yield each event with the results of its cells.
+
+    A cluster is replaced if the next event needs another profile, or if it has not recovered. After an event
+    with a violated or inconclusive cell, the cluster's logs are copied to ``logs``.
+
+    Raises:
+        SupervisorError: A cluster failed to start.
+    """
+    with ExitStack() as cluster:
+        running: tuple[Profile, Deployment] | None = None
+        for name in selection.events:
+            event, cells = EVENTS[name], selection.cells(name)
+            results = {cell: result for cell in cells if (result := exclusion(cell, capabilities))}
+            if runnable := [cell for cell in cells if cell not in results]:
+                if running is None or running[0] != event.profile:
+                    cluster.close()
+                    running = event.profile, cluster.enter_context(deploy(event.profile, capabilities))
+                deployment = running[1]
+                load = Load([CellRun(cell, WORKLOADS[cell.workload], deployment, seed) for cell in runnable])
+                if not _run_event(event, Stage(deployment, load)):
+                    running = None
+                results |= {run.cell: run.result for run in load.runs}
+                if logs is not None and any(results[cell].status is not Status.PASSED for cell in runnable):
+                    deployment.copy_logs(logs / name)
+            yield name, results
+
+
+def exclusion(cell: Cell, capabilities: Capabilities) -> Result | None:
+    """Return the result of a cell that does not run, or None."""
+    event, workload = EVENTS[cell.event], WORKLOADS[cell.workload]
+    if cell.port not in workload.ports & event.ports or cell.event not in (workload.events or EVENTS):
+        return Result(Status.NOT_APPLICABLE)
+    if capabilities.no_hosts and (event.needs_hosts or cell.port is Port.RELAY):
+        return Result(Status.SKIPPED, capabilities.no_hosts)
+    if capabilities.no_disks and event.needs_disks:
+        return Result(Status.SKIPPED, capabilities.no_disks)
+    return None
+
+
+def _run_event(event: Event, stage: Stage) -> bool:
+    """Give every cell a verdict, and return whether the cluster is fit for another event."""
+    deployment, load = stage.deployment, stage.load
+    with closing(load):
+        try:
+            _fail_back(deployment)
+            stage.flush(Port.NODE)
+            stage.flush(Port.PLAIN)
+        except (RecoveryTimeoutError, ClusterError) as exc:
+            load.decide(Status.INCONCLUSIVE, f"the cluster was not ready: {exc}")
+            return False
+        load.start()
+        try:
+            load.verify(_act_and_recover(event, stage))
+        except (NotCarriedOutError, ClusterError) as exc:
+            load.decide(Status.INCONCLUSIVE, f"the event failed: {exc}")
+            return False
+        except (RecoveryTimeoutError, StartError) as exc:
+            load.decide(Status.VIOLATED, f"no recovery: {exc}")
+            return False
+    return True
+
+
+def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
+    """Cause the event, and require progress from the promoted replicas and then from the old primaries."""
+    deployment = stage.deployment
+    before = _plain_shard(deployment.topology.cluster_map.shards)
+    event.act(stage)
+    _wait_for_recovery(deployment)
+    after = _plain_shard(deployment.topology.cluster_map.shards)
+    stage.load.require_progress(Status.VIOLATED, "no recovery")
+    if _fail_back(deployment):
+        stage.load.require_progress(Status.VIOLATED, "no recovery from the switchover back")
+    known = {before.primary_run_id, *(each.run_id for each in before.in_sync_set)}
+    return Circumstances(
+        is_planned=event.is_planned, plain_primary_reloaded=after.primary_run_id not in known
+    )
+
+
+def _fail_back(deployment: Deployment) -> bool:
+    """Restore the original primaries, and return whether any had been replaced."""
+    has_switched = False
+    for _ in poll(RECOVERY_TIMEOUT_S, HEALTH_INTERVAL_S):
+        _wait_for_recovery(deployment)
+        if not (requests := deployment.fail_back()):
+            return has_switched
+        has_switched = True
+    raise RecoveryTimeoutError(f"no switchover after {RECOVERY_TIMEOUT_S:.0f} s: {requests}")
+
+
+def _wait_for_recovery(deployment: Deployment) -> None:
+    for _ in poll(RECOVERY_TIMEOUT_S, HEALTH_INTERVAL_S):
+        if not (problems := recovery_problems(deployment)):
+            return
+    raise RecoveryTimeoutError(f"the cluster is not healthy after {RECOVERY_TIMEOUT_S:.0f} s: {problems}")
+
+
+def _plain_shard(shards: Sequence[ShardRecord]) -> ShardRecord:
+    return next(shard for shard in shards if shard.plain_port)

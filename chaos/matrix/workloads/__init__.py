@@ -1,0 +1,32 @@
+"""The workloads of the matrix. To add one, subclass `Workload` and register it here."""
+
+from collections.abc import Mapping
+
+from pycluster.chaos.matrix.workloads.base import Workload
+from pycluster.chaos.matrix.workloads.caches import Guards, TaggedCaches
+from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Locks
+from pycluster.chaos.matrix.workloads.data_types import Filters, Search
+from pycluster.chaos.matrix.workloads.interpreters import Interpreters
+from pycluster.chaos.matrix.workloads.memcached import Memcached
+from pycluster.chaos.matrix.workloads.messaging import Queues, Subscriptions
+from pycluster.chaos.matrix.workloads.scans import CollectionScans, Cursors, KeyScans, Scripts
+from pycluster.chaos.matrix.workloads.settings import Settings
+
+WORKLOADS: Mapping[str, type[Workload]] = {
+    "queues": Queues,
+    "locks": Locks,
+    "limiters": Limiters,
+    "counters": Counters,
+    "scans": KeyScans,
+    "members": CollectionScans,
+    "cursors": Cursors,
+    "scripts": Scripts,
+    "caches": TaggedCaches,
+    "guards": Guards,
+    "pubsub": Subscriptions,
+    "search": Search,
+    "filters": Filters,
+    "settings": Settings,
+    "memcached": Memcached,
+    "wsgi": Interpreters,
+}

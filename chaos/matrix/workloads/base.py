@@ -1,0 +1,82 @@
+"""The interface between a workload and the runner."""
+
+import itertools
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing
+from typing import Any, ClassVar
+
+import attrs
+
+from pycluster.chaos.connections import IndeterminateError, NotExecutedError
+from pycluster.chaos.matrix.deployments import PROTECTED_PREFIX, Deployment
+from pycluster.chaos.matrix.ports import REDIS_PORTS, Port
+from pycluster.client import Cluster, ClusterError
+
+
+class NoProgressError(Exception):
+    """A step achieved nothing, for example because the server returned an error."""
+
+
+EXPLICIT_ERRORS = (ClusterError, NotExecutedError, IndeterminateError, NoProgressError)
+"""The errors that a workload may get until the cluster has recovered."""
+
+
+@attrs.frozen(kw_only=True)
+class Circumstances:
+    """The facts about an event that decide which trade-offs apply."""
+
+    is_planned: bool
+    plain_primary_reloaded: bool
+    """Whether the plain port's primary has restarted without a failover."""
+
+
+class Workload(ABC):
+    """One feature in use at one port. Its methods raise `ViolationError`, or one of `EXPLICIT_ERRORS`.
+
+    Attributes:
+        name: Unique to this instance. Keys that start with it may be evicted.
+        prefix: Unique to this instance. Keys that start with it are protected from eviction.
+    """
+
+    ports: ClassVar[frozenset[Port]] = REDIS_PORTS
+    events: ClassVar[frozenset[str] | None] = None
+    """The only events to run with, for an expensive workload whose result does not depend on the event."""
+    pause_s: ClassVar[float] = 0.4
+    """The mean pause between steps."""
+
+    def __init__(self, deployment: Deployment, port: Port, name: str, rng: random.Random) -> None:
+        self.deployment, self.port, self.rng = deployment, port, rng
+        self.name, self.prefix = name, f"{PROTECTED_PREFIX}{name}:"
+        self.resources = ExitStack()
+        self._numbers = itertools.count(1)
+
+    @abstractmethod
+    def prepare(self) -> None:
+        """Connect, and create the state that must survive the event. After an error, the runner starts again
+        with a new instance.
+        """
+
+    @abstractmethod
+    def step(self) -> None:
+        """Use the feature once and check the result. Runs repeatedly before, during and after the event."""
+
+    @abstractmethod
+    def verify(self, circumstances: Circumstances) -> None:
+        """Check the final state after the recovery. Runs again after an error."""
+
+    def loops(self) -> Sequence[Callable[[], None]]:
+        """Return the steps to repeat, each in its own thread."""
+        return [self.step]
+
+    def handle_restore(self) -> None:  # noqa: B027
+        """Drop any state that deleting and restoring all keys invalidates. No step is running."""
+
+    def connect(self, **settings: Any) -> Cluster[str]:
+        """Create a client for the workload's port, which the runner closes."""
+        return self.resources.enter_context(closing(self.deployment.connect(self.port, **settings)))
+
+    def unique(self) -> str:
+        """Return a string that this instance has not used before."""
+        return str(next(self._numbers))

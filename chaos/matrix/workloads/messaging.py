@@ -1,0 +1,100 @@
+"""Job queues and subscriptions."""
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing
+
+from pycluster.chaos.matrix.invariants import AtMostOnce, JobQueue, ViolationError
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS
+from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
+from pycluster.client import ClusterError, ConnectionLostError
+
+BATCH = 4
+BLOCK_S = 0.2
+PROMPT_S = 1.0
+"""A planned step may disconnect a client that has waited longer than this, as on an overloaded machine."""
+SUBSCRIBE_ROUNDS, DROPS_MAX = 16, 1
+"""A failover can drop a counted message, but not in more than `DROPS_MAX` rounds on a healthy cluster."""
+
+
+class Queues(Workload):
+    """A producer and a blocking consumer that send no idempotency tokens, like a third-party job queue."""
+
+    pause_s = 0.1
+
+    def prepare(self) -> None:
+        self._client = self.connect(idempotency_tokens=False)
+        self._key, self._queue = f"{self.prefix}jobs", JobQueue()
+
+    def loops(self) -> Sequence[Callable[[], None]]:
+        return [self.step, self._consume]
+
+    def step(self) -> None:
+        jobs = [self.unique() for _ in range(self.rng.randint(1, BATCH))]
+        with self._queue.jobs.adding(*jobs):
+            self._client.execute("LPUSH", self._key, *jobs)
+
+    def verify(self, circumstances: Circumstances) -> None:
+        queued = self._client.execute("LRANGE", self._key, 0, -1)
+        self._queue.check(queued, is_planned=circumstances.is_planned)
+
+    def _consume(self) -> None:
+        for index in range(BATCH):
+            if (job := self._pop()) is not None:
+                self._queue.delivered.append(job)
+            elif index:
+                return
+            else:
+                raise NoProgressError("no job arrived")
+
+    def _pop(self) -> str | None:
+        begin = time.monotonic()
+        try:
+            reply = self._client.brpop([self._key], BLOCK_S)
+        except ClusterError as exc:
+            if isinstance(exc, ConnectionLostError) and time.monotonic() - begin < PROMPT_S:
+                self._queue.disconnected_pops += 1
+            else:
+                self._queue.failed_pops += 1
+            raise
+        return None if reply is None else reply[1]
+
+
+class Subscriptions(Workload):
+    """A subscriber that must receive messages again after the event, and new subscribers afterwards."""
+
+    def prepare(self) -> None:
+        self._client, self._channel = self.connect(), AtMostOnce()
+        self._subscriber = self.resources.enter_context(closing(self._client.pubsub()))
+        self._subscriber.subscribe(self.name)
+
+    def step(self) -> None:
+        message = self.unique()
+        self._channel.published.add(message)
+        self._client.publish(self.name, message)
+        while message not in self._channel.received:
+            if (received := self._subscriber.get_message(timeout=BLOCK_S)) is None:
+                raise NoProgressError("a published message did not arrive")
+            if received["type"] == "message":
+                self._channel.receive(str(received["data"]))
+
+    def verify(self, circumstances: Circumstances) -> None:
+        # At node ports, PUBLISH counts only the subscribers of one node.
+        if self.port not in CLUSTER_PORTS:
+            drops = sum(self._drops_first_message() for _ in range(SUBSCRIBE_ROUNDS))
+            if drops > DROPS_MAX:
+                raise ViolationError(
+                    f"{drops} of {SUBSCRIBE_ROUNDS} new subscribers missed a message that PUBLISH counted"
+                )
+
+    def _drops_first_message(self) -> bool:
+        """Publish without waiting for the subscription's confirmation, as redis-py does."""
+        channel = f"{self.name}:{self.unique()}"
+        with self._client.dedicated(protocol=3) as subscriber:
+            subscriber.send("SUBSCRIBE", channel)
+            is_counted = self._client.publish(channel, "first") == 1
+            subscriber.next_push(self._client.options.timeout_s)
+            self._client.publish(channel, "second")
+            if (push := subscriber.next_push(self._client.options.timeout_s)) is None:
+                raise NoProgressError("a new subscriber received no message")
+            return is_counted and push[-1] in ("second", b"second")
