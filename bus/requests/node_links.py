@@ -156,13 +156,11 @@ class NodeLinks:
             if isinstance(message, RequestDone):
                 # Another host may have committed the change. Wait for that map version, so that the node sees
                 # the change before the reply.
+                version, problem = message.version, message.problem or NOT_RECEIVED_ERROR
                 with trio.move_on_after(COMMIT_TIMEOUT_S):
-                    await self._runner.wait_until(
-                        lambda: self._runner.host.cluster_map.version >= message.version
-                    )
-                if self._runner.host.cluster_map.version < message.version:
-                    message = attrs.evolve(message, problem=message.problem or NOT_RECEIVED_ERROR)
-                link.replies.append(message)
+                    await self._runner.wait_until(lambda: self._runner.host.cluster_map.version >= version)
+                    problem = message.problem
+                link.replies.append(attrs.evolve(message, problem=problem))
                 self._runner.wake_links()
             else:
                 await frames.send(encode(message))
