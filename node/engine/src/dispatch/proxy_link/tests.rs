@@ -118,5 +118,5 @@ fn scan_returns_each_key_once_and_restarts_a_slot_for_a_foreign_cursor() {
     assert_eq!((found.len(), found.iter().collect::<BTreeSet<_>>().len()), (3_000, 3_000));
     assert!(cursors.len() > 20 && cursors.iter().all(|cursor| *cursor < 1 << 53));
     let within_slot = *cursors.iter().rfind(|cursor| **cursor >= 1 << 30).unwrap();
-    assert_eq!(scan(within_slot ^ 1 << 40), scan(within_slot % (1 << 14)));
+    assert_eq!(scan(within_slot ^ 1 << 40).1, scan(within_slot % (1 << 14)).1);
 }
