@@ -151,6 +151,14 @@ def test_large_message_is_delivered_in_order(nodes: list[Node]) -> None:
     subscriber.close()
 
 
+def test_message_too_large_for_other_nodes_is_rejected(nodes: list[Node]) -> None:
+    subscriber = subscribe(nodes[1], "huge")
+    with pytest.raises(redis.ResponseError, match="cannot receive a message above 32 MiB"):
+        nodes[0].publish("huge", b"x" * (32 << 20))
+    assert nodes[0].publish("unsubscribed", b"x" * (32 << 20)) == 0
+    subscriber.close()
+
+
 def test_bulk_subscription_is_active_cluster_wide_once_confirmed(nodes: list[Node]) -> None:
     channels = [f"channel:{number}" for number in range(50_000)]
     subscriber = nodes[1].pubsub()

@@ -153,6 +153,15 @@ impl Peers {
             .any(|peer| peer.subscriptions.purge_stale_step())
     }
 
+    /// Returns whether any peer subscribes to the channel.
+    pub fn has_subscribers(&self, topic: SubscriptionKind, channel: &[u8]) -> bool {
+        let hash = self.hasher.hash(channel);
+        self.links
+            .iter()
+            .flat_map(|link| &link.peers)
+            .any(|peer| peer.subscriptions.matches(topic, hash, channel))
+    }
+
     /// Queues a message for the peers that subscribe to it.
     #[inline]
     pub fn publish(&mut self, topic: SubscriptionKind, channel: &[u8], message: &[u8]) {

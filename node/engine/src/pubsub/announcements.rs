@@ -319,13 +319,13 @@ mod tests {
     }
 
     #[test]
-    fn unacknowledged_subscription_is_confirmed_after_one_second() {
+    fn unacknowledged_subscription_is_confirmed_after_three_seconds() {
         let mut host = TestServer::cluster_member(SLOT_COUNT);
         let mut wire = host.connect();
         host.core.server.pubsub.announcements.announce_all();
         acknowledge_all(&mut host);
         assert_eq!(host.run(&mut wire, "SUBSCRIBE a"), "");
-        host.core.server.now.monotonic_us += 1_000_000;
+        host.core.server.now.monotonic_us += 3_000_000;
         host.core.server.release_deferred_replies();
         host.run_until_idle();
         assert_eq!(wire.received().matches("subscribe").count(), 1);

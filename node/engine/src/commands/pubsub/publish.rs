@@ -2,13 +2,15 @@
 
 use super::{FLAGS, row};
 use crate::clients::SubscriptionKind;
-use crate::command_table::{Flags, KeyFlags, KeySpec};
+use crate::command_table::{CommandError, Flags, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
+use crate::links::FRAME_BYTES_MAX;
 
 /// PUBLISH channel message
 fn publish(call: &mut Call<'_>) -> CommandResult {
     let (channel, message) = (call.args.get(1), call.args.get(2));
+    check_size(call, SubscriptionKind::Channel)?;
     let count = call.server.publish(channel, message);
     call.server.peers.publish(SubscriptionKind::Channel, channel, message);
     call.replicate_message();
@@ -19,10 +21,22 @@ fn publish(call: &mut Call<'_>) -> CommandResult {
 /// SPUBLISH shardchannel message
 fn spublish(call: &mut Call<'_>) -> CommandResult {
     let (channel, message) = (call.args.get(1), call.args.get(2));
+    check_size(call, SubscriptionKind::Shard)?;
     let count = call.server.publish_in_shard(channel, message);
     call.server.peers.publish(SubscriptionKind::Shard, channel, message);
     call.replicate_message();
     call.reply.integer(count as i64);
+    Ok(())
+}
+
+/// Rejects a message that subscribers on other nodes could not receive.
+fn check_size(call: &Call<'_>, topic: SubscriptionKind) -> CommandResult {
+    let (channel, message) = (call.args.get(1), call.args.get(2));
+    if channel.len() + message.len() > FRAME_BYTES_MAX && call.server.peers.has_subscribers(topic, channel) {
+        return Err(CommandError::from_static(
+            "ERR The channel has subscribers on other nodes, which cannot receive a message above 32 MiB",
+        ));
+    }
     Ok(())
 }
 

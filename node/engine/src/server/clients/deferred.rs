@@ -17,8 +17,8 @@ use crate::resp::Reply;
 use crate::server::Server;
 
 /// How long a subscription's confirmation waits for other nodes to receive the subscription. The limit keeps
-/// a hung node from blocking subscribers.
-const SUBSCRIPTION_TIMEOUT_US: u64 = 1_000_000;
+/// a hung node from blocking subscribers. It exceeds the time that a new bus waits for connecting hosts.
+const SUBSCRIPTION_TIMEOUT_US: u64 = 3_000_000;
 
 /// How long FLUSHALL waits for a dump without the flushed keys. A hung disk or another running snapshot can
 /// take longer.
