@@ -94,7 +94,7 @@ class PeerLinks:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
         backoff, last_reason = ExponentialBackoff(RECONNECT_DELAY_MIN_MS, RECONNECT_DELAY_MAX_MS), ""
         while (address := self._address_of(host_id)) is not None:
-            name = f"{address[0]}:{address[1]}"
+            name, attempted_at = f"{address[0]}:{address[1]}", trio.current_time()
             try:
                 async with await call(*address, self._identity, self._secret, self._tls) as stream:
                     if stream.peer.host_id != host_id:
@@ -118,7 +118,8 @@ class PeerLinks:
                 reason,
             )
             last_reason = reason
-            await trio.sleep(jittered(backoff.next_delay(), self._rng) / 1_000)
+            # An attempt that timed out has already used up the delay.
+            await trio.sleep_until(attempted_at + jittered(backoff.next_delay(), self._rng) / 1_000)
         del self._links[host_id]
         self.problems.pop(host_id, None)
 

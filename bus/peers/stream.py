@@ -2,9 +2,9 @@
 
 import errno
 import os
-import socket
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import trio
@@ -22,6 +22,12 @@ from pycluster.bus.peers.password_exchange import PasswordExchange
 from pycluster.bus.peers.tls import ONLY_TLS, HostTls, TlsStream
 from pycluster.runtime.frames import RECEIVE_BYTES, FrameError, encode_frame
 from pycluster.runtime.member_login import secrets_of
+from pycluster.runtime.sockets.tcp_links import (
+    enable_probes,
+    open_tcp_link,
+    receive_unless_stalled,
+    root_cause,
+)
 
 HANDSHAKE_TIMEOUT_S = 3.0
 """Timeout for the entire handshake, even if bytes keep trickling in."""
@@ -30,10 +36,6 @@ PASSWORD_EXCHANGE_TIMEOUT_S = 5.0
 CONNECT_TIMEOUT_S = 1.0
 FRAME_TIMEOUT_S = 10.0
 """Timeout for receiving the rest of a partially received frame."""
-TCP_USER_TIMEOUT_MS = 2_000
-"""`TCP_USER_TIMEOUT`: drop the connection if sent data stays unacknowledged for this long."""
-KEEPALIVE_IDLE_S = 30
-"""`TCP_KEEPIDLE`: idle time after which the kernel sends keepalive probes."""
 
 Connection = trio.SocketStream | TlsStream
 
@@ -82,16 +84,20 @@ class PeerStream:
             return frame
         data = b""
         if not self._handshake.buffered_bytes:
-            if not (data := await self._stream.receive_some(RECEIVE_BYTES)):
+            if not (data := await self._receive_some()):
                 return None
             self._handshake.receive(data)
         with trio.move_on_after(FRAME_TIMEOUT_S):
             while (frame := self._handshake.next_frame()) is None:
-                if not (data := await self._stream.receive_some(RECEIVE_BYTES)):
+                if not (data := await self._receive_some()):
                     return None
                 self._handshake.receive(data)
             return frame
         raise PeerError(f"a frame was still incomplete after {FRAME_TIMEOUT_S:.0f} s")
+
+    async def _receive_some(self) -> bytes:
+        receive = partial(self._stream.receive_some, RECEIVE_BYTES)
+        return bytes(await receive_unless_stalled(self._stream.socket, receive))
 
     async def wait_closed(self) -> None:
         """Discard incoming frames until the connection is closed or lost."""
@@ -143,11 +149,10 @@ async def _connect(
     host: str, port: int, identity: PeerIdentity, secret: str, tls: HostTls, exchange: Exchange | None = None
 ) -> PeerStream:
     with trio.move_on_after(CONNECT_TIMEOUT_S) as connecting:
-        connected = await trio.open_tcp_stream(host, port)
+        connected = await open_tcp_link(host, port)
     if connecting.cancelled_caught:
         raise TimeoutError(errno.ETIMEDOUT, f"connection timed out after {CONNECT_TIMEOUT_S:.0f} s")
     try:
-        _enable_keepalive(connected)
         handshake = ClientHandshake(identity, secret, os.urandom(NONCE_BYTES), exchange)
         with trio.move_on_after(
             HANDSHAKE_TIMEOUT_S + (0 if exchange is None else PASSWORD_EXCHANGE_TIMEOUT_S)
@@ -169,9 +174,7 @@ async def _connect(
 
 def reason_of(error: BaseException) -> str:
     """Return a short description of a connection error."""
-    if isinstance(error, OSError) and isinstance(error.__cause__, ExceptionGroup):
-        # Trio's error only reports that all addresses failed. The actual reason is in its cause.
-        return reason_of(error.__cause__.exceptions[0])
+    error = root_cause(error)
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno)
     return str(error) or "the connection was lost"
@@ -198,7 +201,7 @@ async def accept_peer(
     Raises:
         PeerError: the peer is rejected.
     """
-    _enable_keepalive(connected)
+    enable_probes(connected.socket)
     handshake = ServerHandshake(identity, secret, os.urandom(NONCE_BYTES))
     stream: Connection = connected
     with trio.move_on_after(HANDSHAKE_TIMEOUT_S) as timeout_scope:
@@ -239,14 +242,3 @@ async def _receive_some(stream: Connection) -> bytes:
     if not data:
         raise PeerError("the peer closed the connection")
     return data
-
-
-def _enable_keepalive(stream: trio.SocketStream) -> None:
-    """Enable TCP keepalive and a user timeout, so that the kernel detects a dead or partitioned peer."""
-    for option, value in (
-        (socket.TCP_USER_TIMEOUT, TCP_USER_TIMEOUT_MS),
-        (socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S),
-        (socket.TCP_KEEPINTVL, 1),
-    ):
-        stream.setsockopt(socket.IPPROTO_TCP, option, value)
-    stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -175,6 +175,7 @@ class PubSubBridge:
         with scope:
             while True:
                 self._reconnect_events[host_id] = reconnected = trio.Event()
+                attempted_at = trio.current_time()
                 try:
                     async with await self._connect(host_id) as stream:
                         backoff.reset()
@@ -189,7 +190,7 @@ class PubSubBridge:
                 await trio.sleep(RECONNECT_DELAY_MIN_S * jitter)
                 # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
                 # once this host has received those subscriptions.
-                with trio.move_on_after((backoff.next_delay() - RECONNECT_DELAY_MIN_S) * jitter):
+                with trio.move_on_at(attempted_at + backoff.next_delay() * jitter):
                     await reconnected.wait()
 
     async def _run_connection(self, host_id: HostId, stream: PeerStream) -> None:

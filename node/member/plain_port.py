@@ -16,7 +16,9 @@ from pycluster.runtime.sockets.client_sockets import port_of
 ACTIVE_CLIENT_GRACE_S = 0.02
 """An active client sends its next command within this time, and is disconnected after the reply."""
 DRAIN_TIMEOUT_S = 0.25
-"""How long clients get to read their last replies before a switchover."""
+"""How long the requests that have arrived may still run before a switchover. Replies are delivered even
+after it.
+"""
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 
 

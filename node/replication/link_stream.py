@@ -3,6 +3,7 @@
 The engine's TLS implementation is used, because the engine takes over the connection after the handshake.
 """
 
+from functools import partial
 from socket import AF_UNIX
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ import trio
 
 from pycluster.node._engine import Engine
 from pycluster.node.replication.unix_link import LocalPeer
+from pycluster.runtime.sockets.tcp_links import open_tcp_link, receive_unless_stalled
 
 if TYPE_CHECKING:
     from pycluster.node._engine import TlsLink
@@ -69,6 +71,10 @@ class LinkStream(trio.abc.AsyncResource):
                 return data
         return b""
 
+    async def receive_unless_stalled(self, max_bytes: int) -> bytes:
+        """Like :meth:`receive_some`, but treat a connection that a partition has stalled as lost."""
+        return await receive_unless_stalled(self.socket, partial(self.receive_some, max_bytes))
+
 
 async def open_link(
     engine: Engine, host: str, port: int, *, is_member: bool, local_peer: LocalPeer | None = None
@@ -84,7 +90,7 @@ async def open_link(
     """
     if local_peer is not None and (stream := local_peer.connect()) is not None:
         return LinkStream(stream)
-    stream = await trio.open_tcp_stream(host, port)
+    stream = await open_tcp_link(host, port)
     setting = "tls-cluster" if is_member else "tls-replication"
     uses_tls = engine.config_get(setting)[setting] == "yes"
     if uses_tls and not (is_member and _is_on_own_host(stream)):

@@ -33,7 +33,7 @@ async def send_as_member(stream: LinkStream, secret: str, command: Args) -> tupl
 async def _read_line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
     """Read one line, and return it with the bytes that follow it."""
     while b"\r\n" not in received:
-        data = await stream.receive_some(RECEIVE_BYTES)
+        data = await stream.receive_unless_stalled(RECEIVE_BYTES)
         if not data:
             raise HandshakeError("the server closed the connection")
         if len(received) > LINE_BYTES_MAX:

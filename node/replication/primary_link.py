@@ -33,6 +33,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.member_login import new_login
 from pycluster.runtime.reporting import logs
+from pycluster.runtime.sockets.tcp_links import open_tcp_link, root_cause
 
 log = logging.getLogger(__name__)
 
@@ -353,7 +354,7 @@ async def connect(
     """
     with trio.fail_after(timeout_s):
         stream = (
-            LinkStream(await trio.open_tcp_stream(primary.host, primary.port))
+            LinkStream(await open_tcp_link(primary.host, primary.port))
             if engine is None
             else await open_link(
                 engine, primary.host, primary.port, is_member=primary.is_member, local_peer=primary.local_peer
@@ -367,7 +368,7 @@ async def connect(
         await stream.send_all(handshake.begin())
         while handshake.start is None:
             with trio.fail_after(timeout_s):
-                data = await stream.receive_some(RECEIVE_BYTES)
+                data = await stream.receive_unless_stalled(RECEIVE_BYTES)
             if not data:
                 raise HandshakeError("the server closed the connection")
             response = handshake.feed(data)
@@ -384,9 +385,7 @@ def describe_error(error: BaseException) -> str:
     """Return a short description of a link error."""
     if isinstance(error, trio.TooSlowError):
         return "timed out"
-    if isinstance(error, OSError) and isinstance(error.__cause__, ExceptionGroup):
-        # Trio's error only reports that all addresses failed. The actual reason is in its cause.
-        return describe_error(error.__cause__.exceptions[0])
+    error = root_cause(error)
     if isinstance(error, OSError) and error.strerror:
         # Prefer `os.strerror`, because some messages repeat the address. Name resolution errors do not use
         # errno values.

@@ -20,6 +20,7 @@ from pycluster.node.replication.handshake import HandshakeError, NotReadyError
 from pycluster.node.replication.import_link import MigrationTarget, open_import_link
 from pycluster.node.replication.link_stream import LinkStream
 from pycluster.node.replication.primary_link import PrimaryAddress, describe_error
+from pycluster.runtime.sockets.tcp_links import ATTEMPT_INTERVAL_S, root_cause
 
 if TYPE_CHECKING:
     pass
@@ -36,7 +37,7 @@ takes milliseconds.
 
 RETRY_INTERVAL_S = 0.01
 CONNECT_TIMEOUT_S = 10.0
-"""How long to keep retrying while the target does not know about the import yet."""
+"""How long to keep retrying while the target is unreachable or does not know about the import yet."""
 
 
 class SlotExport:
@@ -186,7 +187,7 @@ class SlotExport:
 
     async def _connect(self, directive: ExportDirective, node: PrimaryAddress) -> tuple[LinkStream, bytes]:
         """Connect to the target, retrying because it may learn of the import slightly later than this
-        node.
+        node, or be unreachable for a while.
         """
         deadline = trio.current_time() + CONNECT_TIMEOUT_S
         while True:
@@ -197,7 +198,11 @@ class SlotExport:
             except NotReadyError:
                 if trio.current_time() >= deadline:
                     raise
-            await trio.sleep(RETRY_INTERVAL_S)
+                await trio.sleep(RETRY_INTERVAL_S)
+            except OSError as exc:
+                if trio.current_time() >= deadline or isinstance(root_cause(exc), ConnectionRefusedError):
+                    raise
+                await trio.sleep(ATTEMPT_INTERVAL_S)
 
 
 def _took_over_slots(node: NodeRecord, directive: ExportDirective) -> bool:

@@ -345,7 +345,7 @@ impl Engine {
         self.reactor.stop_listening();
     }
 
-    /// Flushes as much output as possible without blocking, and closes every connection.
+    /// Closes the files and every connection. Blocks for a few seconds if a client is slow to read its replies.
     pub fn close(&mut self) {
         if !self.closed {
             self.closed = true;
@@ -353,13 +353,14 @@ impl Engine {
             let server = &mut self.core.server;
             server.persistence.aof.drain(&server.stream.log);
             server.release_deferred_replies();
-            self.reactor.close_all(&mut self.core);
+            self.reactor.close_answered_clients(&mut self.core);
             self.core.stop_aof();
             // Cancel a running save. The disk thread removes the partial file before it exits.
             let Core { keyspace, server, .. } = &mut self.core;
             cancel_snapshot(keyspace, server, Purpose::Save);
             server.persistence.snapshots = Snapshots::default();
             server.persistence.file_locks.release();
+            self.reactor.deliver_last_replies(&mut self.core);
         }
     }
 

@@ -53,6 +53,7 @@ pub mod server;
 pub mod slot;
 pub mod snapshot;
 mod sockets;
+mod tcp_liveness;
 #[cfg(test)]
 mod testing;
 mod text;

@@ -57,15 +57,16 @@ impl Flow {
         self.pending.extend_from_slice(bytes);
     }
 
-    /// Copies the available data. Returns true if more work is ready immediately.
+    /// Copies the available data. Returns true if more work is ready immediately. A missing source is at
+    /// EOF, and a missing target discards the data.
     ///
     /// # Errors
     ///
     /// Returns the side that failed.
     pub fn pump(
         &mut self,
-        source: &mut Endpoint,
-        target: &Endpoint,
+        mut source: Option<&mut Endpoint>,
+        target: Option<&Endpoint>,
         buffer: &mut [u8],
     ) -> Result<bool, FlowError> {
         for _ in 0..READS_PER_PUMP_MAX {
@@ -78,14 +79,15 @@ impl Flow {
                 // Free the buffer, so that an idle connection holds no memory.
                 self.pending = Vec::new();
             }
-            if self.source_eof {
-                if !self.eof_forwarded {
+            let Some(source) = source.as_deref_mut().filter(|_| !self.source_eof) else {
+                if !std::mem::replace(&mut self.eof_forwarded, true)
+                    && let Some(target) = target
+                {
                     // This fails only if the target is already closed, which ends the other direction too.
                     let _ = shutdown(&target.socket, Shutdown::Write);
-                    self.eof_forwarded = true;
                 }
                 return Ok(false);
-            }
+            };
             if !source.is_readable {
                 return Ok(false);
             }
@@ -108,7 +110,8 @@ impl Flow {
 }
 
 /// Sends as much as the socket accepts without blocking, and returns the count.
-fn try_send(target: &Endpoint, bytes: &[u8]) -> io::Result<usize> {
+fn try_send(target: Option<&Endpoint>, bytes: &[u8]) -> io::Result<usize> {
+    let Some(target) = target else { return Ok(bytes.len()) };
     loop {
         match send(&target.socket, bytes, SendFlags::NOSIGNAL) {
             Ok(count) => return Ok(count),

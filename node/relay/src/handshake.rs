@@ -6,8 +6,10 @@
 use std::net::SocketAddr;
 
 const ACCEPTED_REPLY: &[u8] = b"+OK\r\n";
-/// The node does not currently serve the plain port.
-const NOT_PRIMARY_PREFIX: &[u8] = b"-TRYAGAIN";
+/// The errors that a client would also get from the primary directly. All others concern the handshake.
+const CLIENT_ERROR_PREFIXES: [&[u8]; 2] = [b"-ERR max number of clients", b"-DENIED"];
+/// The maximum length of the response.
+pub const RESPONSE_BYTES_MAX: usize = 512;
 
 /// The primary's response to the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +17,8 @@ pub enum HandshakeResponse {
     /// More bytes are needed.
     Incomplete,
     Accepted,
-    /// Another node is the primary.
-    NotPrimary,
+    /// The route is outdated, or the node has not learned that it is the primary.
+    Retry,
     /// An error, to be forwarded to the client.
     Refused,
 }
@@ -57,18 +59,14 @@ pub fn to_memcached_error(error: &[u8], received: &[u8]) -> Vec<u8> {
 
 /// Classifies the handshake response from the bytes received so far.
 pub fn parse_response(received: &[u8]) -> HandshakeResponse {
-    let matches_prefix = |with: &[u8]| received.iter().zip(with).all(|(a, b)| a == b);
-    match received.len() {
-        length if length >= ACCEPTED_REPLY.len() && matches_prefix(ACCEPTED_REPLY) => {
-            HandshakeResponse::Accepted
-        }
-        length if length >= NOT_PRIMARY_PREFIX.len() && matches_prefix(NOT_PRIMARY_PREFIX) => {
-            HandshakeResponse::NotPrimary
-        }
-        _ if matches_prefix(ACCEPTED_REPLY) || matches_prefix(NOT_PRIMARY_PREFIX) => {
-            HandshakeResponse::Incomplete
-        }
-        _ => HandshakeResponse::Refused,
+    if received.starts_with(ACCEPTED_REPLY) {
+        HandshakeResponse::Accepted
+    } else if !received.contains(&b'\n') && received.len() < RESPONSE_BYTES_MAX {
+        HandshakeResponse::Incomplete
+    } else if CLIENT_ERROR_PREFIXES.iter().any(|prefix| received.starts_with(prefix)) {
+        HandshakeResponse::Refused
+    } else {
+        HandshakeResponse::Retry
     }
 }
 
@@ -104,16 +102,17 @@ mod tests {
     }
 
     #[test]
-    fn handshake_response_is_classified_as_soon_as_it_is_unambiguous() {
+    fn handshake_response_is_forwarded_only_if_it_concerns_the_client() {
         for (received, expected) in [
             ("", HandshakeResponse::Incomplete),
             ("+O", HandshakeResponse::Incomplete),
             ("+OK\r\n", HandshakeResponse::Accepted),
             ("+OK\r\n+PONG\r\n", HandshakeResponse::Accepted),
             ("-TRY", HandshakeResponse::Incomplete),
-            ("-TRYAGAIN this", HandshakeResponse::NotPrimary),
-            ("-ERR max", HandshakeResponse::Refused),
-            ("+PONG\r\n", HandshakeResponse::Refused),
+            ("-TRYAGAIN this\r\n", HandshakeResponse::Retry),
+            ("-WRONGPASS invalid\r\n", HandshakeResponse::Retry),
+            ("-ERR max number of clients reached\r\n", HandshakeResponse::Refused),
+            ("+PONG\r\n", HandshakeResponse::Retry),
         ] {
             assert_eq!(parse_response(received.as_bytes()), expected, "{received}");
         }

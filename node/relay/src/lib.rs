@@ -11,3 +11,6 @@ mod pairs;
 mod poll;
 pub mod relay;
 pub mod routes;
+#[path = "../../engine/src/tcp_liveness.rs"]
+pub mod tcp_liveness;
+mod tunnel;

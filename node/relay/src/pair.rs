@@ -10,9 +10,11 @@ use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, connect, recv, send, socket_with, sockopt,
 };
 
-use crate::flow::{Endpoint, Flow, FlowError};
+use crate::flow::Endpoint;
 use crate::handshake::{self, HandshakeResponse};
 use crate::routes::Primary;
+use crate::tcp_liveness::{enable_probes, is_stalled, reset_on_close};
+use crate::tunnel::Tunnel;
 
 /// How long a client waits for a primary before it gets a LOADING error.
 const PRIMARY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,29 +22,26 @@ const PRIMARY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 const BACKOFF_STEPS_MAX: u32 = 5;
-/// Grace period in which replies from a former primary can still arrive.
-const OLD_PRIMARY_GRACE: Duration = Duration::from_millis(500);
-/// How long a client may keep a connection that the primary has closed. Matches the kernel's timeout for
-/// half-closed connections.
-const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Idle time after which a connection is considered quiescent. An active client sends its next command
-/// sooner.
-const IDLE_THRESHOLD: Duration = Duration::from_millis(20);
+/// A connection attempt is replaced after this time, because the kernel repeats its SYN with backoff.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Matches the default of `tcp-keepalive`.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(300);
-const HANDSHAKE_BYTES_MAX: usize = 512;
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
-const NO_PRIMARY_ERROR: &[u8] = b"-LOADING Valkey is loading the dataset in memory\r\n";
+/// Clients retry after `LOADING`, so these errors use that code.
+const NO_PRIMARY_ERROR: &[u8] = b"-LOADING this port has no primary yet; check `pycluster status`\r\n";
+const UNAVAILABLE_ERROR: &[u8] =
+    b"-LOADING this port's primary is unreachable from this host or not ready; check `pycluster status`\r\n";
 
 /// State of the connection to the primary.
 #[derive(Debug)]
 enum UpstreamState {
     /// Not connected.
     Disconnected,
-    Connecting,
+    /// Holds the deadline of the attempt.
+    Connecting(Instant),
     /// Waiting for the handshake response. Holds the bytes received so far.
     Handshaking(Vec<u8>),
-    Open,
+    Open(Tunnel),
 }
 
 /// The action that the event loop takes next for a pair.
@@ -75,13 +74,6 @@ pub struct ConnectionPair {
     /// True if the pair is in the relay's busy list.
     pub is_busy: bool,
     accepted_at: Instant,
-    /// Deadline for closing a connection to a former primary, or a connection that the primary has closed.
-    close_at: Option<Instant>,
-    to_primary: Flow,
-    to_client: Flow,
-    /// When data was last copied. `is_answered` is true if that data included a reply.
-    copied_at: Instant,
-    is_answered: bool,
 }
 
 impl ConnectionPair {
@@ -98,25 +90,19 @@ impl ConnectionPair {
             attempts: 0,
             is_busy: false,
             accepted_at: now,
-            close_at: None,
-            to_primary: Flow::default(),
-            to_client: Flow::default(),
-            copied_at: now,
-            is_answered: true,
         }
     }
 
     /// Directs the pair to the current primary. Returns true if this opened a new socket, which the caller
     /// must register.
     pub fn route_to(&mut self, primary: Option<&Primary>, now: Instant) -> bool {
-        if matches!(self.state, UpstreamState::Open) {
-            if self.primary.as_ref() != primary {
-                self.close_at.get_or_insert(now + OLD_PRIMARY_GRACE);
-            } else if !self.to_client.eof_forwarded {
-                // The route changed only briefly and this node is still the primary, so cancel the deadline.
-                self.close_at = None;
+        match &mut self.state {
+            UpstreamState::Open(tunnel) => {
+                tunnel.set_superseded(self.primary.as_ref() != primary, now);
+                return false;
             }
-            return false;
+            UpstreamState::Connecting(deadline) if now >= *deadline => self.drop_upstream(),
+            _ => {}
         }
         if self.primary.as_ref() != primary {
             self.drop_upstream();
@@ -130,50 +116,68 @@ impl ConnectionPair {
         self.attempts += 1;
         let Ok(socket) = start_connect(primary.address) else { return false };
         self.upstream = Some(Endpoint::new(socket));
-        self.state = UpstreamState::Connecting;
+        self.state = UpstreamState::Connecting(now + CONNECT_TIMEOUT);
         true
     }
 
     /// Makes as much progress as possible without blocking.
     pub fn serve(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
-        if self.close_at.is_some_and(|at| at <= now) {
-            return self.abort();
-        }
-        if !matches!(self.state, UpstreamState::Open) {
-            let deadline = self.accepted_at + PRIMARY_WAIT_TIMEOUT;
+        let deadline = self.accepted_at + PRIMARY_WAIT_TIMEOUT;
+        if self.is_awaiting_primary() {
             if now >= deadline {
-                return self.reject(NO_PRIMARY_ERROR);
+                return self.reject(if self.primary.is_some() {
+                    UNAVAILABLE_ERROR
+                } else {
+                    NO_PRIMARY_ERROR
+                });
             }
-            if let Some(error) = self.advance_handshake() {
+            if let Some(error) = self.advance_handshake(now) {
                 return self.reject(&error);
             }
-            if !matches!(self.state, UpstreamState::Open) {
-                let has_failed = self.upstream.is_none() && self.primary.is_some();
-                let retry = RETRY_DELAY * 2_u32.pow(self.attempts.clamp(1, BACKOFF_STEPS_MAX) - 1);
-                return NextAction::WakeAt(if has_failed { deadline.min(now + retry) } else { deadline });
-            }
         }
-        self.forward_data(buffer, now)
+        match &mut self.state {
+            UpstreamState::Open(tunnel) => tunnel.forward(&mut self.client, &mut self.upstream, buffer, now),
+            UpstreamState::Connecting(until) => NextAction::WakeAt(deadline.min(*until)),
+            UpstreamState::Disconnected if self.primary.is_some() => {
+                let retry = RETRY_DELAY * 2_u32.pow(self.attempts.clamp(1, BACKOFF_STEPS_MAX) - 1);
+                NextAction::WakeAt(deadline.min(now + retry))
+            }
+            _ => NextAction::WakeAt(deadline),
+        }
     }
 
     /// Returns true if no primary has accepted the client yet.
     pub fn is_awaiting_primary(&self) -> bool {
-        !matches!(self.state, UpstreamState::Open)
+        !matches!(self.state, UpstreamState::Open(_))
     }
 
-    /// Returns true if the pair appears to have no request in flight, judging by traffic alone, without
-    /// parsing the data.
-    pub fn is_idle(&self, now: Instant) -> bool {
-        let is_drained = self.to_primary.is_empty() && self.to_client.is_empty() && self.is_answered;
-        matches!(self.state, UpstreamState::Open) && is_drained && now >= self.copied_at + IDLE_THRESHOLD
+    /// Gives up the connection to the primary if a partition has stalled it. Returns `None` if it has not.
+    pub fn reset_if_stalled(&mut self) -> Option<NextAction> {
+        let upstream = self.upstream.as_ref().filter(|upstream| is_stalled(&upstream.socket))?;
+        reset_on_close(&upstream.socket);
+        if let UpstreamState::Open(tunnel) = &mut self.state {
+            return Some(tunnel.lose_primary(&self.client, &mut self.upstream));
+        }
+        self.drop_upstream();
+        Some(NextAction::Continue)
+    }
+
+    /// Advances a graceful shutdown. Requests are forwarded until the connection is idle, or until
+    /// `is_overdue`. Returns true once the pair can be closed.
+    pub fn drain(&mut self, is_overdue: bool, now: Instant) -> bool {
+        let UpstreamState::Open(tunnel) = &mut self.state else { return is_overdue };
+        if is_overdue || tunnel.is_idle(now) {
+            tunnel.close_input(self.upstream.as_ref());
+        }
+        tunnel.is_delivered(&self.client)
     }
 
     /// Advances the connect and the handshake without blocking. Returns the primary's error if it rejects the
     /// client.
-    fn advance_handshake(&mut self) -> Option<Vec<u8>> {
+    fn advance_handshake(&mut self, now: Instant) -> Option<Vec<u8>> {
         let upstream = self.upstream.as_ref()?;
         let mut is_lost = false;
-        if matches!(self.state, UpstreamState::Connecting) {
+        if matches!(self.state, UpstreamState::Connecting(_)) {
             match sockopt::socket_error(&upstream.socket) {
                 Ok(Ok(())) if rustix::net::getpeername(&upstream.socket).is_ok_and(|peer| peer.is_some()) => {
                     let token = self.primary.as_ref().map_or("", |primary| &primary.token);
@@ -193,7 +197,7 @@ impl ConnectionPair {
         if let UpstreamState::Handshaking(received) = &mut self.state
             && !is_lost
         {
-            let mut buffer = [0; HANDSHAKE_BYTES_MAX];
+            let mut buffer = [0; handshake::RESPONSE_BYTES_MAX];
             match recv(&upstream.socket, &mut buffer, RecvFlags::empty()) {
                 Ok((0, _)) => is_lost = true,
                 Ok((length, _)) => received.extend_from_slice(&buffer[..length]),
@@ -202,11 +206,11 @@ impl ConnectionPair {
             }
             match handshake::parse_response(received) {
                 HandshakeResponse::Incomplete => {}
-                HandshakeResponse::NotPrimary => is_lost = true,
+                HandshakeResponse::Retry => is_lost = true,
                 HandshakeResponse::Refused => return Some(std::mem::take(received)),
                 HandshakeResponse::Accepted => {
-                    self.to_client.enqueue(&received[handshake::ACCEPTED_REPLY_BYTES..]);
-                    self.state = UpstreamState::Open;
+                    let tunnel = Tunnel::new(&received[handshake::ACCEPTED_REPLY_BYTES..], now);
+                    self.state = UpstreamState::Open(tunnel);
                 }
             }
         }
@@ -216,42 +220,9 @@ impl ConnectionPair {
         None
     }
 
-    fn forward_data(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
-        let Some(upstream) = &mut self.upstream else { return NextAction::Close };
-        let before = (self.to_primary.read_bytes, self.to_client.read_bytes);
-        let to_primary = self.to_primary.pump(&mut self.client, upstream, buffer);
-        if to_primary == Err(FlowError::Source) {
-            return self.abort();
-        }
-        // Even if writing to the primary has failed, forward the replies that it has already sent.
-        let Ok(to_client) = self.to_client.pump(upstream, &self.client, buffer) else { return self.abort() };
-        if (self.to_primary.read_bytes, self.to_client.read_bytes) != before {
-            (self.copied_at, self.is_answered) = (now, self.to_client.read_bytes > before.1);
-        }
-        if self.to_client.eof_forwarded && (self.to_primary.eof_forwarded || to_primary.is_err()) {
-            return NextAction::Close;
-        }
-        if to_client || to_primary == Ok(true) {
-            return NextAction::Continue;
-        }
-        if self.to_client.eof_forwarded && self.close_at.is_none() {
-            self.close_at = Some(now + HALF_CLOSE_TIMEOUT);
-        }
-        self.close_at.map_or(NextAction::Wait, NextAction::WakeAt)
-    }
-
     fn drop_upstream(&mut self) {
         self.upstream = None;
         self.state = UpstreamState::Disconnected;
-    }
-
-    /// Resets both connections, so that a client waiting for a reply sees the failure.
-    fn abort(&mut self) -> NextAction {
-        for end in std::iter::once(&self.client).chain(&self.upstream) {
-            // If this fails, the connection is closed gracefully instead.
-            let _ = sockopt::set_socket_linger(&end.socket, Some(Duration::ZERO));
-        }
-        NextAction::Close
     }
 
     /// Sends the client an error and closes the pair.
@@ -277,6 +248,7 @@ fn start_connect(address: SocketAddr) -> io::Result<OwnedFd> {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = socket_with(family, SocketType::STREAM, flags, None)?;
     set_tcp_options(&socket);
+    enable_probes(&socket);
     match connect(&socket, &address) {
         Ok(()) | Err(Errno::INPROGRESS) => Ok(socket),
         Err(error) => Err(error.into()),

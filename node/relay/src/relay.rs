@@ -17,6 +17,7 @@ use crate::pair::{ConnectionPair, NextAction};
 use crate::pairs::ConnectionPairs;
 use crate::poll::{Event, Poll, Source};
 use crate::routes::{Route, parse};
+use crate::tcp_liveness::CHECK_INTERVAL;
 
 /// Size of one read, and therefore the maximum buffered per direction.
 const READ_BYTES: usize = 16 << 10;
@@ -31,8 +32,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const SHUTDOWN_MESSAGE: &[u8] = b"leave\n";
 /// How long clients have to receive their replies during shutdown. `DRAIN_POLL_INTERVAL` is the interval
 /// between checks for idle clients.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long the requests of busy or blocked clients are still forwarded during shutdown.
+const BUSY_CLIENT_GRACE: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 struct Listener<'a> {
@@ -54,8 +57,10 @@ pub struct Relay<'a> {
     busy: Vec<usize>,
     /// Accepting is paused until this time, because file descriptors ran out.
     accept_paused_until: Option<Instant>,
-    /// The shutdown deadline, at which all remaining connections are closed.
+    /// When the shutdown began.
     shutdown_at: Option<Instant>,
+    /// When the connections are next checked for a partition.
+    next_check_at: Instant,
 }
 
 impl<'a> Relay<'a> {
@@ -81,6 +86,7 @@ impl<'a> Relay<'a> {
             busy: Vec::new(),
             accept_paused_until: None,
             shutdown_at: None,
+            next_check_at: Instant::now(),
         })
     }
 
@@ -93,14 +99,18 @@ impl<'a> Relay<'a> {
         let mut events = Vec::new();
         while self.pairs.len() > 0 || self.shutdown_at.is_none() {
             self.turn(&mut events)?;
-            if let Some(end) = self.shutdown_at {
+            if let Some(start) = self.shutdown_at {
                 let now = Instant::now();
-                if now >= end {
+                if now >= start + DRAIN_TIMEOUT {
+                    eprintln!("closing {} connections that have not received all replies", self.pairs.len());
                     break;
                 }
+                let is_overdue = now >= start + BUSY_CLIENT_GRACE;
                 for index in self.pairs.indexes() {
-                    if self.pairs.get(index).is_some_and(|pair| pair.is_idle(now)) {
+                    if self.pairs.get(index).is_some_and(|pair| pair.drain(is_overdue, now)) {
                         self.pairs.remove(index);
+                    } else {
+                        self.serve(index, now);
                     }
                 }
             }
@@ -109,7 +119,9 @@ impl<'a> Relay<'a> {
     }
 
     fn turn(&mut self, events: &mut Vec<Event>) -> io::Result<()> {
-        let next_deadline = self.pairs.next_deadline().into_iter().chain(self.accept_paused_until).min();
+        let next_check_at = (self.pairs.len() > 0).then_some(self.next_check_at);
+        let next_deadline =
+            [self.pairs.next_deadline(), self.accept_paused_until, next_check_at].into_iter().flatten().min();
         let until = next_deadline.map(|time| time.saturating_duration_since(Instant::now()));
         let until = if self.shutdown_at.is_some() { Some(DRAIN_POLL_INTERVAL) } else { until };
         let timeout = if self.busy.is_empty() { until } else { Some(Duration::ZERO) };
@@ -127,6 +139,14 @@ impl<'a> Relay<'a> {
         for index in self.pairs.due_indexes(now) {
             self.update_route(index, now);
             self.serve(index, now);
+        }
+        if now >= self.next_check_at {
+            self.next_check_at = now + CHECK_INTERVAL;
+            for index in self.pairs.indexes() {
+                if let Some(action) = self.pairs.get(index).and_then(ConnectionPair::reset_if_stalled) {
+                    self.apply(index, action);
+                }
+            }
         }
         self.pairs.recycle_indexes();
         self.accept_paused_until = self.accept_paused_until.filter(|until| *until > now);
@@ -163,7 +183,7 @@ impl<'a> Relay<'a> {
         let mut message = [0; MESSAGE_BYTES_MAX];
         while let Ok((length, _)) = recv(self.control, &mut message, RecvFlags::DONTWAIT) {
             if &message[..length] == SHUTDOWN_MESSAGE {
-                self.shutdown_at.get_or_insert(now + DRAIN_TIMEOUT);
+                self.shutdown_at.get_or_insert(now);
                 continue;
             }
             match parse(&message[..length]) {
@@ -224,7 +244,13 @@ impl<'a> Relay<'a> {
 
     fn serve(&mut self, index: usize, now: Instant) {
         let Some(pair) = self.pairs.get(index) else { return };
-        match pair.serve(&mut self.buffer, now) {
+        let action = pair.serve(&mut self.buffer, now);
+        self.apply(index, action);
+    }
+
+    fn apply(&mut self, index: usize, action: NextAction) {
+        let Some(pair) = self.pairs.get(index) else { return };
+        match action {
             NextAction::Wait => self.pairs.set_timer(index, None),
             NextAction::WakeAt(time) => self.pairs.set_timer(index, Some(time)),
             NextAction::Continue if pair.is_busy => {}

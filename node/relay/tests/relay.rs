@@ -201,6 +201,8 @@ fn client_connecting_during_failover_is_forwarded_to_the_new_primary() {
     relay.route_to(&primary);
     // The node is the primary, but has not learned that yet.
     primary.accept_handshake().write_all(b"-TRYAGAIN Another node serves the plain port\r\n").unwrap();
+    // A restarted node of release 0.4.0 rejects the token of its previous incarnation.
+    primary.accept_handshake().write_all(b"-WRONGPASS invalid username-password pair\r\n").unwrap();
     drop(primary.accept_handshake());
     let mut server = primary.accept();
     assert_eq!(read_bytes(&mut server, 6), b"PING\r\n");
@@ -225,7 +227,7 @@ fn connections_are_reset_when_the_primary_changes() {
 }
 
 #[test]
-fn graceful_shutdown_closes_idle_connections_cleanly() {
+fn graceful_shutdown_forwards_replies_until_the_primary_closes() {
     let (relay, primary) = (TestRelay::new(), FakePrimary::new());
     relay.route_to(&primary);
     let mut client = relay.connect();
@@ -235,7 +237,10 @@ fn graceful_shutdown_closes_idle_connections_cleanly() {
     server.write_all(b"b").unwrap();
     assert_eq!(read_bytes(&mut client, 1), b"b");
     relay.routes.send(b"leave\n").unwrap();
-    assert_eq!((read_to_eof(&mut client), read_to_eof(&mut server)), (Vec::new(), Vec::new()));
+    assert_eq!(read_to_eof(&mut server), b"");
+    server.write_all(b"late").unwrap();
+    drop(server);
+    assert_eq!(read_to_eof(&mut client), b"late");
 }
 
 #[test]

@@ -78,6 +78,12 @@ bitflags! {
         const IMPORT_SOURCE = 1 << 22;
         /// The client connected through a Unix socket.
         const UNIX_SOCKET = 1 << 31;
+        /// The client is on another machine.
+        const REMOTE = 1 << 40;
+        /// The client is connected through another host's relay.
+        const RELAYED = 1 << 41;
+        /// The kernel probes the connection every second.
+        const PROBED = 1 << 42;
         /// The client's user has ACL restrictions.
         const ACL_RESTRICTED = 1 << 28;
 
@@ -330,6 +336,8 @@ impl Session {
             | SessionFlags::REPLY_SKIP
             | SessionFlags::PLAIN_PORT
             | SessionFlags::UNIX_SOCKET
+            | SessionFlags::REMOTE
+            | SessionFlags::RELAYED
             | SessionFlags::DRAINING
             | SessionFlags::TRACKING_TARGET
             | SessionFlags::CAPA_REDIRECT

@@ -82,7 +82,7 @@ impl Engine {
         Ok(self.reactor.close_idle_plain_clients(&mut self.core)?)
     }
 
-    /// Stops accepting clients on the plain port, and closes all of its connections.
+    /// Stops accepting clients on the plain port, and closes its connections without running more commands.
     ///
     /// # Errors
     /// Setting a timer failed, or the engine is closed.

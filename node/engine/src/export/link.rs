@@ -10,13 +10,15 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags};
 
 use crate::disk::Waker;
 use crate::replication::{Chunk, ZERO_COPY_BYTES_MIN};
+use crate::tcp_liveness::{CHECK_INTERVAL, enable_probes, is_transfer_stalled, reset_on_close};
 use crate::tls::TlsStream;
 
 /// Maximum number of pieces per `sendmsg` call.
@@ -70,6 +72,7 @@ impl Link {
         rustix::io::ioctl_fionbio(&socket, true)?;
         // Ignore errors: Unix sockets neither support nor need this option.
         let _ = net::sockopt::set_tcp_nodelay(&socket, true);
+        enable_probes(&socket);
         let shared = Arc::new(SharedLinkState {
             waker: Waker::new()?,
             is_sleeping: AtomicBool::new(false),
@@ -183,7 +186,17 @@ impl LinkThread {
 
     /// Sends data and reads replies until the data thread drops its handle.
     fn serve(&mut self) -> Result<(), String> {
+        let timeout = Timespec::try_from(CHECK_INTERVAL).ok();
+        let started = Instant::now();
+        let mut checked = started;
         loop {
+            if checked.elapsed() >= CHECK_INTERVAL {
+                checked = Instant::now();
+                if is_transfer_stalled(&self.socket, checked - started) {
+                    reset_on_close(&self.socket);
+                    return Err("the target's host does not respond".to_owned());
+                }
+            }
             self.read_replies()?;
             if !self.receive_pieces() {
                 return Ok(());
@@ -202,7 +215,7 @@ impl LinkThread {
             let wanted = if is_drained { PollFlags::IN } else { PollFlags::IN | PollFlags::OUT };
             let mut ready =
                 [PollFd::new(&self.socket, wanted), PollFd::new(&self.shared.waker, PollFlags::IN)];
-            match poll(&mut ready, None) {
+            match poll(&mut ready, timeout.as_ref()) {
                 Ok(_) | Err(Errno::INTR) => self.shared.waker.reset(),
                 Err(error) => return Err(error.to_string()),
             }

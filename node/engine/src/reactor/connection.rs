@@ -158,19 +158,11 @@ impl Reactor {
         }
         self.close_cost += CLIENT_CLOSE_COST + client.close_cost();
         client.transport.close(&client.socket);
+        if client.session.flags.contains(SessionFlags::DRAINING) {
+            self.linger(&client);
+        }
         core.server.cleanup_client(&mut client);
         core.server.clients.release(client.key);
-    }
-
-    /// Closes every connection, after a last attempt to send its output.
-    pub fn close_all(&mut self, core: &mut Core) {
-        for key in core.server.clients.keys() {
-            if let Some(mut client) = core.server.clients.take(key) {
-                self.flush_before_close(core, &mut client);
-                client.transport.close(&client.socket);
-                core.server.clients.release(key);
-            }
-        }
     }
 
     pub(super) fn return_or_close_client(

@@ -6,9 +6,11 @@ use std::os::fd::OwnedFd;
 use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 
 use super::Reactor;
+use super::stalled_links::reset_stalled_links;
 use crate::clients::{SessionFlags, WaitReason};
 use crate::clock::monotonic_us;
 use crate::server::{BUSY_INTERVAL_MS, Core, NextTick};
+use crate::tcp_liveness::CHECK_INTERVAL;
 
 /// The periodic housekeeping timer.
 #[derive(Debug)]
@@ -17,6 +19,8 @@ pub(super) struct Ticker {
     interval_ms: u64,
     /// When the clients were last checked, on the monotonic clock.
     clients_checked_us: u64,
+    /// When the stalled and closing sockets were last checked.
+    sockets_checked_us: u64,
 }
 
 impl Ticker {
@@ -27,7 +31,7 @@ impl Ticker {
     pub fn new(hz: i64) -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let timer = rustix::time::timerfd_create(TimerfdClockId::Monotonic, flags)?;
-        let mut ticker = Self { timer, interval_ms: 0, clients_checked_us: 0 };
+        let mut ticker = Self { timer, interval_ms: 0, clients_checked_us: 0, sockets_checked_us: 0 };
         ticker.set_interval(regular_interval_ms(hz))?;
         Ok(ticker)
     }
@@ -79,6 +83,11 @@ impl Reactor {
             core.server.enforce_output_limits();
             core.server.disconnect_stalled_clients();
             core.server.limit_tracked_keys();
+        }
+        if u128::from(now_us.saturating_sub(self.ticker.sockets_checked_us)) >= CHECK_INTERVAL.as_micros() {
+            self.ticker.sockets_checked_us = now_us;
+            reset_stalled_links(core);
+            self.serve_drained_clients(core);
         }
         core.server.monitoring.stats.batch_times.ticks_us += monotonic_us() - start_us;
         Ok(())

@@ -12,7 +12,7 @@ use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 use super::Reactor;
 use super::poll::Source;
 use super::socket_file::{SocketFile, SocketPermissions};
-use crate::clients::{Client, ClientKey, Session, SessionFlags};
+use crate::clients::{Client, ClientKey, Session, SessionFlags, host_of};
 use crate::descriptors::raise_descriptor_limit;
 use crate::resp::Protocol;
 use crate::server::Core;
@@ -169,6 +169,7 @@ impl Reactor {
         } else {
             net::getpeername(&socket).ok().flatten().map_or_else(unknown_address, format_address)
         };
+        let is_remote = host_of(&peer) != host_of(&local) && !is_local(&socket);
         let id = server.clients.next_id();
         let key = server.clients.reserve(id);
         if self.poll.add(&socket, Source::Client(key), true, false).is_err() {
@@ -178,6 +179,7 @@ impl Reactor {
         let mut session = Session::new(id, key, socket.as_raw_fd(), peer, local, server.now);
         server.access.authenticate_new_client(&mut session);
         session.flags.set(SessionFlags::UNIX_SOCKET, over_unix);
+        session.flags.set(SessionFlags::REMOTE, is_remote);
         server.clients.put(Box::new(Client::new(socket, session)));
         Some(key)
     }

@@ -1,6 +1,7 @@
 //! The event loop of the data path: one epoll instance for the listeners, clients and timers.
 
 mod blocked;
+mod closing;
 mod connection;
 mod cron;
 mod deadline_timer;
@@ -17,6 +18,7 @@ mod receive;
 mod replica;
 mod send;
 mod socket_file;
+mod stalled_links;
 mod upstream;
 
 #[cfg(test)]
@@ -38,6 +40,7 @@ use std::sync::Arc;
 use crate::clock::{Now, monotonic_us};
 use crate::disk::Waker;
 use crate::log_lines;
+use closing::LingeringSocket;
 use cron::Ticker;
 use deadline_timer::DeadlineTimer;
 use handshake::PendingHandshakes;
@@ -85,6 +88,7 @@ pub struct Reactor {
     handshakes: PendingHandshakes,
     /// The cost of the clients closed in this batch.
     close_cost: usize,
+    lingering: Vec<LingeringSocket>,
 }
 
 impl Reactor {
@@ -118,6 +122,7 @@ impl Reactor {
             unread: Vec::new(),
             handshakes: PendingHandshakes::default(),
             close_cost: 0,
+            lingering: Vec::new(),
             watches_aof: false,
             links: Links::default(),
         })

@@ -10,6 +10,7 @@ use std::os::fd::OwnedFd;
 use rustix::io::ioctl_fionread;
 
 use super::Reactor;
+use super::connection::ConnectionClosed;
 use super::poll::Source;
 use crate::changes::UnblockReason;
 use crate::clients::{Client, ClientKey, SessionFlags, WaitReason};
@@ -115,16 +116,34 @@ impl Reactor {
         self.run_post_batch(core)
     }
 
-    /// Closes all remaining plain-port connections, because another node is now the primary.
+    /// Closes all remaining plain-port connections, because another node is now the primary. They run no more
+    /// commands, but still receive the replies to those that have run.
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.
     pub fn drop_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
         self.set_plain_accepting(false)?;
         for key in plain_clients(core) {
-            core.server.clients.kill(key);
+            let Some(mut client) = core.server.clients.take(key) else { continue };
+            let result = self.stop_commands(core, &mut client);
+            self.return_or_close_client(core, client, result);
         }
         self.run_post_batch(core)
+    }
+
+    fn stop_commands(&mut self, core: &mut Core, client: &mut Client) -> Result<(), ConnectionClosed> {
+        match client.session.waiting {
+            // The change of role aborts the script.
+            WaitReason::Script => return Err(ConnectionClosed),
+            // These waits precede a command.
+            WaitReason::Pause | WaitReason::Output | WaitReason::Snapshot | WaitReason::Turn => {
+                client.session.waiting = WaitReason::No;
+            }
+            _ => {}
+        }
+        client.drop_input();
+        client.session.flags.insert(SessionFlags::DRAINING | SessionFlags::INPUT_CLOSED);
+        self.flush_and_finish(core, client)
     }
 
     /// Reads and runs the input that a client has sent so far, without letting it block.

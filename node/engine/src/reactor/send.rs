@@ -67,10 +67,11 @@ impl Reactor {
         self.flush_up_to(core, client, PUSH_BYTES_PER_FLUSH_MAX)
     }
 
-    /// Sends as much as the socket accepts to a client that is about to be closed, ignoring errors.
+    /// Sends as much as the socket accepts to a client that is about to be closed. Returns false if nothing
+    /// more can be sent.
     #[cold]
-    pub(super) fn flush_before_close(&mut self, core: &mut Core, client: &mut Client) {
-        let _ = self.flush_up_to(core, client, usize::MAX);
+    pub(super) fn flush_before_close(&mut self, core: &mut Core, client: &mut Client) -> bool {
+        self.flush_up_to(core, client, usize::MAX).is_ok()
     }
 
     #[inline]

@@ -34,7 +34,7 @@ pub use history::{History, PreviousHistory, ReplicationId, new_replication_id};
 pub use in_sync_replicas::InSyncReplicas;
 pub use log::{Log, ZERO_COPY_BYTES_MIN};
 pub use port_settings::PortSettings;
-pub use primary::update_unsent_bytes;
+pub use primary::{retention_offset, update_unsent_bytes};
 pub use progress::{IN_SYNC_LAG_MAX_MS, ReplicaProgress};
 pub use resume::loaded_position;
 pub use state::Replication;

@@ -1,8 +1,35 @@
 //! The primary's side of replication: its replicas, their lag and their acknowledgements.
 
+use std::time::Duration;
+
 use super::Log;
 use super::Replication;
-use crate::clients::{Client, Clients, ReplicaLink, ReplicaState, Session, SessionFlags};
+use crate::clients::{Client, ClientKey, Clients, ReplicaLink, ReplicaState, Session, SessionFlags};
+use crate::tcp_liveness::silence;
+
+/// An upper bound on the stream bytes that socket buffers hold, and that a reset of the link discards.
+const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
+/// A replica acknowledges every second, so a longer silence indicates a partition.
+const PARTITION_SILENCE: Duration = Duration::from_secs(2);
+/// How long the stream is retained for a replica whose stale link has closed after a partition.
+const RECONNECT_GRACE_US: u64 = 2_000_000;
+
+/// The part of the stream that is retained for a replica that is about to reconnect.
+#[derive(Clone, Copy, Debug)]
+pub struct ReconnectHold {
+    pub offset: u64,
+    pub until_us: u64,
+}
+
+/// Returns the offset from which a replica may need the stream. A remote replica resets a stalled link, and
+/// then requests the bytes that were in flight again.
+pub fn retention_offset(link: &ReplicaLink, flags: SessionFlags) -> u64 {
+    if flags.contains(SessionFlags::REMOTE) {
+        link.acknowledged.clamp(link.position.saturating_sub(IN_FLIGHT_BYTES_MAX), link.position)
+    } else {
+        link.position
+    }
+}
 
 /// Updates how many bytes of the stream have yet to be sent to a replica.
 pub fn update_unsent_bytes(link: &mut ReplicaLink, log: &Log) {
@@ -56,6 +83,21 @@ impl Replication {
         self.has_waiting_replicas |= state == ReplicaState::Waiting;
     }
 
+    /// Disconnects the links that a reconnecting replica has abandoned. They would count as further replicas,
+    /// and could hold up the snapshot that the new link needs.
+    pub fn close_stale_links(&self, clients: &mut Clients, session: &Session) {
+        let Some(new) = session.replica.as_deref() else { return };
+        let Some(address) = new.listening_address(&session.address) else { return };
+        let is_stale = |(client, link): &(&Client, &ReplicaLink)| {
+            // Standalone replicas behind NAT can have the same address.
+            (!new.run_id.is_empty() && link.run_id == new.run_id)
+                || (link.listening_address(&client.session.address).as_ref() == Some(&address)
+                    && silence(&client.socket) >= PARTITION_SILENCE)
+        };
+        let stale: Vec<_> = self.replicas(clients).filter(is_stale).map(|(client, _)| client.key).collect();
+        stale.into_iter().for_each(|key| close_replica(clients, key));
+    }
+
     /// Unregisters a replica whose connection is closing.
     pub fn remove_replica(&mut self, session: &Session, now_us: u64) {
         if session.flags.contains(SessionFlags::REPLICA) {
@@ -65,6 +107,13 @@ impl Replication {
             {
                 self.full_sync_backoff.record_failure(&server, now_us);
             }
+            if let Some(link) = session.replica.as_ref().filter(|link| link.state == ReplicaState::Online)
+                && session.flags & (SessionFlags::REMOTE | SessionFlags::KILLED) == SessionFlags::REMOTE
+                && Duration::from_micros(now_us.saturating_sub(link.last_seen_us)) >= PARTITION_SILENCE
+            {
+                let offset = retention_offset(link, session.flags).min(self.held_offset(now_us));
+                self.reconnect_hold = Some(ReconnectHold { offset, until_us: now_us + RECONNECT_GRACE_US });
+            }
             self.replicas.retain(|key| *key != session.key);
             self.record_disconnect(session);
             self.no_replicas_since_us = now_us;
@@ -72,15 +121,22 @@ impl Replication {
         }
     }
 
+    /// Returns the offset from which the stream is retained for reconnecting replicas, or `u64::MAX`.
+    #[inline]
+    pub fn held_offset(&self, now_us: u64) -> u64 {
+        self.reconnect_hold.filter(|hold| now_us < hold.until_us).map_or(u64::MAX, |hold| hold.offset)
+    }
+
     /// Disconnects all replicas, which then reconnect and request a partial resync.
     pub fn close_replicas(&self, clients: &mut Clients) {
-        for key in &self.replicas {
-            // Until the connection is closed, the replica's offsets must not confirm writes of the next
-            // history.
-            if let Some(link) = clients.get_mut(*key).and_then(|client| client.session.replica.as_mut()) {
-                (link.acknowledged, link.fsynced) = (0, 0);
-            }
-            clients.kill(*key);
-        }
+        self.replicas.iter().for_each(|key| close_replica(clients, *key));
     }
+}
+
+fn close_replica(clients: &mut Clients, key: ClientKey) {
+    // Until the connection is closed, the replica's offsets must not confirm any more writes.
+    if let Some(link) = clients.get_mut(key).and_then(|client| client.session.replica.as_mut()) {
+        (link.acknowledged, link.fsynced) = (0, 0);
+    }
+    clients.kill(key);
 }

@@ -5,6 +5,7 @@ use super::change_offsets::ChangeOffsets;
 use super::data_version::DataVersion;
 use super::history::History;
 use super::in_sync_replicas::InSyncReplicas;
+use super::primary::ReconnectHold;
 use super::progress::ReplicaProgress;
 use super::unapplied_command::UnappliedCommand;
 use super::upstream::{LinkError, ReplicationEvent, Upstream};
@@ -35,6 +36,7 @@ pub struct Replication {
     pub upstream_db: usize,
     /// This node's replicas.
     pub replicas: Vec<ClientKey>,
+    pub(super) reconnect_hold: Option<ReconnectHold>,
     /// Backoff for replicas whose full syncs have failed.
     pub full_sync_backoff: FullSyncBackoff,
     /// The stream offset of each slot's latest change. Maintained by a primary in acknowledged mode.
@@ -92,6 +94,7 @@ impl Replication {
             unapplied_command: None,
             upstream_db: 0,
             replicas: Vec::new(),
+            reconnect_hold: None,
             full_sync_backoff: FullSyncBackoff::default(),
             change_offsets: ChangeOffsets::default(),
             has_waiting_replicas: false,

@@ -11,6 +11,7 @@ use rustls::{ClientConnection, StreamOwned};
 use crate::access::INTERNAL_USER;
 use crate::clients::Challenge;
 use crate::resp::{Reply, parse_i64};
+use crate::tcp_liveness::{enable_probes, is_stalled, reset_on_close};
 use crate::tls::LinkTlsConfig;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -49,6 +50,35 @@ pub type KeepWaiting<'a> = &'a dyn Fn() -> io::Result<()>;
 trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
+/// A socket whose reads and writes fail once a partition has stalled it.
+struct WatchedSocket(TcpStream);
+
+impl WatchedSocket {
+    fn fail_if_stalled(&self, error: io::Error) -> io::Error {
+        if error.kind() != ErrorKind::WouldBlock || !is_stalled(&self.0) {
+            return error;
+        }
+        reset_on_close(&self.0);
+        io::Error::other("its host does not respond")
+    }
+}
+
+impl Read for WatchedSocket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(|error| self.fail_if_stalled(error))
+    }
+}
+
+impl Write for WatchedSocket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).map_err(|error| self.fail_if_stalled(error))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
 /// After an I/O error, the connection must be dropped.
 pub struct Connection {
     stream: Box<dyn Stream>,
@@ -61,15 +91,16 @@ impl Connection {
     pub fn open(address: &Address, credentials: &Credentials, wait: KeepWaiting<'_>) -> io::Result<Self> {
         let socket = connect(address)?;
         socket.set_nodelay(true)?;
+        enable_probes(&socket);
         socket.set_read_timeout(Some(CHECK_INTERVAL))?;
         socket.set_write_timeout(Some(CHECK_INTERVAL))?;
         let stream: Box<dyn Stream> = match credentials.tls.connector_for(&socket) {
             Some(config) => {
                 let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
                 let tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
-                Box::new(StreamOwned::new(tls, socket))
+                Box::new(StreamOwned::new(tls, WatchedSocket(socket)))
             }
-            None => Box::new(socket),
+            None => Box::new(WatchedSocket(socket)),
         };
         let mut connection = Self { stream, input: Vec::new() };
         let mut rejection = Vec::new();

@@ -143,7 +143,7 @@ fn relayed_client_becomes_a_plain_port_client() {
     port.nodes[1].open_plain_port().unwrap();
     port.expect(
         &mut connect_relayed(1, &tokens[0]),
-        "-WRONGPASS invalid username-password pair or user is disabled.\r\n",
+        "-TRYAGAIN the relay's token is not valid for this node\r\n",
     );
     port.expect(&mut connect_relayed(0, &tokens[0]), "-TRYAGAIN Another node serves the plain port\r\n");
     let mut client = connect_relayed(1, &tokens[1]);

@@ -95,26 +95,31 @@ fn auth_relay(call: &mut Call<'_>) -> CommandResult {
 }
 
 fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
-    let Call { spec, args, reply, session, server, .. } = call;
+    let Call { args, reply, session, server, .. } = call;
     if args.get(2) != b"RELAY" {
         return Err(CommandError::SYNTAX);
     }
     if !server.access.verify_relay_token(&server.identity.run_id, args.get(4)) {
-        server.log_auth_failure(session, reply, spec, *args, INTERNAL_USER);
-        return Err(CommandError::WRONG_PASS);
+        // After a crash, a relay has the previous incarnation's token until its bus sends a new route.
+        return Err(CommandError::from_static("TRYAGAIN the relay's token is not valid for this node"));
     }
     if !server.listeners.serves_plain_port {
         return Err(CommandError::from_static("TRYAGAIN Another node serves the plain port"));
+    }
+    let port = parse_i64(args.get(5));
+    let memcached =
+        server.listeners.memcached_ports.iter().find(|(other, _)| port == Some(i64::from(*other)));
+    if port.is_some() && memcached.is_none() {
+        return Err(CommandError::from_static("TRYAGAIN This node does not serve that memcached port"));
     }
     let address = std::str::from_utf8(args.get(3)).ok().and_then(|text| text.parse::<SocketAddr>().ok());
     if let Some(address) = address {
         session.address = address.to_string();
     }
-    session.flags.insert(SessionFlags::PLAIN_PORT | SessionFlags::RELAY_HANDSHAKE_DONE);
+    session
+        .flags
+        .insert(SessionFlags::PLAIN_PORT | SessionFlags::RELAYED | SessionFlags::RELAY_HANDSHAKE_DONE);
     reply.ok();
-    let port = parse_i64(args.get(5));
-    let memcached =
-        server.listeners.memcached_ports.iter().find(|(other, _)| port == Some(i64::from(*other)));
     if let Some((_, db)) = memcached {
         session.use_memcached(reply, *db);
     }

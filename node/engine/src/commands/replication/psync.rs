@@ -18,6 +18,7 @@ pub(super) fn psync(call: &mut Call<'_>) -> CommandResult {
     check_can_sync(call)?;
     let id = call.args.get(1);
     let next = call.parse_integer(2)?;
+    call.server.replication.close_stale_links(&mut call.server.clients, call.session);
     if let Some(position) = partial_resync_offset(call, id, next) {
         let history = &call.server.replication.history;
         let supports_psync2 = call.session.replica.as_ref().is_some_and(|link| link.supports_psync2);

@@ -2,7 +2,7 @@
 
 use crate::clients::{ReplicaState, WritePause};
 use crate::keyspace::Keyspace;
-use crate::replication::{History, new_replication_id, update_unsent_bytes};
+use crate::replication::{History, new_replication_id, retention_offset, update_unsent_bytes};
 use crate::server::Server;
 
 impl Server {
@@ -71,7 +71,7 @@ impl Server {
             let Some(client) = self.clients.get_mut(key) else { continue };
             let Some(link) = &mut client.session.replica else { continue };
             if link.needs_log_retention() {
-                retain_from = retain_from.min(link.position);
+                retain_from = retain_from.min(retention_offset(link, client.session.flags));
             }
             // A replica with unsent data is woken when its socket becomes writable.
             if link.unsent_bytes > 0 || link.state != ReplicaState::Online {
@@ -86,6 +86,7 @@ impl Server {
     /// Trims the log before `offset`, except for data that the AOF still needs.
     fn trim_backlog(&mut self, offset: u64) {
         if self.replication.has_backlog {
+            let offset = offset.min(self.replication.held_offset(self.now.monotonic_us));
             let retain_from =
                 self.persistence.aof.log_retention_offset().map_or(offset, |position| offset.min(position));
             self.stream.log.trim_before(retain_from);

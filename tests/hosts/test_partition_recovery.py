@@ -1,0 +1,157 @@
+"""Connections between hosts recover promptly after a partition, and end without losing replies."""
+
+import signal
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+import psutil
+import pytest
+import redis
+from hosts.machines import PORT, Host, connect, wait_for_replicas
+from support.retries import NO_RETRY
+from support.slow_client import LARGE_POP_REPLY, LARGE_VALUE, read_while_sending, start_request
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.bus.plain.relay import CONTROL_SOCKET_NAME
+from pycluster.chaos.namespaces import Lan
+from pycluster.runtime.sockets.tcp_links import PROBE_COUNT, PROBE_INTERVAL_S
+from pycluster.supervisor.directory import adoption
+
+PLAIN_PORT = 6379
+LONG_PARTITION_S = 14
+"""TCP retransmits 12.6 s after a loss, and then not before 25.4 s."""
+RECOVERY_S_MAX = 2
+
+
+@pytest.fixture
+def pair(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[tuple[Host, Host]]:
+    """Two hosts. The first has the primaries and is the only voter. The test runs on a third machine."""
+    first, second, _ = hosts
+    first.up(
+        "--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT), "--cluster-node-timeout", "60000"
+    )
+    second.join(first)
+    wait_for_replicas(first, 1)
+    with lan.machines[3].in_namespace():
+        yield first, second
+
+
+def client(host: Host, port: int) -> Any:
+    """Return a client that does not retry."""
+    return connect(host.machine.address, port, retry=NO_RETRY)
+
+
+def is_link_up(replica: Any) -> bool:
+    return bool(replica.info("replication")["master_link_status"] == "up")
+
+
+def has_received_a_message(publisher: Any, subscriber: Any) -> bool:
+    publisher.publish("news", "hello")
+    return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.02) is not None
+
+
+def test_stalled_links_are_replaced_and_replication_continues_with_a_partial_resync(
+    lan: Lan, pair: tuple[Host, Host]
+) -> None:
+    first, second = pair
+    primary, replica = client(first, PORT), client(second, PORT)
+    primary.config_set("repl-backlog-size", "16kb")
+    replica.config_set("repl-timeout", 3_600)
+    full_syncs = primary.info("stats")["sync_full"]
+    with (
+        start_request((second.machine.address, PLAIN_PORT), b"PING\r\n") as relayed,
+        replica.pubsub() as news,
+    ):
+        assert relayed.recv(100) == b"+PONG\r\n"
+        with lan.partition([first.machine], [second.machine]):
+            relayed.sendall(b"SET late 1\r\n")
+            news.subscribe("news")
+            for number in range(50):
+                primary.set(f"key:{number}", "x" * 100_000)
+            with pytest.raises(ConnectionResetError):
+                relayed.recv(100)
+            wait_until(lambda: not is_link_up(replica), "the reset of the replication link")
+        wait_until(lambda: replica.dbsize() == 50, "the missed writes")
+        wait_until(lambda: has_received_a_message(primary, news), "the subscription")
+    assert primary.info("stats")["sync_full"] == full_syncs
+    wait_until(lambda: primary.info("replication")["connected_slaves"] == 1, "the stale link's removal")
+    assert client(second, PLAIN_PORT).get("late") is None
+
+
+def test_relay_delivers_replies_through_planned_steps_and_hides_its_handshake(
+    pair: tuple[Host, Host],
+) -> None:
+    first, second = pair
+    address, direct = (second.machine.address, PLAIN_PORT), connect(first.machine.address, PLAIN_PORT)
+    direct.rpush("jobs", LARGE_VALUE, LARGE_VALUE)
+    with (
+        start_request(address, b"BRPOP jobs 0\r\n") as worker,
+        start_request(address, b"PING\r\nBRPOP none 0\r\n") as blocked,
+        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control,
+    ):
+        control.sendto(b"leave\n", str(second.cli.path / CONTROL_SOCKET_NAME))
+        assert blocked.makefile("rb").read() == b"+PONG\r\n"
+        assert read_while_sending(worker, len(LARGE_POP_REPLY)) == LARGE_POP_REPLY
+    assert direct.info("clients")["blocked_clients"] == 0
+
+    # A suspended bus cannot send the token of the primary's next incarnation.
+    assert client(second, PLAIN_PORT).llen("jobs") == 1
+    bus = adoption.lock_holder(second.cli.directory.bus_pid_file)
+    assert bus is not None
+    port, pid = (direct.info("server")[field] for field in ("tcp_port", "process_id"))
+    bus.send_signal(signal.SIGSTOP)
+    psutil.Process(pid).kill()
+    wait_until(lambda: _count_errors(first, port) is not None, "the primary's restart")
+    with socket.create_connection(address, WAIT_TIMEOUT_S) as relayed:
+        relayed.sendall(b"PING\r\n")
+        wait_until(lambda: bool(_count_errors(first, port)), "the relay's outdated handshake")
+        bus.send_signal(signal.SIGCONT)
+        assert relayed.recv(100) == b"+PONG\r\n"
+
+
+def _count_errors(host: Host, port: int) -> int | None:
+    """Return the number of failed ``AUTH`` commands of a node, or None if the node is down."""
+    with suppress(redis.ConnectionError):
+        return int(client(host, port).info("commandstats").get("cmdstat_auth", {}).get("failed_calls", 0))
+    return None
+
+
+@pytest.mark.extended
+def test_all_links_recover_within_two_seconds_of_a_long_partition(lan: Lan, pair: tuple[Host, Host]) -> None:
+    first, second = pair
+    primary, replica = client(first, PORT), client(second, PORT)
+    with replica.pubsub() as news:
+        with lan.partition([first.machine], [second.machine]):
+            primary.set("key", "value")
+            news.subscribe("news")
+            time.sleep(LONG_PARTITION_S - 5)
+            relayed = socket.create_connection((second.machine.address, PLAIN_PORT), WAIT_TIMEOUT_S)
+            relayed.sendall(b"PING\r\n")
+            time.sleep(5)
+        healed_s = time.monotonic()
+        with relayed:
+            assert relayed.recv(100) == b"+PONG\r\n"
+        wait_until(lambda: replica.dbsize() == 1, "replication")
+        wait_until(lambda: has_received_a_message(primary, news), "pub/sub")
+        assert time.monotonic() - healed_s < RECOVERY_S_MAX
+
+
+@pytest.mark.extended
+def test_links_to_a_suspended_primary_with_a_closed_window_are_kept(pair: tuple[Host, Host]) -> None:
+    first, second = pair
+    direct = client(first, PLAIN_PORT)
+    process, resyncs = psutil.Process(direct.info("server")["process_id"]), direct.info()["sync_partial_ok"]
+    request = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n" % (len(LARGE_VALUE), LARGE_VALUE)
+    with start_request((second.machine.address, PLAIN_PORT), b"PING\r\n") as relayed:
+        assert relayed.recv(100) == b"+PONG\r\n"
+        process.suspend()
+        sent = relayed.send(request)
+        time.sleep((PROBE_COUNT + 3) * PROBE_INTERVAL_S)
+        process.resume()
+        relayed.sendall(request[sent:])
+        assert relayed.recv(100) == b"+OK\r\n"
+    assert direct.wait(1, 0) == 1
+    assert direct.info()["sync_partial_ok"] == resyncs
