@@ -21,9 +21,11 @@ _pack: Final[Callable[[tuple[Argument, ...]], bytes]] = hiredis.pack_command  # 
 _PASSTHROUGH_TYPES: Final = frozenset((bytes, str))
 _NUMBER_TYPES: Final = frozenset((int, float))
 
-INCOMPLETE: Final = object()
+# The sentinels are built-in singletons, which keep their identity when this module is reloaded. An
+# unrecognised `INCOMPLETE` would count as a reply, and every later reply would go to the wrong command.
+INCOMPLETE: Final[object] = Ellipsis
 """The sentinel that :meth:`ReplyParser.next_reply` returns when it needs more bytes."""
-UNANSWERED: Final = object()
+UNANSWERED: Final[object] = NotImplemented
 """The placeholder for a reply that has not arrived yet."""
 
 

@@ -8,17 +8,32 @@ Callers use `accelerator.NAME(...)`, so that tests can substitute the other impl
 import os
 from importlib import import_module
 from importlib.util import find_spec
+from types import ModuleType
 from typing import TYPE_CHECKING, Final
 
-IS_NATIVE: Final = (
-    os.environ.get("PYCLUSTER_PURE_PYTHON", "") in ("", "0") and find_spec(f"{__name__}._native") is not None
-)
+
+def _load_native() -> ModuleType | None:
+    """Return the extension module, or None if it is disabled, missing or owned by another import."""
+    name = f"{__name__}._native"
+    if os.environ.get("PYCLUSTER_PURE_PYTHON", "") not in ("", "0") or find_spec(name) is None:
+        return None
+    try:
+        return import_module(name)
+    except ImportError as exc:
+        # The module loads once per process, so a second subinterpreter uses the pure implementation.
+        if "already loaded" not in str(exc):
+            raise
+        return None
+
+
+_loaded: Final = _load_native()
+IS_NATIVE: Final = _loaded is not None
 """Whether the extension module is in use."""
 
-if TYPE_CHECKING or not IS_NATIVE:
+if TYPE_CHECKING or _loaded is None:
     from pycluster.client.protocol.accelerator import pure as _implementation
 else:
-    _implementation = import_module(f"{__name__}._native")
+    _implementation = _loaded
 
 CommandList = _implementation.CommandList
 PackedCommands = _implementation.PackedCommands
