@@ -3,6 +3,7 @@ import pickle
 
 import pytest
 
+from pycluster import client
 from pycluster.client import errors
 from pycluster.client.address import Address
 from pycluster.client.errors import error_from_reply
@@ -34,6 +35,15 @@ def test_error_prefix_determines_the_exception_class(message: str, kind: type[Ex
     error = error_from_reply(message)
     assert type(error) is kind
     assert (error.message, error.code) == (message, message.partition(" ")[0])
+
+
+def test_every_exception_is_exported() -> None:
+    classes = [errors.ClusterError]
+    for base in classes:
+        classes += [one for one in base.__subclasses__() if one.__module__.startswith("pycluster.client.")]
+    assert pattern_errors.RateLimitedError in classes
+    assert {one.__name__ for one in classes} - set(client.__all__) == set()
+    assert all(getattr(client, one.__name__) is one for one in classes)
 
 
 def test_redirect_carries_its_slot_and_target_address() -> None:
