@@ -138,6 +138,12 @@ def test_wheel_contains_only_the_packages(wheel: Path) -> None:
     assert suffixes == {".py", ".pyi", ".typed"}
 
 
+def test_wheel_carries_the_licence_notices(wheel: Path) -> None:
+    archive = zipfile.ZipFile(wheel)
+    (name,) = (name for name in archive.namelist() if name.endswith("/licenses/THIRD-PARTY-NOTICES.txt"))
+    assert archive.read(name) == (CHECKOUT / "THIRD-PARTY-NOTICES.txt").read_bytes()
+
+
 def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Path) -> None:
     assert "-cp311-abi3-linux_" in wheel.name
     python, version = _latest_python()
