@@ -16,6 +16,7 @@ from pycluster.client.commands.registered_script import Script
 from pycluster.client.configuration import parse_client_arguments
 from pycluster.client.connections.async_dedicated import AsyncDedicatedConnection
 from pycluster.client.errors import ClusterError
+from pycluster.client.executors.async_broadcast import run_on_current_shards
 from pycluster.client.executors.async_observed import make_async_executor
 from pycluster.client.identity import PicklableClient
 from pycluster.client.locks.async_plain_lock import AsyncPlainLock
@@ -25,7 +26,7 @@ from pycluster.client.pipelines.async_transaction import AsyncTransaction
 from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, V
+from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_pubsub import AsyncPubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
@@ -229,6 +230,8 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         Returns a dict that maps each node's address to its reply or its error.
         """
         await self._ensure_loaded()
+        if self._executor.router.slots.sharded:
+            await self._executor.reload_slots()
         nodes = self.primaries + (self.replicas if replicas else ())
         request = await self._executor.request_for(args)
         replies = await self._executor.execute_parts(
@@ -421,9 +424,25 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
 
     async def _run_split_operation(self, operation: Operation[R]) -> R:
         await self._executor.ensure_slots_loaded()
-        parts = operation.parts(self._executor.router.slots)
-        replies = await self._executor.execute_parts(parts, self.options.timeout_ms)
-        outcome = merge_replies(operation, parts, replies)
+        if type(operation) is BroadcastRequest:
+            outcome: R | Exception = await self._broadcast(operation)
+        else:
+            outcome = await self._execute_and_merge(operation)
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
+
+    async def _execute_and_merge(self, operation: Operation[R]) -> R | Exception:
+        parts = operation.parts(self._executor.router.slots)
+        replies = await self._executor.execute_parts(parts, self.options.timeout_ms)
+        return merge_replies(operation, parts, replies)
+
+    async def _broadcast(self, operation: Operation[R]) -> R | Exception:
+        outcomes: list[R | Exception] = []
+
+        async def attempt() -> bool:
+            outcomes[:] = [await self._execute_and_merge(operation)]
+            return not isinstance(outcomes[0], Exception)
+
+        await run_on_current_shards(self._executor, [operation], attempt)
+        return outcomes[0]

@@ -17,6 +17,7 @@ from pycluster.client.commands.registered_script import Script
 from pycluster.client.configuration import parse_client_arguments
 from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.errors import ClusterError
+from pycluster.client.executors.broadcast import run_on_current_shards
 from pycluster.client.executors.observed import make_executor
 from pycluster.client.identity import PicklableClient
 from pycluster.client.locks.plain_lock import PlainLock
@@ -26,7 +27,7 @@ from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction import Transaction
 from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, V
+from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.pubsub import PubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
@@ -217,6 +218,8 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         Returns a dict that maps each node's address to its reply or its error.
         """
         self._ensure_loaded()
+        if self._executor.router.slots.sharded:
+            self._executor.reload_slots()
         nodes = self.primaries + (self.replicas if replicas else ())
         request = self._executor.request_for(args)
         replies = self._executor.execute_parts(
@@ -396,9 +399,25 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
 
     def _run_split_operation(self, operation: Operation[R]) -> R:
         self._executor.ensure_slots_loaded()
-        parts = operation.parts(self._executor.router.slots)
-        replies = self._executor.execute_parts(parts, self.options.timeout_ms)
-        outcome = merge_replies(operation, parts, replies)
+        if type(operation) is BroadcastRequest:
+            outcome: R | Exception = self._broadcast(operation)
+        else:
+            outcome = self._execute_and_merge(operation)
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
+
+    def _execute_and_merge(self, operation: Operation[R]) -> R | Exception:
+        parts = operation.parts(self._executor.router.slots)
+        replies = self._executor.execute_parts(parts, self.options.timeout_ms)
+        return merge_replies(operation, parts, replies)
+
+    def _broadcast(self, operation: Operation[R]) -> R | Exception:
+        outcomes: list[R | Exception] = []
+
+        def attempt() -> bool:
+            outcomes[:] = [self._execute_and_merge(operation)]
+            return not isinstance(outcomes[0], Exception)
+
+        run_on_current_shards(self._executor, [operation], attempt)
+        return outcomes[0]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import weakref
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -29,6 +28,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, run_round_trips
+from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import READ, WRITE, Access
@@ -398,6 +398,10 @@ class AsyncExecutor:
             self.router.refresh.finish(succeeded=False, now_ms=now_ms())
             raise
 
+    async def reload_slots(self) -> None:
+        """Fetch the slot table now. Raises NoNodeReachableError or ClosedError."""
+        await self._fetch_slots(now_ms() + self.options.timeout_ms)
+
     async def refresh_slots_within(self, timeout_ms: int) -> None:
         """Like :meth:`refresh_slots_if_due`, for callers that do not use the event loop's clock."""
         await self.refresh_slots_if_due(now_ms() + timeout_ms)
@@ -483,4 +487,4 @@ def _reset_all_after_fork() -> None:
 
 
 # Without this, a server that forks workers after its first command would share its sockets with them.
-os.register_at_fork(after_in_child=_reset_all_after_fork)
+after_fork(_reset_all_after_fork)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import weakref
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -21,6 +20,7 @@ from pycluster.client.errors import (
     ResponseError,
 )
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
+from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import WRITE, Access
@@ -296,6 +296,10 @@ class Executor:
         finally:
             self._refresh_lock.discard(borrowed)
 
+    def reload_slots(self) -> None:
+        """Fetch the slot table now. Raises NoNodeReachableError or ClosedError."""
+        self._fetch_slots(clock.monotonic_ms() + self.options.timeout_ms)
+
     def refresh_slots_within(self, timeout_ms: int) -> None:
         """Like :meth:`refresh_slots_if_due`, with a timeout instead of a deadline."""
         self.refresh_slots_if_due(clock.monotonic_ms() + timeout_ms)
@@ -387,4 +391,4 @@ def _reset_all_after_fork() -> None:
 
 
 # Without this, a server that forks workers after its first command would share its sockets with them.
-os.register_at_fork(after_in_child=_reset_all_after_fork)
+after_fork(_reset_all_after_fork)

@@ -3,10 +3,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Generic, Self, TypeVar
 
 from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.methods import QueuedCommands
+from pycluster.client.errors import DeadlineExceededError, NoNodeReachableError
+from pycluster.client.executors.broadcast import run_on_current_shards
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.pending import PendingBatch, PendingFanOut
 from pycluster.client.pipelines.queue import CommandQueue, Queued
@@ -97,10 +100,19 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
 
     def _run_stages(self, queue: CommandQueue, batch: Batch) -> None:
         for stage in split_into_stages(queue.operations, batch.router):
-            pending = PendingBatch(queue, stage, batch)
-            self._executor.run_pipeline(batch)
-            pending.finish()
-            batch = Batch(batch.router, batch.deadline_ms)
+            attempt = partial(self._run_stage, queue, stage, batch.deadline_ms)
+            try:
+                run_on_current_shards(self._executor, queue.operations[stage.start : stage.stop], attempt)
+            except (NoNodeReachableError, DeadlineExceededError) as exc:
+                queue.outcomes[stage.start : stage.stop] = [exc] * len(stage)
+
+    def _run_stage(self, queue: CommandQueue, stage: range, deadline_ms: int) -> bool:
+        """Execute the commands of a stage, and return whether any has succeeded."""
+        batch = Batch(self._executor.router, deadline_ms)
+        pending = PendingBatch(queue, stage, batch)
+        self._executor.run_pipeline(batch)
+        pending.finish()
+        return not all(isinstance(queue.outcomes[position], Exception) for position in stage)
 
     def _take(self) -> tuple[CommandQueue, list[tuple[int, tuple[Argument, ...]]]]:
         """Replace the queue with an empty one. Return the old queue and its commands with unknown keys."""

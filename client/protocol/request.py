@@ -41,7 +41,7 @@ class Topology(Protocol):
         """Return the addresses of all replicas."""
 
     def track_primaries(self) -> Callable[[Address], Address]:
-        """Return a function that maps a current primary to the replica that later replaces it, if any."""
+        """Return a function that maps a current primary to the node that later replaces it, if any."""
 
 
 class Operation(ABC, Generic[R]):

@@ -168,18 +168,25 @@ class SlotCache:
         return tuple(self._by_primary)
 
     def track_primaries(self) -> Callable[[Address], Address]:
-        """Return a function that maps a current primary to the replica that later replaces it, if any."""
-        before = self._by_primary
+        """Return a function that maps a current primary to the node that later replaces it, if any."""
+        primaries, shards = self._by_primary, self._shards.copy()
 
         def current_primary(primary: Address) -> Address:
-            now = self._by_primary
-            if primary in now or primary not in before:
+            if primary in self._by_primary:
                 return primary
-            return next(
-                (each for each in before[primary].replicas if each in now and each not in before), primary
-            )
+            owners = {
+                new.primary
+                for old, new in zip(shards, self._shards, strict=True)
+                if old is not None and old.primary == primary and new is not None
+            }
+            # An earlier primary receives the command anyway, so it must not get a second copy.
+            return next(iter(owners)) if len(owners) == 1 and owners.isdisjoint(primaries) else primary
 
         return current_primary
+
+    def layout(self) -> list[Address | None]:
+        """Return the primary of every slot."""
+        return [shard and shard.primary for shard in self._shards]
 
     def replicas(self) -> tuple[Address, ...]:
         """Return all replicas, grouped by shard."""

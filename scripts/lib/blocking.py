@@ -20,6 +20,7 @@ BLOCKING_MODULES: Final = {
     "async_cluster.py": "cluster.py",
     "connections/async_dedicated.py": "connections/dedicated.py",
     "commands/async_iteration.py": "commands/iteration.py",
+    "executors/async_broadcast.py": "executors/broadcast.py",
     "executors/async_observed.py": "executors/observed.py",
     "locks/async_plain_lock.py": "locks/plain_lock.py",
     "pipelines/async_pipeline.py": "pipelines/pipeline.py",

@@ -126,22 +126,44 @@ def test_transaction_restarts_if_the_node_stops_serving_after_watch(shell, old, 
     shells.run(shell, scenario, old.address)
 
 
+async def call_method(client: Any, name: str, *, is_pipelined: bool) -> Any:
+    if not is_pipelined:
+        return await getattr(client, name)()
+    pipe = client.pipeline()
+    getattr(pipe, name)()
+    return (await pipe.execute())[0]
+
+
 @pytest.mark.parametrize("failure", [None, b"-READONLY You can't write against a read only replica.\r\n"])
 @pytest.mark.parametrize("is_pipelined", [False, True])
-def test_command_for_all_shards_follows_a_failover(shell, old, new, failure, is_pipelined):
+def test_command_for_all_shards_follows_a_failover_to_any_node(shell, old, new, failure, is_pipelined):
     async def scenario(client: Any) -> None:
-        await client.set("foo", 0)
-        new.slots = old.slots = slots_reply(new.address)
-        if is_pipelined:
-            pipe = client.pipeline()
-            pipe.flushall()
-            await pipe.execute()
-        else:
-            await client.flushall()
+        assert await call_method(client, "script_flush", is_pipelined=is_pipelined)
 
-    old.slots, old.script = one_shard(old, new), reply_sequence(OK, failure)
+    def fail_over(_command: list[bytes]) -> bytes | None:
+        new.slots = old.slots = slots_reply(new.address)
+        return failure
+
+    old.script = fail_over
     shells.run(shell, scenario, old.address)
-    assert [command[0] for command in new.received] == [b"FLUSHALL"]
+    assert [command[0] for command in new.received] == [b"SCRIPT"]
+
+
+@pytest.mark.parametrize("is_pipelined", [False, True])
+@pytest.mark.parametrize("is_during_the_command", [False, True])
+def test_command_for_all_shards_includes_a_new_shard(shell, old, new, is_pipelined, is_during_the_command):
+    async def scenario(client: Any) -> None:
+        await client.connect()
+        if not is_during_the_command:
+            add_shard([])
+        assert await call_method(client, "dbsize", is_pipelined=is_pipelined) == 3
+
+    def add_shard(_command: list[bytes]) -> bytes:
+        new.slots = old.slots = slots_reply(old.address, new.address)
+        return b":1\r\n"
+
+    old.script, new.script = add_shard, reply_sequence(b":2\r\n")
+    shells.run(shell, scenario, old.address)
 
 
 @pytest.mark.parametrize("method", ["hscan", "sscan", "zscan"])
