@@ -40,6 +40,8 @@ from pycluster.client.address import UNKNOWN_HOST, Address
 
 FREE_CONNECTION: Final = "a free connection"
 """The value of ``DeadlineExceededError.waited_for`` when the connection pool was exhausted."""
+UNREACHABLE: Final = "the node's host is unreachable"
+"""The value of ``ConnectionLostError.reason`` when the peer has stopped acknowledging packets."""
 
 
 class ClusterError(Exception):
@@ -358,6 +360,7 @@ class PipelineError(ClusterError):
 
 _NOT_EXECUTED_ERRORS = (
     UsageError,
+    WatchError,
     ConnectionFailedError,
     NoNodeReachableError,
     SlotNotCoveredError,

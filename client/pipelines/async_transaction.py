@@ -62,9 +62,7 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
 
     def reset(self) -> Awaitable[None]:
         """Discard queued commands and stop watching keys; may be awaited, as in redis-py."""
-        if self._queue is not None:
-            self._queue.detach_handles()
-        self._queue, self._slot, self._watch_node = self._new_queue(), None, None
+        self._reset_state()
         if self._pool is not None:
             self._pool.discard(self._borrowed)
         return COMPLETED_AWAITABLE  # async only
@@ -84,6 +82,10 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
             if self._watch_node is None and self._pool is not None and self._borrowed:
                 self._pool.release(self._borrowed)
             return stop.value
+        except BaseException:
+            if self._watch_node is None and self._pool is not None:
+                self._pool.discard(self._borrowed)  # it may still watch keys
+            raise
 
     async def _run_step(self, step: Step) -> Any:
         if isinstance(step, Exchange):

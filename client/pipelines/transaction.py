@@ -59,9 +59,7 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
 
     def reset(self) -> None:
         """Discard queued commands and stop watching keys."""
-        if self._queue is not None:
-            self._queue.detach_handles()
-        self._queue, self._slot, self._watch_node = self._new_queue(), None, None
+        self._reset_state()
         if self._pool is not None:
             self._pool.discard(self._borrowed)
 
@@ -80,6 +78,10 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             if self._watch_node is None and self._pool is not None and self._borrowed:
                 self._pool.release(self._borrowed)
             return stop.value
+        except BaseException:
+            if self._watch_node is None and self._pool is not None:
+                self._pool.discard(self._borrowed)  # it may still watch keys
+            raise
 
     def _run_step(self, step: Step) -> Any:
         if isinstance(step, Exchange):

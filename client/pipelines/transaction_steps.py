@@ -33,7 +33,7 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.pipelines.queue import CommandQueue, merge_replies
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, SplitRequest
-from pycluster.client.protocol.resp import Argument, pack
+from pycluster.client.protocol.resp import Argument, encode, pack
 from pycluster.client.protocol.tokens import is_token_rejection
 from pycluster.client.routing.batch_items import Attempt
 from pycluster.client.routing.redirects import GiveUp, RetryState, attempt_deadline_ms, backoff_ms
@@ -76,11 +76,26 @@ class RefreshSlots:
     timeout_ms: int
 
 
+@attrs.frozen
+class _Asked:
+    """A watch on the target of a key-by-key migration.
+
+    Attributes:
+        keys: The watched keys, which have left the source. The slot's other keys may still be there.
+        redirect: The source's reply to WATCH.
+    """
+
+    keys: frozenset[bytes]
+    redirect: AskError
+
+
 Step: TypeAlias = Exchange | Part | Resume | RefreshSlots
 Steps: TypeAlias = Generator[Step, Any, R]
 """Yields commands to send and receives the replies: a list for an `Exchange`, or a single reply for a
 `Part` or a `Resume`. The error of a failed step is thrown into the generator.
 """
+
+_ASKING: Final[Sequence[Argument]] = ("ASKING",)
 
 RETRYABLE_ERRORS: Final = (
     WatchError,
@@ -125,6 +140,14 @@ class TransactionSteps(OperationRunner):
         self._queue: CommandQueue | None = self._new_queue()
         self._slot: int | None = None
         self._watch_node: Address | None = None
+        self._asked: _Asked | None = None
+        self._is_watch_lost = False
+
+    def _reset_state(self) -> None:
+        if self._queue is not None:
+            self._queue.detach_handles()
+        self._queue, self._slot, self._watch_node = self._new_queue(), None, None
+        self._asked, self._is_watch_lost = None, False
 
     def _new_queue(self) -> CommandQueue:
         return CommandQueue(self._router.options.pipeline_depth_max, self)
@@ -159,6 +182,8 @@ class TransactionSteps(OperationRunner):
         """Start queueing commands, which :meth:`execute` then runs atomically."""
         if self._queue is not None and self._watch_node is not None:
             raise UsageError("multi() has already been called")
+        if self._queue:
+            raise UsageError("multi() must be called before the first command is queued")
         self._queue = self._new_queue()
 
     def _single_request(self, operation: Operation[Any]) -> Request[Any]:
@@ -190,10 +215,24 @@ class TransactionSteps(OperationRunner):
 
     def _immediate_steps(self, request: Request[R]) -> Steps[R]:
         assert self._watch_node is not None
-        (reply,) = yield Exchange(self._watch_node, [request.args], request.access is Access.READ)
+        if redirect := self._unfollowed_redirect([request]):
+            raise redirect
+        commands = [request.args] if self._asked is None else [_ASKING, request.args]
+        try:
+            *_, reply = yield Exchange(self._watch_node, commands, request.access is Access.READ)
+        except ClusterError:
+            self._is_watch_lost = True
+            raise
         if isinstance(reply, ResponseError):
             raise reply
         return request.result(reply)
+
+    def _unfollowed_redirect(self, operations: Sequence[Operation[Any]]) -> AskError | None:
+        """Return the error for a key that the target of a migration could wrongly treat as missing."""
+        if self._asked is None:
+            return None
+        keys = {encode(one.key) for one in operations if isinstance(one, Request) and one.key is not None}
+        return None if keys <= self._asked.keys else self._asked.redirect
 
     def _watch_steps(self, keys: tuple[Argument, ...]) -> Steps[None]:
         if self._queue is None:
@@ -203,31 +242,38 @@ class TransactionSteps(OperationRunner):
         for key in keys:
             self._check_slot(self._router.slot_of(Request(("WATCH", key), key, Access.READ)))
         slot = self._slot  # a failed exchange resets the transaction
-        node = yield from self._watch_on_primary(slot, keys)
-        self._slot, self._watch_node, self._queue = slot, node, None
+        node, redirect = yield from self._watch_on_primary(slot, keys)
+        self._slot, self._watch_node, self._queue, self._is_watch_lost = slot, node, None, False
+        self._asked = None if redirect is None else _Asked(frozenset(map(encode, keys)), redirect)
 
-    def _watch_on_primary(self, slot: int | None, keys: tuple[Argument, ...]) -> Steps[Address]:
-        """Send WATCH with the retry rules of a read, and return the node that has accepted it."""
+    def _watch_on_primary(
+        self, slot: int | None, keys: tuple[Argument, ...]
+    ) -> Steps[tuple[Address, AskError | None]]:
+        """Send WATCH with the retry rules of a read, and return the node that has accepted it.
+
+        Also returns the ASK redirect that led to that node, if any.
+        """
         router = self._router
         deadline_ms, delay_ms = clock.monotonic_ms() + router.options.timeout_ms, 0
         retries = RetryState(
             True, deadline_ms, router.options.retries_max, awaits_confirmation=True, is_write=False
         )
         target: Address | None = None
+        redirect: AskError | None = None
         while True:
             yield RefreshSlots(delay_ms, deadline_ms - delay_ms - clock.monotonic_ms())
             node = target or router.address_for_slot(slot, Access.WRITE)
             if node is None:
                 reply: Any = SlotNotCoveredError(slot or 0)
             else:
+                commands = [("WATCH", *keys)] if redirect is None else [_ASKING, ("WATCH", *keys)]
+                timeout_ms = max(1, deadline_ms - clock.monotonic_ms())
                 try:
-                    (reply,) = yield Exchange(node, [("WATCH", *keys)])
+                    *_, reply = yield Exchange(node, commands, timeout_ms=timeout_ms)
                 except ClusterError as exc:
                     reply = exc
                 if not isinstance(reply, ClusterError):
-                    return node
-            if isinstance(reply, AskError):
-                raise reply  # ASKING would not cover the commands that follow WATCH
+                    return node, redirect
             decision = retries.decide(reply, source=node, now_ms=clock.monotonic_ms(), rng=router.rng)
             target = None if isinstance(decision, GiveUp) else decision.address
             if decision.refresh:
@@ -236,7 +282,7 @@ class TransactionSteps(OperationRunner):
                 raise decision.error
             if isinstance(reply, MovedError) and target is not None:
                 router.slots.apply_moved(reply.slot, target)
-            delay_ms = decision.delay_ms
+            delay_ms, redirect = decision.delay_ms, reply if decision.asking else None
 
     def _exec_steps(self, raise_on_error: bool | None) -> Steps[list[Any]]:
         queue = self._new_queue() if self._queue is None else self._queue
@@ -249,7 +295,12 @@ class TransactionSteps(OperationRunner):
         # generator.
         queue.close()
         queue.mark_unanswered()
-        if watch_node is not None:
+        is_watch_lost, self._is_watch_lost = self._is_watch_lost, False
+        if is_watch_lost:
+            reply: Any = WatchError("the connection failed after watch(): nothing was executed")
+        elif watch_node is not None and (redirect := self._unfollowed_redirect(requests)):
+            reply = redirect
+        elif watch_node is not None:
             # Even an empty transaction is executed, because EXEC validates the reads since WATCH.
             reply = yield from self._watched_exec_steps(watch_node, commands, key)
         elif requests:
@@ -267,10 +318,12 @@ class TransactionSteps(OperationRunner):
     ) -> Steps[Any]:
         """Execute a transaction on the connection that watches its keys, and return its reply or error."""
         tokens = self._router.options.tokens
+        # ASKING before MULTI applies to the whole transaction.
+        begin = [("MULTI",)] if self._asked is None else [_ASKING, ("MULTI",)]
         session = None if key is None else tokens.acquire()
         if session is None:
             return _first_error_or_last(
-                (yield Exchange(node, [("MULTI",), *commands, ("EXEC",)], read_only=not commands))
+                (yield Exchange(node, [*begin, *commands, ("EXEC",)], read_only=not commands))
             )
         try:
             execute = ("ONCE", session.id, session.acknowledged, session.acknowledged, "EXEC")
@@ -283,7 +336,7 @@ class TransactionSteps(OperationRunner):
             try:
                 replies = yield Exchange(
                     node,
-                    [("MULTI",), *commands, execute],
+                    [*begin, *commands, execute],
                     read_only=False,
                     timeout_ms=attempt_end_ms - start_ms,
                 )

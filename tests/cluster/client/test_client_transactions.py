@@ -9,10 +9,18 @@ from typing import Any
 
 import pytest
 from client_servers import shells
+from client_servers.scripted import OK, ScriptedServer, reply_sequence
 from client_servers.valkey import ValkeyCluster
 
 from pycluster.client import Address, Cluster, Transaction, UsageError, WatchError, key_slot
-from pycluster.client.errors import DeadlineExceededError, PipelineError, ResponseError, WrongTypeError
+from pycluster.client.errors import (
+    AskError,
+    ConnectionFailedError,
+    DeadlineExceededError,
+    PipelineError,
+    ResponseError,
+    WrongTypeError,
+)
 
 
 def test_transaction_returns_typed_results_and_can_be_reset(shell: str, address: tuple[str, int]) -> None:
@@ -181,3 +189,66 @@ def test_pool_timeout_in_a_transaction_is_reported_as_not_executed(
             assert not caught.value.maybe_executed
 
     shells.run(shell, scenario, address, pool_size_max=1, timeout_s=0.5)
+
+
+def test_watch_follows_ask_only_for_the_watched_keys(shell: str, valkey_cluster: ValkeyCluster) -> None:
+    async def add_one(pipe: Any) -> None:
+        value = int(await pipe.get("{ask}new") or 0)
+        pipe.multi()
+        await pipe.set("{ask}new", value + 1)
+
+    async def scenario(client: Any) -> None:
+        await client.delete("{ask}new")
+        await client.set("{ask}old", 5)
+        valkey_cluster.begin_migration(slot, source, target)
+        for _ in range(2):
+            assert await client.transaction(add_one, "{ask}new") == [True]
+        async with client.pipeline(transaction=True) as pipe:
+            await pipe.watch("{ask}new")
+            with pytest.raises(AskError):
+                await pipe.get("{ask}old")
+            pipe.multi()
+            await pipe.incr("{ask}old")
+            with pytest.raises(AskError):
+                await pipe.execute()
+            await pipe.watch("{ask}new")
+            assert await client.incr("{ask}new") == 3
+            with pytest.raises(WatchError):
+                await pipe.execute()
+        assert await client.get("{ask}old") == b"5"
+
+    slot = key_slot(b"ask")
+    source = valkey_cluster.owner(slot)
+    target = valkey_cluster.other_primary(source)
+    try:
+        shells.run(shell, scenario, valkey_cluster.address)
+    finally:
+        valkey_cluster.migrate_keys(slot, source, target)
+        valkey_cluster.finish_migration(slot, source, target)
+        valkey_cluster.begin_migration(slot, target, source)
+        valkey_cluster.migrate_keys(slot, target, source)
+        valkey_cluster.finish_migration(slot, target, source)
+
+
+def test_transaction_does_not_run_unwatched_after_its_connection_failed(shell: str) -> None:
+    async def scenario(client: Any) -> None:
+        async with client.pipeline(transaction=True) as pipe:
+            await pipe.watch("k")
+            with pytest.raises(ConnectionFailedError):
+                await pipe.get("k")
+            pipe.multi()
+            await pipe.set("k", 1)
+            with pytest.raises(WatchError):
+                await pipe.execute()
+
+    with ScriptedServer(reply_sequence(OK, None)) as server:
+        shells.run(shell, scenario, server.address)
+    assert [command[0] for command in server.received] == [b"WATCH", b"GET"]
+
+
+def test_multi_does_not_discard_queued_commands(valkey_cluster: ValkeyCluster) -> None:
+    with Cluster(*valkey_cluster.address) as client, client.pipeline(transaction=True) as pipe:
+        pipe.set("queued", 1)
+        with pytest.raises(UsageError, match="before the first command"):
+            pipe.multi()
+        assert pipe.execute() == [True]
