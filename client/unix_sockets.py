@@ -20,6 +20,9 @@ DISCOVERY_COMMAND: Final = ("CLIENT", "UNIXSOCKET")
 client's address as the node sees it. Other servers do not implement this command.
 """
 
+IS_SUPPORTED: Final = hasattr(socket, "AF_UNIX") and hasattr(socket, "SO_PEERCRED")
+"""Whether the client can check a listener's user ID. On macOS and Windows it cannot, and always uses TCP."""
+
 _PEERCRED_STRUCT: Final = struct.Struct("3i")
 
 
@@ -76,8 +79,10 @@ class UnixSockets:
 def own_address(sock: socket.socket) -> str:
     """Return the client's address on a same-machine connection, or an empty string for any other connection.
 
-    For a Unix socket, the address is the socket's path.
+    For a Unix socket, the address is the socket's path. The string is also empty unless `IS_SUPPORTED`.
     """
+    if not IS_SUPPORTED:
+        return ""
     try:
         local, peer = sock.getsockname(), sock.getpeername()
     except OSError:  # the peer has already closed the connection

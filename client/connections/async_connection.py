@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 import anyio
 
 from pycluster.client.address import Address
+from pycluster.client.connections.async_readiness import (
+    unwrap_exception_group,
+    wait_any,
+    wait_readable,
+    wait_writable,
+)
 from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import Dialer, resolution_error, resolve_numeric
 from pycluster.client.connections.handshake import handshake_steps
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -150,21 +156,25 @@ class AsyncConnection(Channel):
     async def _write_remaining(self, payload: memoryview, errors: list[ClusterError]) -> None:
         try:
             await self.write(payload)
-        except ConnectionFailedError as exc:
+        except (ConnectionFailedError, ConnectionLostError) as exc:
             errors.append(exc)  # the reader hits the same error after reading the remaining replies
 
     async def write(self, payload: bytes | memoryview) -> None:
         """Send all of ``payload``. Raises ConnectionFailedError."""
         sent = self.send_some(payload)
         view = memoryview(payload)
-        while sent < len(view):
-            await anyio.wait_writable(self._socket)
-            sent += self.send_some(view[sent:])
+        try:
+            while sent < len(view):
+                await self._wait(wait_writable)
+                sent += self.send_some(view[sent:])
+        except BaseException:
+            self.abort()  # the next command would continue this one
+            raise
 
     async def read(self, *, binary: bool) -> Any:
         """Read the next reply. Raises ConnectionLostError or ProtocolError."""
         while (reply := self.next_reply(binary)) is INCOMPLETE:
-            await anyio.wait_readable(self._socket)
+            await self._wait(wait_readable)
             self.receive()
         return reply
 
@@ -179,43 +189,43 @@ class AsyncConnection(Channel):
     async def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
         """Pipeline ``commands`` and return their replies in order, including error replies.
 
-        Raises DeadlineExceededError and the same errors as :meth:`call`.
+        Raises DeadlineExceededError and the same errors as :meth:`call`. Any exception, including a
+        cancellation, aborts the connection.
         """
         end_s = anyio.current_time() + timeout_ms / 1_000
-        await self.write_with_timeout(b"".join(map(pack, commands)), timeout_ms)
-        with anyio.CancelScope(deadline=end_s):
-            return [await self.read(binary=False) for _ in commands]
-        raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
+        payload = b"".join(map(pack, commands))
+        try:
+            await self.write_with_timeout(payload, timeout_ms)
+            with anyio.CancelScope(deadline=end_s):
+                return [await self.read(binary=False) for _ in commands]
+            raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
+        except BaseException:
+            self.abort()  # the next command would receive an outstanding reply
+            raise
 
     async def read_push(self, timeout_s: float) -> list[Any] | None:
         """Return the next push message, or None on timeout. Raises ConnectionLostError or ProtocolError."""
         with anyio.move_on_after(timeout_s):
             while (message := self.next_push()) is None:
-                await anyio.wait_readable(self._socket)
+                await self._wait(wait_readable)
                 self.receive()
             return message
-        return None
+        self.receive()  # a timeout of zero cancels the wait even if data has arrived
+        return self.next_push()
+
+    async def _wait(self, wait: Callable[[socket.socket], Awaitable[None]]) -> None:
+        """Wait until the socket is ready. Raises ConnectionLostError if the peer is unreachable."""
+        while True:
+            with anyio.move_on_after(REACHABILITY_CHECK_MS / 1_000):
+                await wait(self.raw_socket)
+                self.stop_probing()
+                return
+            self.check_reachable()
 
     async def _read_replies(self, binary: bytes, replies: list[Any]) -> None:
         while not self.next_replies(binary, replies):
-            await anyio.wait_readable(self._socket)
+            await self._wait(wait_readable)
             self.receive()
-
-
-@contextlib.contextmanager
-def unwrap_exception_group() -> Iterator[None]:
-    """Unwrap a task group's exception group and raise its first exception instead.
-
-    Only an exception from a signal handler can escape the client's task groups, and callers catch that
-    exception by its type.
-    """
-    try:
-        yield
-    except BaseExceptionGroup as group:
-        cause: BaseException = group
-        while isinstance(cause, BaseExceptionGroup):
-            cause = cause.exceptions[0]
-        raise cause from None
 
 
 async def _start_tls(sock: socket.socket, address: Address, context: ssl.SSLContext) -> socket.socket:
@@ -225,7 +235,7 @@ async def _start_tls(sock: socket.socket, address: Address, context: ssl.SSLCont
     tls = TlsSocket(sock, context, address.host)
     try:
         while not tls.do_handshake():
-            await anyio.wait_readable(sock)
+            await wait_readable(sock)
     except SSLError as exc:
         raise TlsError(address, str(exc)) from exc
     except OSError as exc:
@@ -244,6 +254,6 @@ async def _connect(address: Address) -> socket.socket:
     with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := monotonic_ms())) is None:
             until_next_ms = dialer.next_attempt_delay_ms(now_ms)
-            with anyio.move_on_after(math.inf if until_next_ms is None else until_next_ms / 1_000):
-                await anyio.wait_readable(dialer.fileno())
+            timeout_s = math.inf if until_next_ms is None else until_next_ms / 1_000
+            await wait_any(wait_writable, dialer.attempts.values(), timeout_s)
         return sock

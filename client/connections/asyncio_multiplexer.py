@@ -22,10 +22,23 @@ class AsyncioMultiplexer(Multiplexer):
         self._sending = False
         self._completed: deque[tuple[asyncio.Future[Any], Any]] = deque()
         self._descriptor = connection.fileno()
-        self._loop.add_reader(self._descriptor, self._on_readable)
+        self._watch_readable()
         self._timer = self._loop.call_later(
             min(timeout_ms // 2, TIMEOUT_CHECK_INTERVAL_MS) / 1_000, self._on_timer
         )
+
+    def _watch_readable(self) -> None:
+        self._loop.add_reader(self._descriptor, self._on_readable)
+
+    def _watch_writable(self) -> None:
+        self._loop.add_writer(self._descriptor, self._send_remaining)
+
+    def _unwatch_writable(self) -> None:
+        self._loop.remove_writer(self._descriptor)
+
+    def _unwatch_all(self) -> None:
+        self._loop.remove_reader(self._descriptor)
+        self._loop.remove_writer(self._descriptor)
 
     def _now_ms(self) -> int:
         return int(self._loop.time() * 1_000)
@@ -64,11 +77,11 @@ class AsyncioMultiplexer(Multiplexer):
             return
         if not self._send() and not self.closed:
             self._sending = True
-            self._loop.add_writer(self._descriptor, self._send_remaining)
+            self._watch_writable()
 
     def _send_remaining(self) -> None:
         if self._send() and not self.closed:
-            self._loop.remove_writer(self._descriptor)
+            self._unwatch_writable()
             self._sending = False
 
     def _on_readable(self) -> None:
@@ -112,8 +125,7 @@ class AsyncioMultiplexer(Multiplexer):
     def _close_socket(self) -> None:
         self._timer.cancel()
         if not self._loop.is_closed():
-            self._loop.remove_reader(self._descriptor)
-            self._loop.remove_writer(self._descriptor)
+            self._unwatch_all()
         super()._close_socket()
 
 

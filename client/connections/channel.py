@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import select
 import socket
 from collections import deque
 from typing import Any, Final
@@ -11,20 +10,22 @@ from typing import Any, Final
 import hiredis
 
 from pycluster.client.address import Address
-from pycluster.client.connections.gevent_support import unpatched_select
-from pycluster.client.errors import ConnectionFailedError, ConnectionLostError, ProtocolError, ResponseError
+from pycluster.client.connections import tcp
+from pycluster.client.connections.readiness import READABLE, wait_ready
+from pycluster.client.connections.tcp import DONT_WAIT
+from pycluster.client.errors import (
+    UNREACHABLE,
+    ConnectionFailedError,
+    ConnectionLostError,
+    ProtocolError,
+    ResponseError,
+)
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser
 
 RECEIVE_BYTES: Final = 65_536
 """Maximum number of bytes per `recv` call."""
-
-KEEPALIVE_IDLE_S: Final = 60
-"""Idle time before a TCP keepalive probe. Firewalls drop idle connections, some after four minutes."""
-KEEPALIVE_INTERVAL_S: Final = 15
-KEEPALIVE_PROBES: Final = 3
-"""Number of unanswered keepalive probes, one per interval, after which the connection is dropped."""
 
 BUFFERED_PUSHES_MAX: Final = 100_000
 """Maximum number of buffered, unread push messages. Exceeding it closes the connection."""
@@ -45,32 +46,45 @@ class Channel:
 
     Attributes:
         address: The node's address.
+        raw_socket: The socket to wait on, below any TLS layer.
         protocol: The RESP version, 2 or 3. Set after the handshake.
         used_at_ms: When the connection was last checked out of its pool.
     """
 
-    __slots__ = ("_parser", "_pushes", "_socket", "address", "protocol", "used_at_ms")
+    __slots__ = (
+        "_is_aborted",
+        "_is_probing",
+        "_parser",
+        "_pushes",
+        "_socket",
+        "address",
+        "protocol",
+        "raw_socket",
+        "used_at_ms",
+    )
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         self.address = address
         self.protocol = 2
         self.used_at_ms = 0
+        self.raw_socket: socket.socket = getattr(sock, "raw_socket", sock)
         self._socket = sock
+        self._is_aborted = self._is_probing = False
         self._pushes: deque[list[Any]] | None = None
         self._parser = ReplyParser(decode=options.decode_responses)
-        if sock.family != socket.AF_UNIX:
-            _set_tcp_options(sock)
+        if tcp.is_tcp(sock):
+            tcp.set_options(sock)
 
     def send_some(self, payload: bytes | memoryview) -> int:
         """Send without blocking and return the number of bytes sent. Raises ConnectionFailedError."""
         try:
-            return self._socket.send(payload, socket.MSG_DONTWAIT)
+            return self._socket.send(payload, DONT_WAIT)
         except BlockingIOError:
             return 0
         except OSError as exc:
             raise ConnectionFailedError(self.address, exc.strerror or str(exc)) from exc
 
-    def receive(self, flags: int = socket.MSG_DONTWAIT) -> None:
+    def receive(self, flags: int = DONT_WAIT) -> None:
         """Feed any available data to the parser. Call :meth:`next_reply` to read the replies.
 
         Args:
@@ -80,19 +94,25 @@ class Channel:
             ConnectionLostError: the connection failed or the server closed it.
             ProtocolError: a reply exceeds a limit.
         """
+        if self._is_aborted:
+            raise ConnectionLostError(self.address, "closed after an earlier failure")
         try:
             # No per-connection receive buffer: it would use more memory than the rest of the connection.
             data = self._socket.recv(RECEIVE_BYTES, flags)
+            self._parser.feed(data)
         except BlockingIOError:
             return
-        except OSError as exc:
-            raise ConnectionLostError(self.address, exc.strerror or str(exc)) from exc
-        if not data:
-            raise ConnectionLostError(self.address, "closed by the server")
-        try:
-            self._parser.feed(data)
         except _PARSER_ERRORS as exc:
             raise self._protocol_error(exc) from exc
+        except OSError as exc:
+            self.abort()
+            reason = UNREACHABLE if exc.errno in tcp.UNREACHABLE_ERRORS else exc.strerror or str(exc)
+            raise ConnectionLostError(self.address, reason) from exc
+        except BaseException:  # a signal handler has raised, so a chunk may be lost
+            self.abort()
+            raise
+        if not data:
+            raise ConnectionLostError(self.address, "closed by the server")
 
     def next_reply(self, binary: bool) -> Any:
         """Return the next buffered reply, or ``resp.INCOMPLETE``. Push messages are queued if enabled, else
@@ -113,8 +133,8 @@ class Channel:
         return reply
 
     def _protocol_error(self, cause: Exception) -> ProtocolError:
-        """Shut the connection down, because the stream cannot be resynchronized, and return the error."""
-        self.shutdown()
+        """Abort the connection, because the stream cannot be resynchronized, and return the error."""
+        self.abort()
         reason = "a reply does not fit into memory" if isinstance(cause, MemoryError) else str(cause)
         return ProtocolError(self.address, reason)
 
@@ -178,13 +198,40 @@ class Channel:
 
     def is_usable(self) -> bool:
         """Return whether an idle connection is still healthy: it has received neither data nor EOF."""
-        poller = unpatched_select("poll")()
-        poller.register(self._socket, select.POLLIN)
-        return not self._parser.has_data() and not poller.poll(0)
+        return not self._parser.has_data() and not wait_ready({self._socket.fileno(): READABLE}, 0)
+
+    def check_reachable(self) -> None:
+        """Check that the peer still acknowledges packets, and probe it until :meth:`stop_probing`.
+
+        Call this every ``tcp.REACHABILITY_CHECK_MS`` while waiting.
+        Unanswered probes make :meth:`receive` fail.
+
+        Raises:
+            ConnectionLostError: the peer is unreachable.
+        """
+        if not tcp.is_tcp(self.raw_socket) or self.fileno() < 0:
+            return
+        if not self._is_probing:
+            self._is_probing = True
+            tcp.set_keepalive(self.raw_socket, tcp.WAITING_KEEPALIVE_S)
+        if tcp.has_stopped_acknowledging(self.raw_socket):
+            self.abort()
+            raise ConnectionLostError(self.address, UNREACHABLE)
+
+    def stop_probing(self) -> None:
+        """Return to the infrequent keepalive probes of an idle connection."""
+        if self._is_probing:
+            self._is_probing = False
+            tcp.set_keepalive(self.raw_socket, tcp.IDLE_KEEPALIVE_S)
 
     def fileno(self) -> int:
         """Return the socket's file descriptor."""
         return self._socket.fileno()
+
+    def abort(self) -> None:
+        """Make all further I/O fail, because replies can no longer be matched to their commands."""
+        self._is_aborted = True
+        self.shutdown()
 
     def shutdown(self) -> None:
         """Shut down the socket, which wakes any thread or task waiting on it."""
@@ -194,11 +241,3 @@ class Channel:
     def close(self) -> None:
         with contextlib.suppress(OSError):
             self._socket.close()
-
-
-def _set_tcp_options(sock: socket.socket) -> None:
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, KEEPALIVE_PROBES)

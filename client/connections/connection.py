@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import errno
-import os
-import select
 import socket
 import struct
 from collections.abc import Sequence
@@ -15,6 +12,8 @@ from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Cha
 from pycluster.client.connections.dialing import Dialer, resolution_error
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import handshake_steps
+from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
+from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -43,23 +42,23 @@ RECV_TIMEOUT_MS_MAX: Final = 1_000
 then.
 """
 
-POLL_TIMEOUT_MS_MAX: Final = 2**31 - 1
-"""The longest timeout that `poll` accepts. A command that blocks indefinitely has a later deadline."""
+_TIMED_OUT: Final = "Connection timed out"
 
 
 class Connection(Channel):
     """An established connection, used by one thread at a time.
 
-    The socket is in blocking mode, and the kernel enforces the receive timeout (``SO_RCVTIMEO``). Python's
-    socket timeouts would add a `poll` before every send and receive, which costs a fifth of a command's
-    latency.
+    On Linux, the socket is in blocking mode, and the kernel enforces the receive timeout (``SO_RCVTIMEO``).
+    Python's socket timeouts would add a `poll` before every send and receive, which costs a fifth of a
+    command's latency.
     """
 
     __slots__ = ("_recv_timeout_ms",)
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
-        if is_gevent_patched():  # gevent sockets ignore SO_RCVTIMEO and would block forever
+        # gevent sockets ignore SO_RCVTIMEO and would block forever.
+        if is_gevent_patched() or not CAN_MIX_BLOCKING_CALLS:
             self._recv_timeout_ms = FOREVER_MS
             sock.settimeout(0.0)
             return
@@ -158,10 +157,14 @@ class Connection(Channel):
 
     def _write_remaining(self, payload: bytes, sent: int, deadline_ms: int) -> None:
         view = memoryview(payload)
-        while sent < len(view):
-            if not self._wait(select.POLLOUT, deadline_ms):
-                raise DeadlineExceededError("the command to be sent", self.address, maybe_executed=False)
-            sent += self.send_some(view[sent:])
+        try:
+            while sent < len(view):
+                if not self._wait(WRITABLE, deadline_ms):
+                    raise DeadlineExceededError("the command to be sent", self.address, maybe_executed=False)
+                sent += self.send_some(view[sent:])
+        except BaseException:
+            self.abort()  # the next command would continue this one
+            raise
 
     def read(self, *, binary: bool, deadline_ms: int) -> Any:
         """Read the next reply. Raises the same errors as :meth:`call`."""
@@ -179,18 +182,23 @@ class Connection(Channel):
     def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
         """Pipeline ``commands`` and return their replies in order, including error replies.
 
-        Raises the same errors as :meth:`call`.
+        Raises the same errors as :meth:`call`. Any exception aborts the connection.
         """
         deadline_ms = clock.monotonic_ms() + timeout_ms
-        self.write(b"".join(map(pack, commands)), deadline_ms=deadline_ms)
-        return [self.read(binary=False, deadline_ms=deadline_ms) for _ in commands]
+        payload = b"".join(map(pack, commands))
+        try:
+            self.write(payload, deadline_ms=deadline_ms)
+            return [self.read(binary=False, deadline_ms=deadline_ms) for _ in commands]
+        except BaseException:
+            self.abort()  # the next command would receive an outstanding reply
+            raise
 
     def read_push(self, timeout_s: float) -> list[Any] | None:
         """Return the next push message, or None on timeout. Raises ConnectionLostError or ProtocolError."""
         deadline_ms = clock.monotonic_ms() + round(timeout_s * 1_000)
         late_count = 0
         while (message := self.next_push()) is None:
-            if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(select.POLLIN, deadline_ms):
+            if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(READABLE, deadline_ms):
                 return None
             self.receive()
             late_count += clock.monotonic_ms() >= deadline_ms
@@ -214,19 +222,25 @@ class Connection(Channel):
 
         `late_count` is the number of receives made after the deadline. Returns the updated count.
         """
-        if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(select.POLLIN, deadline_ms):
+        if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(READABLE, deadline_ms):
             raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
         self.receive()
         return late_count + (clock.monotonic_ms() >= deadline_ms)
 
     def _wait(self, events: int, deadline_ms: int) -> bool:
-        """Wait for ``events`` on the socket. Return whether it became ready before the deadline."""
-        poller = select.poll()
-        poller.register(self._socket, events)
-        while (remaining_ms := deadline_ms - clock.monotonic_ms()) > POLL_TIMEOUT_MS_MAX:
-            if poller.poll(POLL_TIMEOUT_MS_MAX):
+        """Wait for ``events`` on the socket. Return whether it became ready before the deadline.
+
+        Raises ConnectionLostError if the peer is unreachable.
+        """
+        interests = {self.fileno(): events}
+        while True:
+            remaining_ms = deadline_ms - clock.monotonic_ms()
+            if wait_ready(interests, min(remaining_ms, REACHABILITY_CHECK_MS)):
+                self.stop_probing()
                 return True
-        return bool(poller.poll(max(remaining_ms, 0)))
+            if remaining_ms <= REACHABILITY_CHECK_MS:
+                return False
+            self.check_reachable()
 
 
 def _start_tls(
@@ -236,12 +250,10 @@ def _start_tls(
     from pycluster.client.connections.tls import SSLError, TlsSocket  # lazy: OpenSSL is slow to load
 
     tls = TlsSocket(sock, context, address.host)
-    poller = select.poll()
-    poller.register(sock, select.POLLIN)
     try:
         while not tls.do_handshake():
-            if not poller.poll(max(deadline_ms - clock.monotonic_ms(), 0)):
-                raise ConnectionFailedError(address, os.strerror(errno.ETIMEDOUT))
+            if not wait_ready({sock.fileno(): READABLE}, deadline_ms - clock.monotonic_ms()):
+                raise ConnectionFailedError(address, _TIMED_OUT)
     except SSLError as exc:
         raise TlsError(address, str(exc)) from exc
     except OSError as exc:
@@ -256,12 +268,11 @@ def _connect(address: Address, deadline_ms: int) -> socket.socket:
     except (OSError, UnicodeError) as exc:
         raise resolution_error(address, exc) from exc
     with Dialer(address, address_infos) as dialer:
-        poller = select.poll()
-        poller.register(dialer, select.POLLIN)
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
             if now_ms >= deadline_ms:
-                raise ConnectionFailedError(address, os.strerror(errno.ETIMEDOUT))
+                raise ConnectionFailedError(address, _TIMED_OUT)
             until_next_ms = dialer.next_attempt_delay_ms(now_ms)
             remaining_ms = deadline_ms - now_ms
-            poller.poll(remaining_ms if until_next_ms is None else min(remaining_ms, until_next_ms))
+            wait_ms = remaining_ms if until_next_ms is None else min(remaining_ms, until_next_ms)
+            wait_ready(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms)
         return sock

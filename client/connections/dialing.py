@@ -8,18 +8,20 @@ from __future__ import annotations
 import errno
 import itertools
 import os
-import select
 import socket
+import sys
 from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, Self
 
 from pycluster.client.address import Address
-from pycluster.client.connections.gevent_support import unpatched_select
+from pycluster.client.connections.readiness import WRITABLE, wait_ready
 from pycluster.client.errors import ConnectionFailedError
 
 ATTEMPT_DELAY_MS: Final = 250
 """Delay before starting a parallel attempt on the next address (RFC 8305, section 5)."""
+
+_IN_PROGRESS: Final = (errno.EINPROGRESS, getattr(errno, "WSAEWOULDBLOCK", None))
 
 AddressInfo = tuple[int, int, int, str, Any]
 """One item of the list that ``getaddrinfo`` returns."""
@@ -52,14 +54,16 @@ class Dialer:
     """Races connection attempts to the addresses of one node. The first to succeed wins.
 
     Use it as a context manager, which closes the remaining attempts. Call :meth:`advance` in a loop. Between
-    calls, wait until :meth:`fileno` is readable or :meth:`next_attempt_delay_ms` has elapsed.
+    calls, wait until one of :attr:`attempts` is writable or :meth:`next_attempt_delay_ms` has elapsed.
+
+    Attributes:
+        attempts: The sockets that are connecting, by descriptor.
     """
 
     def __init__(self, address: Address, address_infos: Sequence[AddressInfo]) -> None:
         self._address = address
         self._untried = deque(interleave_families(address_infos))
-        self._attempts: dict[int, socket.socket] = {}
-        self._poller: select.epoll = unpatched_select("epoll")()
+        self.attempts: dict[int, socket.socket] = {}
         self._next_ms = 0
         self._reason = "the host name resolved to no addresses"
 
@@ -67,13 +71,8 @@ class Dialer:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._poller.close()
-        for attempt in self._attempts.values():
+        for attempt in self.attempts.values():
             attempt.close()
-
-    def fileno(self) -> int:
-        """Return a file descriptor that becomes readable when an attempt completes."""
-        return self._poller.fileno()
 
     def next_attempt_delay_ms(self, now_ms: int) -> int | None:
         """Return the time until the next attempt is due, or None if all attempts have been started."""
@@ -86,12 +85,11 @@ class Dialer:
         Raises:
             ConnectionFailedError: all addresses failed.
         """
-        for descriptor, _ in self._poller.poll(0):
-            code = self._attempts[descriptor].getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        for descriptor, _ in wait_ready(dict.fromkeys(self.attempts, WRITABLE), 0):
+            code = self.attempts[descriptor].getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
             if code == 0:
-                self._poller.unregister(descriptor)
-                return self._attempts.pop(descriptor)
-            self._attempts.pop(descriptor).close()
+                return self.attempts.pop(descriptor)
+            self.attempts.pop(descriptor).close()
             self._fail(code, now_ms)
         while self._untried and now_ms >= self._next_ms:
             self._next_ms = now_ms + ATTEMPT_DELAY_MS
@@ -101,23 +99,29 @@ class Dialer:
             except OSError as exc:  # IPv6 is unavailable, or out of file descriptors
                 self._fail(exc.errno or 0, now_ms)
                 continue
-            self._attempts[attempt.fileno()] = attempt
+            self.attempts[attempt.fileno()] = attempt
             attempt.setblocking(False)
             code = attempt.connect_ex(target)
             if code == 0:
-                return self._attempts.pop(attempt.fileno())
-            if code == errno.EINPROGRESS:
-                self._poller.register(attempt, select.POLLOUT)
-            else:
-                self._attempts.pop(attempt.fileno()).close()
+                return self.attempts.pop(attempt.fileno())
+            if code not in _IN_PROGRESS:
+                self.attempts.pop(attempt.fileno()).close()
                 self._fail(code, now_ms)
-        if not self._attempts:
+        if not self.attempts:
             raise ConnectionFailedError(self._address, self._reason)
         return None
 
     def _fail(self, code: int, now_ms: int) -> None:
-        self._reason = os.strerror(code)
+        self._reason = _describe_error(code)
         self._next_ms = now_ms  # try the next address immediately
+
+
+def _describe_error(code: int) -> str:
+    if sys.platform == "win32":  # `os.strerror` does not know Winsock's codes
+        import ctypes
+
+        return ctypes.FormatError(code)
+    return os.strerror(code)
 
 
 def resolution_error(address: Address, exc: OSError | UnicodeError) -> ConnectionFailedError:

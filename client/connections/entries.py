@@ -9,6 +9,7 @@ transit is replaced.
 
 from __future__ import annotations
 
+import sys
 import weakref
 from collections import deque
 from collections.abc import Callable
@@ -39,7 +40,9 @@ class PoolEntry(Generic[C]):
             self.connection.close()
             self.connection = None
 
-    def __del__(self) -> None:
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        if is_finalizing():  # module globals may already be None, and the socket closes itself
+            return
         self.close()
         pool = None if self._pool is None else self._pool()
         if pool is not None:

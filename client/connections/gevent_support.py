@@ -1,7 +1,7 @@
 """Support for gevent, which monkey-patches sockets and ``select`` to yield to other greenlets.
 
 gevent sockets block where native sockets return immediately, and they ignore kernel timeouts. gevent's
-``select`` has no epoll, and its ``poll`` reports no events with a zero timeout.
+``poll`` reports no events with a zero timeout.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import _socket
 import select
 import socket
 import sys
-from typing import Any
 
 
 def is_gevent_patched() -> bool:
@@ -18,7 +17,8 @@ def is_gevent_patched() -> bool:
     return socket.socket.recv_into is not _socket.socket.recv_into
 
 
-def unpatched_select(name: str) -> Any:
-    """Return the unpatched ``select.poll`` or ``select.epoll``, for non-blocking checks."""
+def unpatched_poll() -> select.poll:
+    """Return a poll object that gevent has not patched, for non-blocking checks."""
     monkey = sys.modules.get("gevent.monkey")
-    return getattr(select, name) if monkey is None else monkey.get_original("select", name)
+    poller: select.poll = select.poll() if monkey is None else monkey.get_original("select", "poll")()
+    return poller

@@ -15,6 +15,7 @@ from typing import Any, Final
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -232,6 +233,7 @@ class Multiplexer(ABC):
         """Fail the calls that have timed out. Return the number of milliseconds until the next check."""
         limit_ms = self._timeout_ms
         half_ms = limit_ms // 2
+        self._check_reachable()
         first = next((call for call in self._in_flight if self._is_awaited(call)), None)
         if first is None:
             return min(half_ms, TIMEOUT_CHECK_INTERVAL_MS)
@@ -254,6 +256,17 @@ class Multiplexer(ABC):
                 if call.is_retry_safe():
                     self._fail(call, self._connection_lost_error("the node is not responding"))
         return min(limit_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
+
+    def _check_reachable(self) -> None:
+        """Abort the connection if a reply is overdue and the peer is unreachable, even if no task waits."""
+        if not self._in_flight or self._now_ms() - self._in_flight[0].sent_ms < REACHABILITY_CHECK_MS:
+            self._connection.stop_probing()
+            return
+        try:
+            self._connection.check_reachable()
+        except ConnectionLostError as exc:
+            self.unresponsive = True
+            self.abort(exc)
 
     def _timeout_error(self) -> DeadlineExceededError:
         return DeadlineExceededError("the reply", self._connection.address, maybe_executed=True)

@@ -9,6 +9,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.async_readiness import is_proactor
 from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.connections.multiplexer import Multiplexer
 from pycluster.client.errors import ClusterError
@@ -114,6 +115,10 @@ class Multiplexers:
 
 
 def _make_multiplexer(connection: AsyncConnection, timeout_ms: int) -> Multiplexer:
+    if is_proactor(asyncio_loop()):
+        from pycluster.client.connections.proactor_multiplexer import ProactorMultiplexer
+
+        return ProactorMultiplexer(connection, timeout_ms)
     if asyncio_loop() is not None:
         from pycluster.client.connections.asyncio_multiplexer import AsyncioMultiplexer
 

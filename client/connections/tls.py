@@ -9,6 +9,7 @@ from pathlib import Path
 from ssl import SSLError as SSLError
 from typing import Final
 
+from pycluster.client.connections.tcp import DONT_WAIT
 from pycluster.client.errors import UsageError
 
 HANDSHAKE_CHUNK_BYTES: Final = 32_768
@@ -103,7 +104,7 @@ class TlsSocket:
     """
 
     def __init__(self, sock: socket.socket, context: ssl.SSLContext, host: str) -> None:
-        self._socket = sock
+        self.raw_socket = sock
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._unsent = b""
@@ -128,7 +129,7 @@ class TlsSocket:
             except ssl.SSLWantReadError:
                 self._flush()
                 try:
-                    self._fill_incoming(HANDSHAKE_CHUNK_BYTES, socket.MSG_DONTWAIT)
+                    self._fill_incoming(HANDSHAKE_CHUNK_BYTES, DONT_WAIT)
                 except BlockingIOError:
                     return False
             else:
@@ -136,7 +137,7 @@ class TlsSocket:
                 return True
 
     def _fill_incoming(self, size: int, flags: int) -> None:
-        chunk = self._socket.recv(size, flags)
+        chunk = self.raw_socket.recv(size, flags)
         if chunk:
             self._incoming.write(chunk)
         else:
@@ -147,7 +148,7 @@ class TlsSocket:
         self._unsent += self._outgoing.read()
         if self._unsent:
             try:
-                self._unsent = self._unsent[self._socket.send(self._unsent, socket.MSG_DONTWAIT) :]
+                self._unsent = self._unsent[self.raw_socket.send(self._unsent, DONT_WAIT) :]
             except BlockingIOError:
                 return False
         return not self._unsent

@@ -7,8 +7,9 @@ from typing import Any, Final
 
 import anyio
 
-from pycluster.client.connections.async_connection import AsyncConnection, unwrap_exception_group
+from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncBorrowed
+from pycluster.client.connections.async_readiness import unwrap_exception_group
 from pycluster.client.connections.event_loop import now_ms
 from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import ClusterError

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import select
 from collections.abc import Sequence
 from typing import Any
 
 import attrs
 
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
-from pycluster.client.connections.connection import POLL_TIMEOUT_MS_MAX, Connection
+from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
+from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -67,10 +68,10 @@ class RoundTrip:
         return bool(self._unsent) and self.error is None
 
     def advance(self, events: int) -> None:
-        """Handle the ``events`` that ``poll`` reported."""
+        """Handle the ``events`` that ``wait_ready`` reported."""
         if self.connection is None or self.error is not None:
             return
-        if events & ~select.POLLOUT:
+        if events & ~WRITABLE:
             try:
                 self.connection.receive()
                 # Parse immediately, because the reply size limits apply to unparsed input.
@@ -79,8 +80,16 @@ class RoundTrip:
             except ClusterError as exc:
                 self.error = exc
                 return
-        if events & select.POLLOUT:
+        if events & WRITABLE:
             self._send_some()
+
+    def check_reachable(self) -> None:
+        """End the round trip with an error if its node has stopped acknowledging the data."""
+        if self.connection is not None and self.is_sending:
+            try:
+                self.connection.check_reachable()
+            except ConnectionLostError as exc:
+                self.error = exc
 
     def finish(self, deadline_ms: int) -> None:
         """Read the replies."""
@@ -135,11 +144,17 @@ def _send_remaining(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
     by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
     late_count = 0
     while any(trip.is_sending for trip in trips):
-        poller = select.poll()
-        for descriptor, trip in by_descriptor.items():
-            if trip.error is None:
-                poller.register(descriptor, select.POLLIN | (select.POLLOUT if trip.is_sending else 0))
-        ready = poller.poll(min(max(deadline_ms - clock.monotonic_ms(), 0), POLL_TIMEOUT_MS_MAX))
+        interests = {
+            descriptor: READABLE | (WRITABLE if trip.is_sending else 0)
+            for descriptor, trip in by_descriptor.items()
+            if trip.error is None
+        }
+        remaining_ms = deadline_ms - clock.monotonic_ms()
+        ready = wait_ready(interests, min(remaining_ms, REACHABILITY_CHECK_MS))
+        if not ready and remaining_ms > REACHABILITY_CHECK_MS:
+            for trip in trips:
+                trip.check_reachable()
+            continue
         late_count += clock.monotonic_ms() >= deadline_ms
         if not ready or late_count > RECEIVES_PAST_DEADLINE_MAX:
             for trip in trips:

@@ -6,7 +6,8 @@ from typing import Any
 
 import anyio
 
-from pycluster.client.connections.async_connection import AsyncConnection, unwrap_exception_group
+from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.async_readiness import wait_any, wait_readable
 from pycluster.client.connections.event_loop import now_ms
 from pycluster.client.errors import ClusterError, DeadlineExceededError
 from pycluster.client.executors.async_executor import AsyncExecutor
@@ -22,7 +23,8 @@ class AsyncSubscriber(SubscriberSteps):
 
     async def _execute_step(self, step: Connect | Send | WaitReadable | RefreshSlots) -> Any:
         if isinstance(step, WaitReadable):
-            return await _wait_readable(step)
+            sockets = [connection.raw_socket for connection in step.connections]
+            return await wait_any(wait_readable, sockets, step.wait_ms / 1_000)
         options = self._executor.options
         try:
             with anyio.move_on_after(options.timeout_s):
@@ -34,22 +36,3 @@ class AsyncSubscriber(SubscriberSteps):
             return DeadlineExceededError("a subscription", None, maybe_executed=True)
         except ClusterError as exc:
             return exc
-
-
-async def _wait_readable(step: WaitReadable) -> list[AsyncConnection]:
-    """Wait until any connection is readable, and return the readable connections."""
-    ready: list[AsyncConnection] = []
-
-    async def watch(connection: AsyncConnection) -> None:
-        await anyio.wait_readable(connection)
-        ready.append(connection)
-        group.cancel_scope.cancel()
-
-    with anyio.move_on_after(step.wait_ms / 1_000):
-        if not step.connections:
-            await anyio.sleep_forever()
-        with unwrap_exception_group():
-            async with anyio.create_task_group() as group:
-                for connection in step.connections:
-                    group.start_soon(watch, connection)
-    return ready

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import select
 from typing import TYPE_CHECKING, Any, cast
 
 from pycluster.client.connections.connection import Connection
+from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pubsub.handler_thread import ErrorHandler, SubscriberThread
@@ -54,8 +54,5 @@ class Subscriber(SubscriberSteps):
                 return self._executor.refresh_slots_if_due(deadline_ms)
         except ClusterError as exc:
             return exc
-        poller = select.poll()
-        for connection in step.connections:
-            poller.register(connection, select.POLLIN)
-        ready = {descriptor for descriptor, _ in poller.poll(step.wait_ms)}
-        return [connection for connection in step.connections if connection.fileno() in ready]
+        wait_ready({connection.fileno(): READABLE for connection in step.connections}, step.wait_ms)
+        return None

@@ -9,17 +9,26 @@ notification is missed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
 
 import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
-from pycluster.client.errors import ClusterError, MovedError, NodeError, ProtocolError, ResponseError
+from pycluster.client.connections.readiness import READABLE, wait_ready
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.errors import (
+    ClusterError,
+    ConnectionLostError,
+    MovedError,
+    NodeError,
+    ProtocolError,
+    ResponseError,
+)
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode, pack
-from pycluster.client.routing.redirects import backoff_ms
+from pycluster.client.routing.redirects import FailureKind, backoff_ms, classify
 from pycluster.client.routing.router import Router
 from pycluster.client.slots import key_slot
 from pycluster.runtime import clock
@@ -58,9 +67,7 @@ class Send:
 
 @attrs.frozen
 class WaitReadable:
-    """Wait up to ``wait_ms`` for any connection to become readable. The result is the readable
-    connections.
-    """
+    """Wait up to ``wait_ms`` for any connection to become readable."""
 
     connections: Sequence[Any]
     wait_ms: int
@@ -85,11 +92,13 @@ class _Link:
         connection: The connection.
         last_received_ms: When data was last received.
         last_ping_ms: When the last PING was sent.
+        has_backlog: Whether an exception has left received messages unprocessed.
     """
 
     connection: Channel
     last_received_ms: int
     last_ping_ms: int = 0
+    has_backlog: bool = False
 
 
 @attrs.define(eq=False)
@@ -99,13 +108,17 @@ class _Subscription:
     Attributes:
         link: The connection that carries the subscription, or None if it is not currently subscribed.
         handler: Called with each message.
-        confirmed: Whether the server has ever confirmed the subscription. If so, resubscribing means that
-            messages may have been missed.
+        confirmed: Whether the server has ever confirmed the subscription.
+        is_pending: Whether the server has yet to confirm the subscription on ``link``.
+        is_expected: Whether the caller already expects messages. If so, a confirmation means that messages
+            may have been missed.
     """
 
     link: _Link | None = None
     handler: Handler | None = None
     confirmed: bool = False
+    is_pending: bool = True
+    is_expected: bool = False
 
 
 class SubscriberSteps:
@@ -139,7 +152,10 @@ class SubscriberSteps:
     ) -> Steps[None]:
         given: list[tuple[Argument, Handler | None]] = [(name, None) for name in names]
         for name, handler in [*given, *handlers.items()]:
-            self._subscriptions.setdefault((command, encode(name)), _Subscription()).handler = handler
+            subscription = self._subscriptions.setdefault((command, encode(name)), _Subscription())
+            subscription.handler = handler
+            if subscription.is_pending:  # the server may have refused the earlier attempt
+                subscription.link = None
         self._next_try_ms = 0
         yield from self._subscribe_missing()
         # Wait for the server's confirmation, so that no message published after this call is missed.
@@ -147,6 +163,8 @@ class SubscriberSteps:
         end_ms = clock.monotonic_ms() + self._router.options.timeout_ms
         while not all(one.confirmed for one in new) and clock.monotonic_ms() < end_ms:
             yield from self._listen_until(end_ms)
+        for one in new:
+            one.is_expected = True
 
     def _remove_subscriptions(self, command: str, names: Sequence[Argument]) -> Steps[None]:
         known = [name for kind, name in self._subscriptions if kind == command]
@@ -169,10 +187,8 @@ class SubscriberSteps:
         for name, subscription in self._subscriptions.items():
             if subscription.link is None:
                 waiting.setdefault(self._node_of(name), []).append(name)
-        failed = False
         for address, names in waiting.items():
             link = yield from self._link_to(address)
-            failed = link is None or failed
             for command in _SUBSCRIBE_KINDS if link is not None else ():
                 channels = [name for kind, name in names if kind == command]
                 # One SSUBSCRIBE cannot span several slots, so send one per channel.
@@ -187,11 +203,11 @@ class SubscriberSteps:
                     error = yield Send(link.connection, pack((command.upper(), *group)))
                     if error is not None:
                         self._drop_link(link)
-                        failed = True
                         break
                     for channel in group:
-                        self._subscriptions[command, channel].link = link
-        self._failures = self._failures + 1 if failed else 0
+                        subscription = self._subscriptions[command, channel]
+                        subscription.link, subscription.is_pending = link, True
+        self._failures += 1  # until a confirmation arrives
         self._next_try_ms = clock.monotonic_ms() + backoff_ms(self._failures, self._router.rng)
 
     def _node_of(self, name: SubscriptionKey) -> Address | None:
@@ -251,17 +267,29 @@ class SubscriberSteps:
             yield from self._subscribe_missing()
         next_ms = yield from self._check_health(now_ms)
         links = list(self._links.values())
-        connections = [link.connection for link in links]
-        ready = yield WaitReadable(connections, max(min(end_ms, next_ms) - clock.monotonic_ms(), 0))
-        for link in links:
-            if link.connection in ready:
-                self._receive(link)
+        wait_ms = max(min(end_ms, next_ms) - clock.monotonic_ms(), 0)
+        if any(link.has_backlog for link in links):
+            wait_ms = 0
+        yield WaitReadable([link.connection for link in links], wait_ms)
+        readable = dict(wait_ready({link.connection.fileno(): READABLE for link in links}, 0))
+        ready = [link for link in links if link.has_backlog or link.connection.fileno() in readable]
+        for link in ready:
+            self._receive(link)
         return bool(ready)
 
     def _check_health(self, now_ms: int) -> Steps[int]:
-        """PING idle connections and drop those that do not reply. Return the time of the next check."""
+        """PING idle connections, and drop those that are unreachable or do not reply.
+
+        Returns the time of the next check.
+        """
         limit_ms = self._router.options.timeout_ms
         for link in list(self._links.values()):
+            if now_ms - link.last_received_ms >= REACHABILITY_CHECK_MS:
+                try:
+                    link.connection.check_reachable()
+                except ConnectionLostError:
+                    self._drop_link(link)
+                    continue
             if now_ms - link.last_received_ms < limit_ms:
                 continue
             if link.last_ping_ms <= link.last_received_ms:
@@ -271,17 +299,24 @@ class SubscriberSteps:
             elif now_ms - link.last_ping_ms >= limit_ms:
                 self._drop_link(link)
         is_missing = any(one.link is None for one in self._subscriptions.values())
-        return min(now_ms + limit_ms, self._next_try_ms if is_missing else now_ms + limit_ms)
+        next_ms = now_ms + min(limit_ms, REACHABILITY_CHECK_MS)
+        return min(next_ms, self._next_try_ms) if is_missing else next_ms
 
     def _receive(self, link: _Link) -> None:
         """Read and process the available data on a connection."""
         link.last_received_ms = clock.monotonic_ms()
+        for push in self._read_pushes(link):
+            self._handle_push(link, push)
+
+    def _read_pushes(self, link: _Link) -> Iterator[list[Any]]:
+        """Yield the available push messages. A handler's exception bypasses the error handling here."""
         try:
-            if link.connection.has_data():
-                # A handler's exception may have left messages unparsed.
-                self._handle_pushes(link)
+            if link.has_backlog:
+                yield from iter(link.connection.next_push, None)
+            link.has_backlog = True
             link.connection.receive()
-            self._handle_pushes(link)
+            yield from iter(link.connection.next_push, None)
+            link.has_backlog = False
         except MovedError as exc:
             # Resubscribe this slot's channels on its new node, and keep the connection for the remaining
             # channels.
@@ -291,17 +326,19 @@ class SubscriberSteps:
             for (command, channel), subscription in self._subscriptions.items():
                 if command == "ssubscribe" and key_slot(channel) == slot:
                     subscription.link = None
-        except ResponseError:
-            raise
+        except ResponseError as exc:
+            if classify(exc) is FailureKind.NOT_RETRYABLE:
+                raise
+            # The error does not name its channel, so retry every subscription that is still pending.
+            self._router.refresh.request()
+            for subscription in self._subscriptions.values():
+                if subscription.link is link and subscription.is_pending:
+                    subscription.link = None
         except ProtocolError:
             self._drop_link(link)
             raise
         except (ClusterError, NodeError):
             self._drop_link(link)
-
-    def _handle_pushes(self, link: _Link) -> None:
-        while (push := link.connection.next_push()) is not None:
-            self._handle_push(link, push)
 
     def _handle_push(self, link: _Link, push: list[Any]) -> None:
         kind = push[0].decode() if isinstance(push[0], bytes) else str(push[0])
@@ -325,13 +362,14 @@ class SubscriberSteps:
             # The server ended the subscription because the slot moved.
             subscription.link = None
             self._router.refresh.request()
-        elif subscription is not None and subscription.confirmed:
-            self._messages.append({**message, "type": "missed", "data": None})
-        else:
-            if subscription is not None:
-                subscription.confirmed = True
-            if not self._ignore_confirmations:
-                self._messages.append(message)
+            return
+        if (subscription is None or not subscription.confirmed) and not self._ignore_confirmations:
+            self._messages.append(message)
+        if subscription is not None:
+            if subscription.is_expected:
+                self._messages.append({**message, "type": "missed", "data": None})
+            subscription.confirmed, subscription.is_pending, subscription.is_expected = True, False, True
+            self._failures = 0
 
     def _close_links(self) -> None:
         for link in self._links.values():

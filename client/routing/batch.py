@@ -11,6 +11,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import (
+    UNREACHABLE,
     ClusterError,
     ConnectionFailedError,
     ConnectionLostError,
@@ -361,6 +362,8 @@ class Batch:
             # Only the attempt has timed out; see `attempt_deadline_ms`.
             failure = ConnectionLostError if error.maybe_executed else ConnectionFailedError
             error = failure(source, "the node is not responding")
+            self.router.refresh.request(unresponsive=source)
+        elif isinstance(error, ConnectionLostError) and error.reason == UNREACHABLE:
             self.router.refresh.request(unresponsive=source)
         item.retry_state.retryable = item.session is not None or self._is_repeatable(item.request)
         item.retry_state.awaits_confirmation = item.session is not None or item.request.access is READ

@@ -10,6 +10,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import (
+    UNREACHABLE,
     AskError,
     ClusterDownError,
     ConnectionFailedError,
@@ -193,6 +194,8 @@ class RetryState:
         awaits_confirmation: Whether the command is retried after NOACK.
         is_write: Whether the command may change data.
         ambiguous_error: The error of the last attempt that may have been executed.
+        is_partitioned: Whether an attempt was abandoned because its host was unreachable. Only the deadline
+            then limits the retries, so that the command outlasts a partition as its connection would have.
     """
 
     retryable: bool
@@ -201,6 +204,7 @@ class RetryState:
     awaits_confirmation: bool = False
     is_write: bool = True
     ambiguous_error: ConnectionLostError | NoAckError | None = attrs.field(default=None, init=False)
+    is_partitioned: bool = attrs.field(default=False, init=False)
     _hops: list[str] = attrs.field(factory=list, init=False)
     _failures: int = attrs.field(default=0, init=False)
 
@@ -221,6 +225,7 @@ class RetryState:
             rule = RetryRule()  # the busy script may be the earlier attempt
         if isinstance(error, ConnectionLostError) or (isinstance(error, NoAckError) and error.maybe_executed):
             self.ambiguous_error = error
+        self.is_partitioned |= isinstance(error, ConnectionLostError) and error.reason == UNREACHABLE
         if isinstance(error, NoAckError) and not self.awaits_confirmation:
             return GiveUp(error, refresh=False)
         if not rule.retry or (rule.maybe_executed and not self.retryable):
@@ -244,7 +249,7 @@ class RetryState:
             # Only consecutive redirects count towards the limit.
             self._hops.clear()
             self._failures += 1
-            if self._failures > self.retries_max:
+            if self._failures > self.retries_max and not (self.is_partitioned and self.retries_max):
                 add_note(error, f"gave up after {self._failures} attempts")
                 return GiveUp(error, rule.refresh)
             delay_ms = backoff_ms(self._failures - 1, rng)

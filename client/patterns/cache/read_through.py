@@ -10,12 +10,12 @@ callers do not refresh it too.
 from __future__ import annotations
 
 import logging
-import os
 import weakref
 from collections.abc import Callable
 from typing import Any, Final, TypedDict
 
 from pycluster.client.errors import ClusterError
+from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache.counts import CacheCounters
 from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
@@ -426,4 +426,4 @@ def _reset_all_after_fork() -> None:
         cache.reset_after_fork()
 
 
-os.register_at_fork(after_in_child=_reset_all_after_fork)
+after_fork(_reset_all_after_fork)

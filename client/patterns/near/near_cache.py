@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 import select
 import socket
 import threading
@@ -17,6 +16,7 @@ from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
 from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.errors import ClusterError, ConnectionLostError, ResponseError
+from pycluster.client.forks import after_fork
 from pycluster.client.patterns.near.state import (
     TRACKING_COMMAND,
     Decode,
@@ -232,4 +232,4 @@ def _reset_after_fork() -> None:
         near.reset_after_fork()
 
 
-os.register_at_fork(after_in_child=_reset_after_fork)
+after_fork(_reset_after_fork)

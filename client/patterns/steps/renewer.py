@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ from typing import Final
 import attrs
 
 from pycluster.client.errors import ClusterError
+from pycluster.client.forks import after_fork
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -101,4 +101,4 @@ class Renewer:
 
 
 RENEWER: Final = Renewer()
-os.register_at_fork(after_in_child=RENEWER._reset)
+after_fork(RENEWER._reset)

@@ -7,9 +7,11 @@ from typing import Any
 
 import pytest
 from client_servers import shells
+from client_servers.scripted import ScriptedServer, reply_sequence
 from client_servers.valkey import StandaloneValkey, ValkeyCluster
+from support.waiting import attempts_until_timeout
 
-from pycluster.client import Cluster, UsageError, key_slot
+from pycluster.client import Cluster, ConnectionLostError, NoPermissionError, UsageError, key_slot
 
 PROTOCOLS = pytest.mark.parametrize("protocol", [2, 3])
 
@@ -129,3 +131,60 @@ def test_sharded_subscription_follows_its_slot_migration(shell: str, valkey_clus
     finally:
         valkey_cluster.begin_migration(slot, target, source)
         valkey_cluster.finish_migration(slot, target, source)
+
+
+CONFIRMATION = b">3\r\n+subscribe\r\n+news\r\n:1\r\n"
+MESSAGE = b">3\r\n+message\r\n+news\r\n+hello\r\n"
+
+
+def test_polling_without_a_timeout_receives_messages(shell: str) -> None:
+    async def scenario(client: Any) -> None:
+        async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
+            await subscriber.subscribe("news")
+            server.push(MESSAGE)
+            for _ in attempts_until_timeout("the message"):
+                if message := await subscriber.get_message():
+                    break
+            assert message == _message("message", b"news", b"hello")
+
+    with ScriptedServer(reply_sequence(CONFIRMATION)) as server:
+        shells.run(shell, scenario, server.address)
+
+
+def test_subscription_confirmed_after_subscribe_returned_reports_missed_messages(shell: str) -> None:
+    async def scenario(client: Any) -> None:
+        async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
+            await subscriber.subscribe("news")
+            server.script = reply_sequence(CONFIRMATION)
+            assert await subscriber.get_message(timeout=30) == _message("missed", b"news", None)
+
+    with ScriptedServer(reply_sequence(b"-CLUSTERDOWN The cluster is down\r\n")) as server:
+        shells.run(shell, scenario, server.address, timeout_s=2)
+
+
+def test_refused_subscription_can_be_repeated(shell: str) -> None:
+    async def scenario(client: Any) -> None:
+        async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
+            with pytest.raises(NoPermissionError):
+                await subscriber.subscribe("news")
+            await subscriber.subscribe("news")
+            assert await subscriber.get_message(timeout=30) == _message("message", b"news", b"hello")
+
+    with ScriptedServer(reply_sequence(b"-NOPERM denied\r\n", CONFIRMATION + MESSAGE)) as server:
+        shells.run(shell, scenario, server.address)
+
+
+def test_client_error_in_a_handler_is_raised_and_loses_no_message(shell: str) -> None:
+    def handle(message: dict[str, Any]) -> None:
+        raise ConnectionLostError(server.address, "the handler's own command failed")
+
+    async def scenario(client: Any) -> None:
+        async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
+            await subscriber.subscribe(news=handle)
+            server.push(MESSAGE * 2)
+            for _ in range(2):
+                with pytest.raises(ConnectionLostError, match="own command"):
+                    await subscriber.get_message(timeout=10)
+
+    with ScriptedServer(reply_sequence(CONFIRMATION)) as server:
+        shells.run(shell, scenario, server.address)

@@ -192,3 +192,15 @@ def test_unreachable_node_triggers_a_slot_map_refresh(shell: str) -> None:
     with ScriptedServer(reply_sequence(b":1\r\n")) as server:
         server.slots = slots_reply(unreachable)
         shells.run(shell, scenario, server.address)
+
+
+def test_dedicated_connection_never_returns_the_reply_to_a_timed_out_command(shell: str) -> None:
+    async def scenario(client: Any) -> None:
+        async with await client.dedicated() as connection:
+            with pytest.raises(DeadlineExceededError):
+                await connection.execute("GET", "first", timeout_s=0.01)
+            with pytest.raises(ConnectionFailedError):
+                await connection.execute("GET", "second")
+
+    with ScriptedServer(reply_sequence(b"", b"+of first\r\n+of second\r\n")) as server:
+        shells.run(shell, scenario, server.address)

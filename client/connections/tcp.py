@@ -1,0 +1,81 @@
+"""TCP options, and the detection of a peer that has become unreachable.
+
+A partition closes no connections, and both ends double their retransmission timeout while it lasts. A
+connection that survived a long partition would therefore stay silent long after the network had recovered.
+The client instead drops a connection that it is waiting on once the peer's kernel stops acknowledging. That
+kernel also acknowledges for a busy or suspended process, so a slow command is not affected.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import socket
+import sys
+from typing import Final
+
+DONT_WAIT: Final[int] = getattr(socket, "MSG_DONTWAIT", 0)
+CAN_MIX_BLOCKING_CALLS: Final = sys.platform == "linux" and DONT_WAIT != 0
+"""Whether ``DONT_WAIT`` makes any call on a blocking socket non-blocking. macOS ignores it for ``send``."""
+
+IDLE_KEEPALIVE_S: Final = (60, 15)
+"""The idle time before a keepalive probe, and the interval between probes.
+
+Firewalls drop idle connections, some after four minutes.
+"""
+WAITING_KEEPALIVE_S: Final = (1, 1)
+"""The same for a connection on which a caller is waiting."""
+KEEPALIVE_PROBES: Final = 3
+"""The number of unanswered probes after which the kernel drops a connection."""
+
+REACHABILITY_CHECK_MS: Final = 1_000
+"""How long a connection waits for data before each reachability check."""
+RETRANSMISSIONS_MAX: Final = 3
+"""On a LAN, the next retransmission comes after 3 s, and the one after it only after 6 s."""
+UNREACHABLE_ERRORS: Final = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETRESET)
+"""The errors with which the kernel drops a connection to an unreachable peer."""
+
+_KEEPALIVE_OPTIONS: Final = (
+    getattr(socket, "TCP_KEEPIDLE", None) or getattr(socket, "TCP_KEEPALIVE", None),  # the name on macOS
+    getattr(socket, "TCP_KEEPINTVL", None),
+    getattr(socket, "TCP_KEEPCNT", None),
+)
+_TCP_INFO: Final = getattr(socket, "TCP_INFO", None) if sys.platform == "linux" else None
+
+
+def is_tcp(sock: socket.socket) -> bool:
+    """Return whether ``sock`` is a TCP socket rather than a Unix socket."""
+    return sock.family in (socket.AF_INET, socket.AF_INET6)
+
+
+def set_options(sock: socket.socket) -> None:
+    """Set the options of a new TCP connection."""
+    _set_option(sock, socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    _set_option(sock, socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    set_keepalive(sock, IDLE_KEEPALIVE_S)
+
+
+def set_keepalive(sock: socket.socket, times_s: tuple[int, int]) -> None:
+    """Set the idle time and the interval of keepalive probes, as far as the operating system supports it."""
+    for option, value in zip(_KEEPALIVE_OPTIONS, (*times_s, KEEPALIVE_PROBES), strict=True):
+        if option is not None:
+            _set_option(sock, socket.IPPROTO_TCP, option, value)
+
+
+def _set_option(sock: socket.socket, level: int, option: int, value: int) -> None:
+    # Old Windows versions lack some options, and macOS rejects all of them once the peer has reset the
+    # connection. The next `send` or `recv` reports that reset.
+    with contextlib.suppress(OSError):
+        sock.setsockopt(level, option, value)
+
+
+def has_stopped_acknowledging(sock: socket.socket) -> bool:
+    """Return whether the peer has stopped acknowledging data. Always False on systems other than Linux.
+
+    Keepalive does not cover this case, because the kernel sends no probes while it has data to deliver.
+    ``TCP_USER_TIMEOUT`` would also drop the connection to a busy node whose receive buffer is full.
+    """
+    if _TCP_INFO is None:
+        return False
+    _state, _congestion_state, retransmissions, probes = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, 4)
+    return max(retransmissions, probes) > RETRANSMISSIONS_MAX

@@ -1,0 +1,79 @@
+"""The client on other operating systems, in several interpreters of one process, and at exit."""
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from client_servers.tls import TlsProxy, make_certificate
+
+from pycluster.client import Cluster
+
+PROGRAM = Path(__file__).parents[2] / "client_servers" / "every_feature.py"
+OTHER_PYTHON = os.environ.get("PYCLUSTER_TEST_CLIENT_PYTHON")
+"""The command for another system's Python, set by scripts/try-windows."""
+
+READ_KEYS = """
+import sys
+from pycluster.client import Cluster
+with Cluster.from_url({url!r}, decode_responses=True, timeout_s=60, connect_timeout_s=30) as cluster:
+    print(*cluster.pipeline().get("alice").get("bob").execute(), cluster.get("carol"), flush=True)
+"""
+REPETITIONS = {
+    "subinterpreter": """
+try:
+    import _xxsubinterpreters as interpreters
+    second = interpreters.create(isolated=False)
+except ImportError:
+    import _interpreters as interpreters
+    second = interpreters.create("legacy")
+interpreters.run_string(second, sys.argv[1])
+interpreters.destroy(second)
+""",
+    "second import": """
+for name in [name for name in sys.modules if name.startswith("pycluster")]:
+    del sys.modules[name]
+exec(sys.argv[1])
+""",
+    "reload": """
+import importlib
+importlib.reload(sys.modules["pycluster.client.protocol.resp"])
+importlib.reload(sys.modules["pycluster.client.protocol.accelerator"])
+exec(sys.argv[1])
+""",
+}
+
+
+def run(*command: str | Path) -> tuple[str, str]:
+    result = subprocess.run(command, input="", capture_output=True, text=True, timeout=200, check=False)
+    return result.stdout, result.stderr
+
+
+@pytest.fixture(scope="module")
+def urls(pycluster_cluster, pycluster_session_server, tmp_path_factory) -> Iterator[list[str]]:
+    """A cluster, and a standalone node behind TLS."""
+    if shutil.which("openssl") is None:
+        yield [pycluster_cluster.url]
+        return
+    certificate, key = make_certificate(tmp_path_factory.mktemp("tls"))
+    with TlsProxy(pycluster_session_server.address, certificate, key) as proxy:
+        yield [pycluster_cluster.url, f"rediss://{proxy.address}?ssl_cert_reqs=none"]
+
+
+@pytest.mark.parametrize("system", ["native"] if OTHER_PYTHON else ["native", "macos", "windows"])
+def test_every_feature_works_and_unclosed_clients_exit_silently(urls: list[str], system: str) -> None:
+    python = shlex.split(OTHER_PYTHON) if OTHER_PYTHON else [sys.executable]
+    output, errors = run(*python, PROGRAM, system, *urls)
+    assert (output, errors) == ("done\n", ""), errors
+
+
+@pytest.mark.parametrize("repetition", REPETITIONS)
+def test_client_that_is_loaded_twice_returns_the_right_replies(pycluster_cluster, repetition: str) -> None:
+    with Cluster(*pycluster_cluster.address, timeout_s=60) as cluster:
+        cluster.mset({"alice": "a", "bob": "b", "carol": "c"})
+    host = f"import sys\nexec(sys.argv[1])\n{REPETITIONS[repetition]}"
+    assert run(sys.executable, "-c", host, READ_KEYS.format(url=pycluster_cluster.url)) == ("a b c\n" * 2, "")

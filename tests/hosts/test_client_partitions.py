@@ -1,0 +1,60 @@
+"""The client replaces the connections that a partition has silenced, instead of waiting out TCP backoff."""
+
+import contextlib
+import queue
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from threading import Event
+
+from client_servers import shells
+from hosts.machines import PORT
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.client.events import Retried
+
+
+def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts, lan):
+    host, machine = hosts[0], lan.machines[3]
+    host.up("--nodes", "1", "--replicas", "0")
+    admin, is_partitioned = host.node(), Event()
+    subscribers, writers, retried = queue.SimpleQueue(), queue.SimpleQueue(), set()
+
+    async def pop(shell, client):
+        assert await client.blpop(f"jobs:{shell}", 2 * WAIT_TIMEOUT_S) == (f"jobs:{shell}".encode(), b"job")
+
+    async def write(shell, client):
+        assert await client.incr(f"count:{shell}") == 1
+        writers.put(shell)
+        assert is_partitioned.wait(WAIT_TIMEOUT_S)
+        assert await client.incr(f"count:{shell}") == 2
+
+    async def listen(shell, client):
+        async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
+            await subscriber.subscribe("news")
+            subscribers.put(subscriber)
+            assert (await subscriber.get_message(timeout=2 * WAIT_TIMEOUT_S))["type"] == "missed"
+
+    def run(scenario, shell):
+        def on_event(event):
+            if isinstance(event, Retried):
+                retried.add((scenario, shell))
+
+        # Only the client's detection of the partition, not a timeout, can end a wait within the test.
+        settings = {"timeout_s": 3 * WAIT_TIMEOUT_S, "connect_timeout_s": 5, "retries_max": 1}
+        with machine.in_namespace():
+            address = host.machine.address, PORT
+            shells.run(shell, partial(scenario, shell), address, on_event=on_event, **settings)
+
+    with ThreadPoolExecutor(9) as threads, contextlib.ExitStack() as partition:
+        results = [threads.submit(run, one, shell) for one in (pop, write, listen) for shell in shells.SHELLS]
+        listening = [subscribers.get(timeout=WAIT_TIMEOUT_S) for _ in shells.SHELLS]
+        wait_until(lambda: admin.info()["blocked_clients"] == writers.qsize() == 3, "the clients to start")
+        partition.enter_context(lan.isolate(machine))
+        is_partitioned.set()
+        for shell in shells.SHELLS:
+            admin.rpush(f"jobs:{shell}", "job")  # popped at once, but the reply cannot be delivered
+        wait_until(lambda: len(retried) == 6, "all commands to be retried")
+        wait_until(lambda: not any(one._links for one in listening), "the subscribers to disconnect")
+        partition.close()
+    for result in results:
+        result.result()
