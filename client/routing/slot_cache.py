@@ -186,7 +186,7 @@ class SlotCache:
 
     def layout(self) -> list[Address | None]:
         """Return the primary of every slot."""
-        return [shard and shard.primary for shard in self._shards]
+        return [None if shard is None else shard.primary for shard in self._shards]
 
     def replicas(self) -> tuple[Address, ...]:
         """Return all replicas, grouped by shard."""

@@ -72,11 +72,15 @@ def new_proactor_like_loop():
 def use_blocking_client(url):
     from pycluster.client import Cluster, DeadlineExceededError, NoNodeReachableError, patterns
 
+    def increment(pipe):
+        pipe.multi()
+        pipe.incr("every:n")
+
     cluster = Cluster.from_url(url, timeout_s=60, connect_timeout_s=30)
     cluster.delete("every:n", "every:cached", "every:limit")
     assert cluster.set("every:large", LARGE)
     assert cluster.pipeline().set("every:large", LARGE).get("every:large").execute() == [True, LARGE]
-    assert cluster.transaction(lambda pipe: (pipe.multi(), pipe.incr("every:n")), "every:n") == [1]
+    assert cluster.transaction(increment, "every:n") == [1]
     assert cluster.mget("every:n", "every:none") == [b"1", None]
     try:
         cluster.execute("BLPOP", "every:none", 0, timeout_s=0.1)

@@ -5,37 +5,40 @@ import queue
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from threading import Event
+from typing import Any
 
 from client_servers import shells
-from hosts.machines import PORT
+from hosts.machines import PORT, Host
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
+from pycluster.chaos.namespaces import Lan
 from pycluster.client.events import Retried
 
 
-def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts, lan):
+def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts: tuple[Host, ...], lan: Lan) -> None:
     host, machine = hosts[0], lan.machines[3]
     host.up("--nodes", "1", "--replicas", "0")
     admin, is_partitioned = host.node(), Event()
-    subscribers, writers, retried = queue.SimpleQueue(), queue.SimpleQueue(), set()
+    subscribers, writers = queue.SimpleQueue[Any](), queue.SimpleQueue[str]()
+    retried: set[tuple[Any, str]] = set()
 
-    async def pop(shell, client):
+    async def pop(shell: str, client: Any) -> None:
         assert await client.blpop(f"jobs:{shell}", 2 * WAIT_TIMEOUT_S) == (f"jobs:{shell}".encode(), b"job")
 
-    async def write(shell, client):
+    async def write(shell: str, client: Any) -> None:
         assert await client.incr(f"count:{shell}") == 1
         writers.put(shell)
         assert is_partitioned.wait(WAIT_TIMEOUT_S)
         assert await client.incr(f"count:{shell}") == 2
 
-    async def listen(shell, client):
+    async def listen(shell: str, client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
             await subscriber.subscribe("news")
             subscribers.put(subscriber)
             assert (await subscriber.get_message(timeout=2 * WAIT_TIMEOUT_S))["type"] == "missed"
 
-    def run(scenario, shell):
-        def on_event(event):
+    def run(scenario: Any, shell: str) -> None:
+        def on_event(event: object) -> None:
             if isinstance(event, Retried):
                 retried.add((scenario, shell))
 

@@ -140,7 +140,7 @@ def test_command_for_all_shards_follows_a_failover_to_any_node(shell, old, new, 
     async def scenario(client: Any) -> None:
         assert await call_method(client, "script_flush", is_pipelined=is_pipelined)
 
-    def fail_over(_command: list[bytes]) -> bytes | None:
+    def fail_over(_command: list[bytes]) -> Any:
         new.slots = old.slots = slots_reply(new.address)
         return failure
 
