@@ -12,6 +12,7 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.errors import (
     UNREACHABLE,
+    AskError,
     ClusterError,
     ConnectionFailedError,
     ConnectionLostError,
@@ -352,6 +353,17 @@ class Batch:
             options.tokens.handle_rejection(item.session, error)
             self._replace_token(item, error, item.retry_state.ambiguous_error)
             item.target = source
+            return
+        ambiguous = item.retry_state.ambiguous_error
+        if (
+            isinstance(error, AskError)
+            and ambiguous is not None
+            and getattr(ambiguous, "address", source) == source
+            and not self._is_repeatable(item.request)
+        ):
+            # A key that migrates on its own leaves the token's record behind, so the write could run twice.
+            add_note(ambiguous, "it was not retried, because its key has since migrated to another node")
+            self._fail(item, ambiguous)
             return
         if item.current_primary is not None and isinstance(error, ReadOnlyError):
             # A former primary cannot answer a keyless write with MOVED.

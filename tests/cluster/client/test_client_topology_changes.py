@@ -10,6 +10,7 @@ from client_servers.scripted import OK, ScriptedServer, reply_sequence, slots_re
 from pycluster.client import ReadFrom
 from pycluster.client.errors import (
     ConnectionFailedError,
+    ConnectionLostError,
     DeadlineExceededError,
     NoPermissionError,
     TooManyRedirectsError,
@@ -186,3 +187,15 @@ def test_lock_release_outlasts_a_failover(shell, old, monkeypatch):
     old.script = reply_sequence(b":1\r\n", *failures, b":1\r\n")
     shells.run(shell, scenario, old.address, retries_max=100)
     assert len(old.received) == len(failures) + 2
+
+
+def test_write_with_a_lost_reply_does_not_follow_its_key_to_a_node_without_the_record(shell, old, new):
+    async def scenario(client: Any) -> None:
+        with pytest.raises(ConnectionLostError, match="has since migrated"):
+            await client.incr("foo")
+
+    replies = reply_sequence(None, f"-ASK 12182 {new.address}\r\n".encode())
+    del old.handshake_replies[b"ONCE"]
+    old.script = lambda args: b"*2\r\n:1700000000000\r\n:300000\r\n" if args == [b"ONCE"] else replies(args)
+    shells.run(shell, scenario, old.address)
+    assert new.received == []
