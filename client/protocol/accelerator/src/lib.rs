@@ -14,20 +14,33 @@ mod replies;
 mod requests;
 mod slots;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use pyo3::call::PyCallArgs;
+use pyo3::exceptions::PyImportError;
 use pyo3::prelude::*;
 
+/// Initializes the module, at most once per process.
+///
+/// The classes and the cached Python objects are statics, so they belong to the first import. Another interpreter, or
+/// an import after `sys.modules` was cleared, has its own copies of those objects and must use the package `pure`.
 #[pymodule]
 #[pyo3(name = "_native")]
-mod native {
-    #[pymodule_export]
-    use crate::{
-        commands::PackedCommands,
-        multi_key::{group_by_slot, merge_in_order, pack_parts},
-        queue::{CommandList, Queued},
-        replies::{find_instances, read_replies, scatter},
-        requests::RequestFields,
-    };
+fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    static IS_LOADED: AtomicBool = AtomicBool::new(false);
+    if IS_LOADED.swap(true, Ordering::Relaxed) {
+        return Err(PyImportError::new_err("the accelerator is already loaded in this process"));
+    }
+    module.add_class::<commands::PackedCommands>()?;
+    module.add_class::<queue::CommandList>()?;
+    module.add_class::<queue::Queued>()?;
+    module.add_class::<requests::RequestFields>()?;
+    module.add_function(wrap_pyfunction!(multi_key::group_by_slot, module)?)?;
+    module.add_function(wrap_pyfunction!(multi_key::merge_in_order, module)?)?;
+    module.add_function(wrap_pyfunction!(multi_key::pack_parts, module)?)?;
+    module.add_function(wrap_pyfunction!(replies::find_instances, module)?)?;
+    module.add_function(wrap_pyfunction!(replies::read_replies, module)?)?;
+    module.add_function(wrap_pyfunction!(replies::scatter, module)?)
 }
 
 /// The package with the pure-Python twins.
