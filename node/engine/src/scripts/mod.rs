@@ -7,7 +7,7 @@ mod shebang;
 
 pub use functions::{Function, Functions};
 pub use libraries::{Libraries, Library, LibraryError};
-pub use running::{ControlRequestState, ExecProgress, RunningScript, ScriptRules};
+pub use running::{ControlRequestState, ExecProgress, RunningScript, ScriptRules, ScriptScope};
 pub use shebang::ScriptFlags;
 
 use std::collections::HashMap;

@@ -13,11 +13,23 @@ pub struct ScriptRules {
     pub allows_oom: bool,
     /// In cluster mode, the only slot that the script may access, if its declared flags restrict it to one.
     pub only_slot: Option<SlotIndex>,
+    pub scope: ScriptScope,
     /// Memory was over the limit when the script started. The script's own allocations and deletions are
     /// ignored.
     pub is_over_maxmemory: bool,
     /// The script has attempted a write, so it is no longer aborted halfway.
     pub has_written: bool,
+}
+
+/// The part of the keyspace that a script's client expects to find on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScriptScope {
+    /// The client has chosen the node, or the node has all keys.
+    Node,
+    /// A proxy has routed the script by the slot of its declared keys.
+    Slot(SlotIndex),
+    /// A proxy has sent the script to an arbitrary shard.
+    NoKeys,
 }
 
 /// The state of a script's control request to Python. No client is served until the script resumes, so that

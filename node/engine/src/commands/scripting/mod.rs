@@ -3,6 +3,7 @@
 mod eval;
 mod fcall;
 mod function;
+mod proxy_scope;
 mod run;
 mod script;
 mod script_calls;

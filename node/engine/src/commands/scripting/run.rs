@@ -1,6 +1,6 @@
 //! Runs a script or function: executes the commands that it calls and writes its reply.
 
-use super::script_calls;
+use super::{proxy_scope, script_calls};
 use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
@@ -147,6 +147,7 @@ fn run_time_slice(call: &mut Call<'_>, mut running: RunningScript) -> CommandRes
     let is_done = loop {
         match running.machine.resume() {
             YieldReason::Done => break true,
+            YieldReason::Call if proxy_scope::reject_called_command(call, &mut running) => {}
             YieldReason::Call => script_calls::run_called_command(call, &mut nested, &mut running),
             YieldReason::AclCheck => script_calls::check_acl(call, &mut running),
             YieldReason::SliceExpired => {}
@@ -235,6 +236,7 @@ fn script_restrictions(
         only_slot: call
             .slot
             .filter(|_| !has_no_shebang && !flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)),
+        scope: proxy_scope::scope_of(call),
         // Eviction has already freed as much memory as it could.
         is_over_maxmemory: call.server.memory.pressure.has_no_candidate
             && is_exceeded(call.keys.keyspace, call.server),
