@@ -1,5 +1,5 @@
-//! Replication of CONFIG SET at a plain port: recording changes on the primary, and applying them on
-//! replicas.
+//! Replication of CONFIG SET at a plain port or a proxy port: recording changes on the primary, and applying
+//! them on replicas.
 //!
 //! [`PortSettings`](crate::replication::PortSettings) describes the protocol.
 
@@ -25,7 +25,7 @@ pub(super) fn current_values(config: &Config, pairs: &[(&[u8], &[u8])]) -> Value
 pub(super) fn record_config_set(call: &mut Call<'_>, previous: Values) {
     let (flags, server) = (call.session.flags, &mut *call.server);
     for (row, previous) in previous {
-        if flags.contains(SessionFlags::PLAIN_PORT) {
+        if flags.intersects(SessionFlags::PLAIN_PORT | SessionFlags::PROXY_LINK) {
             server.replication.port_settings.insert(row.name, row.get(&server.config), previous);
         } else if flags.contains(SessionFlags::INTERNAL) {
             // The supervisor applies `up` or `config set`, which replace an earlier CONFIG SET.
