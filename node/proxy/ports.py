@@ -15,9 +15,9 @@ from pycluster.runtime.sockets.client_sockets import port_of
 
 log = logging.getLogger(__name__)
 
-DRAIN_TIMEOUT_S = 2.0
-"""How long a client may take to receive its last reply. When the process stops, new clients wait this long at
-most.
+DRAIN_TIMEOUT_S = 8.0
+"""How long a client may take to receive its last reply, which may have to wait for a failover. When the
+process stops, new clients wait this long at most.
 """
 
 

@@ -1,15 +1,21 @@
 """A proxy port on three hosts: every host serves all keys, also after the loss of a primary's host."""
 
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
+import pytest
 import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.namespaces import Lan
 
 PROXY_PORT = 6379
+PARTITION_S = 7
+"""By then, TCP's next retransmission is more than 5 s away."""
 KEYS = [f"key:{number}" for number in range(20)]
 
 
@@ -39,3 +45,38 @@ def test_every_host_serves_all_keys_and_hides_the_loss_of_a_host(lan: Lan, hosts
         with lan.isolate(lost.machine):
             for count, client in enumerate(clients[1:], start=len(clients) + 1):
                 assert [client.incr(key) for key in KEYS] == [count] * len(KEYS)
+
+
+@pytest.mark.extended("test_every_host_serves_all_keys_and_hides_the_loss_of_a_host")
+def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, ...]) -> None:
+    remote, local, _ = hosts
+    # With this node timeout the routes do not change, so only TCP can detect the partition.
+    options = ("--cluster-node-timeout", "240000", "--protected-mode", "no")
+    remote.up("--nodes", "1", "--replicas", "0", "--proxy-port", f"{PROXY_PORT},timeout=60", *options)
+    local.join(remote)
+    with lan.machines[3].in_namespace(), ExitStack() as stack:
+        writer, popper, counter, listener = (
+            stack.enter_context(
+                redis.Redis(host.machine.address, PROXY_PORT, socket_timeout=90, retry=Retry(NoBackoff(), 0))
+            )
+            for host in (remote, local, local, local)
+        )
+        subscriber = stack.enter_context(listener.pubsub())
+        subscriber.subscribe("news")
+        assert subscriber.get_message(timeout=90)["type"] == "subscribe"
+        assert (counter.incr("n"), popper.ping()) == (1, True)
+        pool = stack.enter_context(ThreadPoolExecutor(2))
+        popped = pool.submit(popper.blpop, ["jobs"])
+        wait_until(lambda: writer.info("clients")["blocked_clients"] == 1, "the command to block")
+        with lan.partition([remote.machine], [local.machine]):
+            counted = pool.submit(counter.incr, "n")
+            writer.rpush("jobs", "job")
+            writer.publish("news", "during")
+            time.sleep(PARTITION_S)
+        healed_s = time.monotonic()
+        assert (counted.result(), popped.result()) == (2, (b"jobs", b"job"))
+        for _ in attempts_until_timeout("a message"):
+            writer.publish("news", "after")
+            if subscriber.get_message(timeout=0.05):
+                break
+        assert time.monotonic() - healed_s < 2

@@ -139,6 +139,39 @@ def test_unread_replies_use_bounded_memory(
         check_memory()
 
 
+@pytest.mark.parametrize("kind", ["GET", "MGET", "GETEX", "memcached get"])
+def test_clients_that_do_not_read_hold_few_replies(
+    cluster: ProxiedCluster, bystander: Callable[[], None], kind: str
+) -> None:
+    values = {b"key:%d" % number: b"%d" % (number % 10) * 200_000 for number in range(200)}
+    port, expected = cluster.port, encode(values.values())
+    if kind == "MGET":
+        request = encode([b"MGET", *values])
+    elif kind == "memcached get":
+        port, request = cluster.memcached_port, b"get %s\r\n" % b" ".join(values)
+        items = (b"VALUE %s 0 %d\r\n%s\r\n" % (key, len(value), value) for key, value in values.items())
+        expected = b"".join(items) + b"END\r\n"
+    else:
+        request = b"".join(encode([kind.encode(), key]) for key in values)
+        expected = expected.removeprefix(b"*200\r\n")
+    with connect(cluster.port) as writer:
+        for key, value in values.items():
+            writer.set(key, value)
+    process = cluster.proxy_process()
+    initial_bytes = process.memory_info().rss
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(raw_connection(port)) for _ in range(4)]
+        for client in clients:
+            client.sendall(request)
+        for _ in range(200):
+            bystander()
+        # Each client's replies are 40 MB.
+        assert process.memory_info().rss - initial_bytes < 40 * MEBIBYTE
+        with clients[0].makefile("rb") as replies:
+            is_intact = replies.read(len(expected)) == expected
+        assert is_intact
+
+
 def test_endless_pipeline_of_a_client_that_never_reads_is_stopped(
     cluster: ProxiedCluster, bystander: Callable[[], None], check_memory: Callable[[], None]
 ) -> None:

@@ -80,7 +80,7 @@ NOT_COMPARED = frozenset(
         *("CLIENT KILL", "CLIENT PAUSE", "CLIENT UNPAUSE", "CLIENT TRACKING", "CLIENT TRACKINGINFO"),
         *("CLIENT CACHING", "CLIENT GETREDIR", "CLIENT REPLY", "CLIENT NO-TOUCH", "CLIENT UNBLOCK"),
         *("CLIENT IMPORT-SOURCE", "FUNCTION STATS"),
-        # The proxy reports fewer fields and only the client's own connection.
+        # The proxy reports fewer fields.
         *("CLIENT INFO", "CLIENT LIST"),
         # The proxy accepts these commands and ignores them.
         *("READONLY", "READWRITE", "CLIENT NO-EVICT"),
@@ -363,6 +363,36 @@ def test_function_management_matches_valkey(any_pair: Pair, name: str) -> None:
     )
 
 
+@pytest.mark.parametrize(
+    ("keys", "call"),
+    [
+        *((keys, call) for keys in ([], ["{a}"]) for call in ("SCAN 0", "KEYS *", "DBSIZE", "RANDOMKEY")),
+        *((keys, call) for keys in ([], ["{a}"]) for call in ("FLUSHDB", "FLUSHALL", "KEYS {b}*")),
+        *((["{a}"], call) for call in ("SCAN 0 MATCH {a}* MATCH *", "FT._LIST")),
+        *(([], f"DEL {key}") for key in "abc"),
+    ],
+)
+def test_script_cannot_mistake_one_shard_for_the_keyspace(wire: Wire, keys: list[str], call: str) -> None:
+    body = b"return redis.call(unpack(ARGV))"
+    library = b"#!lua name=calls\nredis.register_function('call', function(KEYS, ARGV) %s end)" % body
+    args = [each.encode() for each in (str(len(keys)), *keys, *call.split())]
+    wire.exchange([(b"FUNCTION", b"LOAD", library), *commands("MSET a 1 b 2 c 3")])
+    for reply in wire.exchange([(b"EVAL", body, *args), (b"FCALL", b"call", *args)]):
+        assert reply.is_error
+        assert b"--proxy-port PORT=PLAINPORT" in reply.text or b"not allowed from script" in reply.text
+    assert wire.call(b"DBSIZE").text == b"3"
+
+
+def test_script_can_list_and_use_the_undeclared_keys_of_its_slot(pair: Pair, single_shard_pair: Pair) -> None:
+    calls = [
+        (b"EVAL", b"return redis.call(unpack(ARGV))", b"1", b"{a}", *call.split())
+        for call in (b"SET {a}1 v", b"KEYS {a}*", b"SCAN 0 MATCH {a}* COUNT 1000", b"GET {a}1")
+    ]
+    pair.check([*calls, (b"EVAL", b"return redis.call('PUBLISH', 'channel', 'message')", b"0")])
+    delete_all = b"return redis.call('DEL', unpack(redis.call('KEYS', '*')))"
+    single_shard_pair.check([mset(MANY_KEYS), (b"EVAL", delete_all, b"0")])
+
+
 # Blocking commands.
 
 UNSUPPORTED_BLOCKING = {"paused", "blocked client disconnects", "CLIENT REPLY ON"}
@@ -458,3 +488,16 @@ def test_hello_and_client_info_describe_the_client_connection(cluster: ProxiedCl
         assert (hello[b"mode"], hello[b"role"], hello[b"proto"]) == (b"standalone", b"master", 3)
         assert hello[b"id"] == info["id"] == client.client_id() != other.client_id()
         assert (info["name"], info["db"]) == ("web", 3)
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["ACL SETUSER ada on", "ACL DELUSER ada", "CONFIG SET hz 11 REQUIREPASS secret", "CONFIG SET save 1"],
+)
+def test_change_that_a_restarted_node_would_lose_is_refused(any_pair: Pair, line: str) -> None:
+    with any_pair.subject.connect() as wire:
+        alone, _, queued, _, hz = raw_replies(wire, line, "MULTI", line, "EXEC", "CONFIG GET hz")
+    assert alone == queued
+    assert alone.startswith(b"-ERR ")
+    assert b"use `pycluster " in alone
+    assert hz == encode([b"hz", b"10"])

@@ -1,6 +1,7 @@
 """In acknowledged mode, clients without retries notice neither failovers nor slot migrations."""
 
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import pytest
@@ -13,6 +14,7 @@ from support.tiers import RUN_ALL
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.client import key_slot
+from pycluster.supervisor.report.report import NodeReport
 
 Fault = Callable[[ProxiedCluster, str], None]
 """Takes the slot of a key away from its current primary."""
@@ -221,6 +223,58 @@ def publish_until_received(subscriber: redis.client.PubSub, publish: Callable[[]
             assert message["type"].endswith("message"), "the client must not notice the new subscription"
             if message["data"] == data.encode():
                 return
+
+
+def test_publish_after_a_change_of_primaries_waits_for_restored_subscriptions(
+    cluster: ProxiedCluster,
+) -> None:
+    primary = cluster.primary_of("k")
+    replica = cluster.wait_for_replica(primary)
+    with Wire(cluster.port) as subscriber, Wire(cluster.port) as publisher:
+        subscriber.call(b"SSUBSCRIBE", b"k")
+        publisher.call(b"PING")
+        kill_process(primary.pid)
+        # The write succeeds as soon as the proxy has the new routes.
+        publisher.send_raw(b"".join(map(encode, commands("SET k v", "SPUBLISH k hello"))))
+        assert publisher.frames(2)[1].text == b"1"
+        assert subscriber.frames(1)[0].items[2].text == b"hello"
+    cluster.wait_for_replica(replica)
+
+
+@pytest.mark.parametrize("is_sharded", [True, False])
+def test_config_set_outlives_the_nodes_that_received_it(cluster: ProxiedCluster, is_sharded: bool) -> None:
+    def primary() -> NodeReport:
+        return cluster.primary_of("k") if is_sharded else cluster.plain_primary()
+
+    with connect(cluster.port if is_sharded else cluster.single_shard_port) as client:
+        client.config_set("slowlog-max-len", 77)
+    for _ in range(2):
+        cluster.kill(primary())
+    with connect(primary().port) as node:
+        assert node.config_get("slowlog-max-len") == {"slowlog-max-len": "77"}
+
+
+def test_commands_for_all_keys_are_exact_while_slots_migrate(cluster: ProxiedCluster) -> None:
+    keys = sorted(b"key:%d" % number for number in range(2_000))
+    with connect(cluster.port) as client, ThreadPoolExecutor(1) as pool:
+        client.mset(dict.fromkeys(keys, 1))
+        for _ in range(2):
+            moving = pool.submit(cluster.move_slots, "0-4000", cluster.other_primary("b"))
+            while not moving.done():
+                assert client.dbsize() == len(keys)
+                assert sorted(client.keys()) == keys
+            moving.result()
+
+
+def test_commands_for_all_keys_wait_for_a_key_by_key_migration(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as wire:
+        wire.exchange(commands("MSET {m}a 1 {m}b 2"))
+        with migrating_key_by_key(cluster, "m") as move_keys:
+            move_keys(1)
+            retries = cluster.stat("retries")
+            wire.send_raw(b"".join(map(encode, commands("DBSIZE", "FLUSHALL", "DBSIZE"))))
+            wait_until(lambda: cluster.stat("retries") > retries, "the proxy to repeat DBSIZE")
+        assert [frame.text for frame in wire.frames(3)] == [b"2", b"OK", b"0"]
 
 
 def test_scan_returns_every_key_across_failovers_and_resharding(cluster: ProxiedCluster) -> None:

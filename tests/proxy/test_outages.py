@@ -57,6 +57,11 @@ def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outa
             assert cache.exchange(f"incr {healthy} 1\r\n".encode()) == b"3\r\n"
             with connect(cluster.port, db=1, client_name="new") as new_client:
                 assert new_client.set(healthy, 1)
+            if outage is crashed:
+                assert wire.call(b"INFO", b"keyspace").text.startswith(b"CLUSTERDOWN ")
+                assert cache.exchange(b"stats\r\n").startswith(b"SERVER_ERROR ")
+                info = bystander.info()
+                assert (info["proxy_shards_reporting"], "used_memory" in info) == (1, False)
 
         # The node's late replies to the failed requests must not be taken for replies to these.
         def is_recovered() -> bool:

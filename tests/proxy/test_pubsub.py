@@ -7,7 +7,7 @@ from differential.conversations import check_conversation
 from differential.pair import Pair
 from differential.server import Server
 from differential.wire import Wire, encode
-from proxy.clusters import ProxiedCluster, connect, proxied_cluster
+from proxy.clusters import ProxiedCluster, connect, proxied_cluster, suspended
 from proxy.comparison import commands, proxy_pair
 from support.waiting import wait_until
 
@@ -89,6 +89,43 @@ def test_pubsub_conversation_matches_valkey(pair: Pair, name: str, resp: int) ->
     check_conversation(pair, CONVERSATIONS[name], resp=resp, ignored={"HELLO"})
 
 
+@pytest.mark.parametrize("prefix", ["", "P", "S"])
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_publish_does_not_overtake_an_unconfirmed_subscription(
+    pair: Pair, prefix: str, is_transaction: bool
+) -> None:
+    subscribe, publish = f"{prefix}SUBSCRIBE", "SPUBLISH" if prefix == "S" else "PUBLISH"
+    with pair.subject.connect() as publisher:
+        for number in range(30):
+            # The first connection goes to the worker that does not have the publisher.
+            with pair.subject.connect() as first, pair.subject.connect() as second:
+                subscribers = (first, second)
+                for subscriber in subscribers:
+                    subscriber.call(b"PING")
+                for subscriber in subscribers:
+                    for channel in ("other", f"channel{number}"):
+                        subscriber.send_raw(encode([subscribe.encode(), channel.encode()]))
+                line = f"{publish} channel{number} hello"
+                reply = publisher.exchange(
+                    commands(*(["MULTI", line, "EXEC"] if is_transaction else [line]))
+                )[-1]
+                assert reply.raw.endswith(b":2\r\n")
+                for subscriber in subscribers:
+                    assert [frame.items[-1].text for frame in subscriber.frames(3)] == [b"1", b"2", b"hello"]
+
+
+def test_message_that_arrives_before_the_confirmation_follows_it(cluster: ProxiedCluster) -> None:
+    wait_for_no_subscriptions(cluster)
+    home, other = sorted(cluster.primaries(), key=lambda node: node.slots)[:2]
+    with Wire(cluster.port) as subscriber, connect(home.port) as node:
+        subscriber.call(b"PING")
+        # The pattern can match keyspace events, so its confirmation waits for all shards.
+        with suspended(other.pid):
+            subscriber.send_raw(encode([b"PSUBSCRIBE", b"*"]))
+            wait_until(lambda: node.publish("news", "early") == 1, "the subscription on the home shard")
+        assert [frame.items[-1].text for frame in subscriber.frames(2)] == [b"1", b"early"]
+
+
 def test_message_published_in_a_transaction_arrives_from_any_shard(
     cluster: ProxiedCluster, pair: Pair
 ) -> None:
@@ -164,3 +201,17 @@ def test_disconnected_subscriber_leaves_no_subscription_on_the_nodes(cluster: Pr
         subscriber.exchange(commands("SUBSCRIBE a", "PSUBSCRIBE *", "SSUBSCRIBE b"))
         assert cluster.node_total("pubsub_clients") > 0
     wait_for_no_subscriptions(cluster)
+
+
+def test_client_list_has_the_clients_of_all_workers(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as subscriber, Wire(cluster.port) as other, connect(cluster.port) as client:
+        identity = other.exchange(commands("CLIENT SETNAME other", "CLIENT ID"))[1].text
+        subscriber.exchange(commands("CLIENT SETNAME subscriber", "SUBSCRIBE a"))
+        client.client_setname("caller")
+
+        def names(**filters: object) -> set[str]:
+            return {line["name"] for line in client.client_list(**filters)} - {""}
+
+        assert names() == {"subscriber", "other", "caller"}
+        assert (names(_type="pubsub"), names(client_id=[identity])) == ({"subscriber"}, {"other"})
+        assert other.call(b"CLIENT", b"LIST", b"USER", b"ada").is_error

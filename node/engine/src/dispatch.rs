@@ -92,6 +92,7 @@ fn run_plain(
         Err(_) if proxy_link::is_memcached_request(session, args) => {
             proxy_link::run_memcached(core, session, reply, args, None, prepared.is_truncated)
         }
+        Err(_) if proxy_link::is_slots_request(session, args) => proxy_link::report_slots(core, reply),
         Err(error) => {
             reject_unresolved(core, session, reply, args, prepared.entry, error);
             Outcome::Done

@@ -1,4 +1,4 @@
-//! The node's side of a proxy's link (`proxy/`). A link is a RESP connection with three extensions:
+//! The node's side of a proxy's link (`proxy/`). A link is a RESP connection with four extensions:
 //!
 //! - A request that the proxy should retry is answered with `?error`, and the node closes the link without
 //!   executing the requests behind it. A retry therefore cannot be overtaken by a later command of its client.
@@ -6,6 +6,7 @@
 //!   link of its own, where the reply delays no other client.
 //! - `MEMCACHED kind arg...` runs a memcached request that the proxy has parsed, and returns the response as a
 //!   bulk string.
+//! - `SHARDSLOTS` returns the bitmap of the shard's slots, or null while a slot is being migrated key by key.
 
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,8 @@ pub const HALT_BYTE: u8 = b'?';
 /// The reply that replaces a large reply. It does not close the link.
 pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
 
+/// The name of the command that reports the shard's slots.
+pub const SLOTS_COMMAND: &[u8] = b"SHARDSLOTS";
 /// The name of the command that wraps a memcached request.
 pub const MEMCACHED_COMMAND: &[u8] = b"MEMCACHED";
 /// The kinds of wrapped request. The proxy has discarded the value of an oversized request.
@@ -86,6 +89,23 @@ pub(super) fn withhold_large_reply(
         reply.truncate(start);
         reply.raw(LARGE_REPLY);
     }
+}
+
+/// Returns whether a request that is not in the command table queries the shard's slots.
+pub(super) fn is_slots_request(session: &Session, args: Args<'_>) -> bool {
+    session.flags.contains(SessionFlags::PROXY_LINK) && args.get(0) == SLOTS_COMMAND
+}
+
+/// Replies with the slots whose keys a command for the whole keyspace covers on this node.
+#[cold]
+pub(super) fn report_slots(core: &Core, reply: &mut Reply) -> Outcome {
+    let topology = &core.server.ownership.topology;
+    if topology.has_open_slots() {
+        reply.null()
+    } else {
+        reply.bulk(&topology.shard_slots().to_bitmap())
+    }
+    Outcome::Done
 }
 
 /// Returns whether a request that is not in the command table wraps a memcached request.

@@ -1,11 +1,11 @@
 //! A non-blocking socket with optional TLS, registered with a worker's epoll instance.
 
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags};
+use rustix::net::{self, AddressFamily, RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, sockopt};
 
 use crate::resp::SendQueue;
 use crate::tls::Transport;
@@ -87,6 +87,36 @@ impl Connection {
         let count = if matches!(result, Err(Errno::AGAIN | Errno::INTR)) { 0 } else { result? };
         queue.advance(count);
         Ok(count)
+    }
+
+    /// Delays the last bytes of the output, so that the peer receives them together with the EOF.
+    pub fn cork(&self) {
+        // The option does not exist for Unix sockets.
+        let _ = sockopt::set_tcp_cork(&self.socket, true);
+    }
+
+    /// Sends EOF. The connection can still receive. If TLS's `close_notify` does not fit into the socket, that alert
+    /// follows later and is the only EOF.
+    pub fn half_close(&mut self) {
+        self.transport.close(&self.socket);
+        if !self.transport.has_unsent() {
+            // This fails only if the connection is already broken, which the next read reports.
+            let _ = net::shutdown(&self.socket, Shutdown::Write);
+        }
+    }
+
+    /// Returns whether the kernel holds output that the peer's TCP has not acknowledged.
+    pub fn has_unacknowledged_output(&self) -> bool {
+        // A Unix socket writes straight into its peer's receive queue.
+        if net::getsockname(&self.socket).is_ok_and(|address| address.address_family() == AddressFamily::UNIX)
+        {
+            return false;
+        }
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: the descriptor is open, and TIOCOUTQ writes one `c_int` through the pointer, which is valid for the
+        // call. rustix has no safe wrapper for this request.
+        let result = unsafe { libc::ioctl(self.socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+        result == 0 && bytes > 0
     }
 
     /// Selects the events that epoll reports. `has_output` is true if output is waiting to be sent.

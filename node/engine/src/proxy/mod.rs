@@ -103,7 +103,7 @@ impl Proxy {
         lock(&self.shared.failure).clone()
     }
 
-    /// Stops accepting, closes each client after its last reply or after `timeout`, and joins the threads.
+    /// Stops accepting, closes each client once it has its last reply or after `timeout`, and joins the threads.
     pub fn drain(&self, timeout: Duration) {
         let deadline_us = monotonic_us().saturating_add(timeout.as_micros() as u64);
         self.shared.drain_deadline_us.store(deadline_us, Ordering::SeqCst);

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use twox_hash::XxHash3_64;
 
-use crate::slot::{SLOT_COUNT, SlotIndex};
+use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
 /// How long the home shard may be unavailable before another shard takes over pub/sub. A failover is shorter,
 /// so it moves the subscriptions only once.
@@ -116,6 +116,15 @@ impl Routes {
     /// Returns the primaries that serve slots.
     pub fn primaries(&self) -> &[Node] {
         &self.nodes[..self.primary_count]
+    }
+
+    /// Returns the slots that have a shard.
+    pub fn assigned_slots(&self) -> SlotSet {
+        SlotIndex::all()
+            .zip(&self.owners)
+            .filter(|(_, owner)| **owner != NO_OWNER)
+            .map(|(slot, _)| slot)
+            .collect()
     }
 
     #[inline]

@@ -46,6 +46,19 @@ pub struct WorkerHandle {
     pub requests: AtomicU64,
     pub retries: AtomicU64,
     pub timeouts: AtomicU64,
+    /// The latest round that the worker has completed, and the latest that it has started (`worker/rounds.rs`).
+    pub completed_round: AtomicU64,
+    pub awaited_round: AtomicU64,
+    /// The worker's clients, and the number of the CLIENT LIST for which it has listed them.
+    pub client_list: Mutex<(u64, Vec<ClientLine>)>,
+}
+
+/// A client's line in the reply to CLIENT LIST.
+#[derive(Clone)]
+pub struct ClientLine {
+    pub id: u64,
+    pub is_subscribed: bool,
+    pub text: String,
 }
 
 /// The state that the threads of one port share.
@@ -64,12 +77,15 @@ pub struct Shared {
     pub connections_received: AtomicU64,
     pub connections_rejected: AtomicU64,
     pub last_client_id: AtomicU64,
+    pub latest_round: AtomicU64,
+    pub client_lists_requested: AtomicU64,
 }
 
 impl Shared {
     pub fn new(options: PortOptions) -> io::Result<Self> {
         let handle = |_| {
-            let [clients, links, requests, retries, timeouts] = Default::default();
+            let [clients, links, requests, retries, timeouts, completed_round, awaited_round] =
+                Default::default();
             Ok(WorkerHandle {
                 waker: Waker::new()?,
                 accepted: Mutex::default(),
@@ -78,6 +94,9 @@ impl Shared {
                 requests,
                 retries,
                 timeouts,
+                completed_round,
+                awaited_round,
+                client_list: Mutex::default(),
             })
         };
         Ok(Self {
@@ -93,6 +112,8 @@ impl Shared {
             connections_received: AtomicU64::new(0),
             connections_rejected: AtomicU64::new(0),
             last_client_id: AtomicU64::new(0),
+            latest_round: AtomicU64::new(0),
+            client_lists_requested: AtomicU64::new(0),
         })
     }
 

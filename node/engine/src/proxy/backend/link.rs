@@ -3,9 +3,10 @@
 use std::collections::{HashSet, VecDeque};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt};
 
 use super::pool::Pool;
 use super::scripts::Digest;
@@ -17,8 +18,13 @@ use crate::proxy::routes::NodeRoute;
 use crate::proxy::shared::Settings;
 use crate::proxy::table::Key;
 use crate::resp::Reply;
-use crate::sockets::set_tcp_options;
 use crate::tls::{TlsStream, Transport};
+
+/// A TCP link fails once the node's host has not acknowledged a SYN, data or a keepalive probe for this long. The
+/// proxy then connects again, so TCP's exponential backoff cannot outlast a partition. A link also fails if a busy
+/// node keeps its receive window closed for this long, and its operations are then retried.
+const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 1_500;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The kind of link that an operation needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -118,7 +124,11 @@ pub fn connect(node: &NodeRoute, settings: &Settings) -> Result<(OwnedFd, Transp
         }
     }
     let socket = open(if node.address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 })?;
-    set_tcp_options(&socket, settings.config.tcp_keepalive);
+    sockopt::set_tcp_nodelay(&socket, true)?;
+    sockopt::set_socket_keepalive(&socket, true)?;
+    sockopt::set_tcp_keepidle(&socket, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_user_timeout(&socket, UNACKNOWLEDGED_TIMEOUT_MS)?;
     match net::connect(&socket, &node.address) {
         Ok(()) | Err(Errno::INPROGRESS) => {}
         Err(error) => return Err(error),

@@ -37,6 +37,15 @@ pub struct Counters {
     pub timeouts: u64,
 }
 
+/// A client whose operations wait for a round (`worker/rounds.rs`).
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RoundWaiter {
+    pub client: Key,
+    /// The round applies to the operations before this index, until [`Backend::reroutes`] changes.
+    pub operations_end: usize,
+    pub reroutes: u64,
+}
+
 /// Everything that a client needs in order to send its operations.
 pub struct Backend {
     pub shared: Arc<Shared>,
@@ -52,6 +61,13 @@ pub struct Backend {
     pub token_sources: Vec<TokenSource>,
     /// The IDs of the nodes that have left a link unanswered for a while.
     pub slow_nodes: Vec<u64>,
+    /// The clients that have begun to subscribe, and those that have begun to wait for a round, in this iteration.
+    pub subscribers: Vec<Key>,
+    pub round_waiters: Vec<RoundWaiter>,
+    /// The number of times that the subscriptions had to follow new routes.
+    pub reroutes: u64,
+    /// When the worker began to drain its clients.
+    pub draining_since_us: Option<u64>,
     /// How far the nodes' clocks are ahead of this host's.
     pub clock_offset_ms: i64,
     /// The time at the start of the iteration.
@@ -74,6 +90,10 @@ impl Backend {
             pools: HashMap::new(),
             token_sources: Vec::new(),
             slow_nodes: Vec::new(),
+            subscribers: Vec::new(),
+            round_waiters: Vec::new(),
+            reroutes: 0,
+            draining_since_us: None,
             clock_offset_ms: 0,
             now: Now::read(),
             rng: Rng::from_system(),

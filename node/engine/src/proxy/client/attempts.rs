@@ -27,6 +27,12 @@ impl Client {
         {
             return;
         }
+        self.record_reply_size(reply.len());
+        if self.must_drop_reply(index, reply.len()) {
+            self.batch.operations[index].state = State::Waiting;
+            self.schedule.has_failures = true;
+            return;
+        }
         let is_next = index == self.batch.head
             && self.batch.operations[index].encoding == Encoding::Verbatim
             && self.batch.groups.front().is_none_or(|group| group.operations.start > index);
@@ -44,8 +50,7 @@ impl Client {
         debug_assert!(reply.len() > SHARED_BYTES_MAX);
         self.schedule.in_flight -= 1;
         self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
-
-        self.batch.large_reply_bytes += reply.len();
+        self.record_reply_size(reply.len());
         self.batch.store(index, StoredReply::Large(Arc::new(reply)));
     }
 
@@ -100,10 +105,13 @@ impl Client {
     /// Marks an operation for a retry.
     pub(super) fn fail(&mut self, backend: &mut Backend, index: usize, cause: &str, may_have_run: bool) {
         let (now_us, timeout_us) = (backend.now_us(), backend.options.timeout_us);
+        // Operations must not fail one window after another.
+        self.schedule.reply_bytes.get_or_insert(0);
         let operation = &mut self.batch.operations[index];
         // A command that has been blocked since its previous failure gets the full timeout again.
         if let Some(blocking) = operation.blocking()
             && now_us > blocking.sent_us + timeout_us / 10
+            && blocking.deadline_us.is_none_or(|deadline_us| blocking.sent_us < deadline_us)
             && operation.state == State::Sent
         {
             operation.deadline_us = None;
@@ -129,6 +137,11 @@ impl Client {
         let is_shortened = operation.blocking().is_some_and(|blocking| blocking.is_shortened);
         if reply == LARGE_REPLY {
             self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
+        } else if is_shortened && is_null(reply) && backend.draining_since_us.is_some() {
+            // The command has consumed nothing. A null reply would claim that its timeout has passed.
+            self.batch.complete(index, b"");
+            self.is_closing = true;
+            return true;
         } else if is_shortened && is_null(reply) {
             (operation.token, operation.may_have_run, operation.deadline_us) = (None, false, None);
         } else {

@@ -18,6 +18,9 @@ pub(super) const OPERATIONS_MAX: usize = 256;
 /// A buffer that has grown beyond this size is freed when the batch is reset.
 const RETAINED_BYTES_MAX: usize = 64 << 10;
 
+/// A larger reply is not copied into the batch's reply buffer, which is reused only after the whole batch.
+const BUFFERED_REPLY_BYTES_MAX: usize = 2 << 10;
+
 /// Consecutive operations that answer one request.
 pub struct Group {
     pub operations: Range<usize>,
@@ -58,7 +61,13 @@ impl Batch {
     #[inline]
     pub fn len_bytes(&self) -> usize {
         let large_arg_bytes: usize = self.large_args.iter().map(|(_, large)| large.len()).sum();
-        self.requests.len() + large_arg_bytes + self.replies.len() + self.large_reply_bytes
+        self.requests.len() + large_arg_bytes + self.reply_bytes()
+    }
+
+    /// Returns the size of the stored replies.
+    #[inline]
+    pub fn reply_bytes(&self) -> usize {
+        self.replies.len() + self.large_reply_bytes
     }
 
     /// Returns the offset at which the next argument is written.
@@ -157,6 +166,9 @@ impl Batch {
     /// Completes an operation with a copy of `reply`.
     #[inline]
     pub fn complete(&mut self, index: usize, reply: &[u8]) {
+        if reply.len() > BUFFERED_REPLY_BYTES_MAX {
+            return self.store(index, StoredReply::Large(Arc::new(reply.to_vec())));
+        }
         let start = self.replies.len();
         self.replies.extend_from_slice(reply);
         self.store(index, StoredReply::Buffered(start..self.replies.len()));
@@ -164,8 +176,23 @@ impl Batch {
 
     #[inline]
     pub fn store(&mut self, index: usize, reply: StoredReply) {
+        self.release_replies(index..index + 1);
+        if let StoredReply::Large(large) = &reply {
+            self.large_reply_bytes += large.len();
+        }
         let operation = &mut self.operations[index];
         (operation.reply, operation.state, operation.token) = (reply, State::Done, None);
+    }
+
+    /// Frees the large replies of operations that no longer need them.
+    #[inline]
+    pub fn release_replies(&mut self, operations: Range<usize>) {
+        for operation in &mut self.operations[operations] {
+            if let StoredReply::Large(large) = &operation.reply {
+                self.large_reply_bytes -= large.len();
+                operation.reply = StoredReply::Buffered(0..0);
+            }
+        }
     }
 
     #[inline]

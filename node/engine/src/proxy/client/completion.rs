@@ -1,18 +1,24 @@
 //! Passes the replies of a batch on to the client, in the order of its requests.
 
+use std::ops::Range;
+
 use super::Client;
+use super::fan_out::FanOut;
 use super::operation::{Encoding, StoredReply};
+use super::streaming::StreamedArray;
 use crate::acl::DEFAULT_USER;
 use crate::proxy::backend::Backend;
 use crate::proxy::frames::{error_text, string};
 use crate::proxy::{memcached, redis};
-use crate::resp::Reply;
+use crate::resp::{Reply, SHARED_BYTES_MIN};
 use crate::sockets::{PROTECTED_MODE_ERROR, is_local};
 
 /// What to do with the replies of a group of operations.
 pub enum Completion {
     /// The reply shows whether the client must log in.
     AccessProbe,
+    FanOut(Box<FanOut>),
+    Streamed(Box<StreamedArray>),
     Redis(redis::Completion),
     Memcached(memcached::Completion),
 }
@@ -31,7 +37,7 @@ impl Client {
                 .map(|group| group.operations.end);
             if let Some(end) = group_end {
                 if !self.batch.is_done_until(end) {
-                    return;
+                    return self.stream_group();
                 }
                 self.complete_group(backend);
                 self.batch.head = end;
@@ -52,26 +58,37 @@ impl Client {
     fn write_response(&mut self, index: usize) {
         let (operation, reply) = (&self.batch.operations[index], self.batch.reply(index));
         match (operation.encoding, &operation.reply) {
-            (Encoding::Verbatim, StoredReply::Buffered(_)) => self.output.raw(reply),
-            (Encoding::Verbatim, StoredReply::Large(large)) => self.output.raw_shared(large),
+            (Encoding::Verbatim, StoredReply::Large(large)) if large.len() >= SHARED_BYTES_MIN => {
+                self.output.raw_shared(large)
+            }
+            (Encoding::Verbatim, _) => self.output.raw(reply),
             (Encoding::Memcached(request), _) => {
                 self.output.request = request;
                 write_memcached(&mut self.output, reply);
             }
             (Encoding::Discarded, _) => {}
         }
-        if let StoredReply::Large(large) = &operation.reply {
-            self.batch.large_reply_bytes -= large.len();
-            self.batch.operations[index].reply = StoredReply::Buffered(0..0);
-        }
+        self.batch.release_replies(index..index + 1);
     }
 
     #[inline(never)]
     fn complete_group(&mut self, backend: &mut Backend) {
         let Some(group) = self.batch.groups.pop_front() else { return };
-        match group.completion {
+        self.complete(backend, group.operations, group.completion);
+    }
+
+    /// Handles the replies of a group's operations, and frees them.
+    pub(super) fn complete(
+        &mut self,
+        backend: &mut Backend,
+        operations: Range<usize>,
+        completion: Completion,
+    ) {
+        match completion {
+            Completion::FanOut(fan_out) => return self.continue_fan_out(backend, operations.end, fan_out),
+            Completion::Streamed(mut array) => self.stream_array(operations.start, &mut array),
             Completion::AccessProbe => {
-                let reply = &self.batch.reply(group.operations.start).to_vec();
+                let reply = &self.batch.reply(operations.start).to_vec();
                 match error_text(reply).filter(|error| !error.starts_with(b"NOAUTH")) {
                     Some(error) => self.reject(error),
                     None => {
@@ -81,11 +98,12 @@ impl Client {
                     }
                 }
             }
-            Completion::Redis(completion) => redis::complete(self, backend, group.operations, completion),
+            Completion::Redis(completion) => redis::complete(self, backend, operations.clone(), completion),
             Completion::Memcached(completion) => {
-                memcached::complete(self, backend, group.operations, completion)
+                memcached::complete(self, backend, operations.clone(), completion)
             }
         }
+        self.batch.release_replies(operations);
     }
 
     /// Records whether the client may send commands without logging in, and applies protected mode.

@@ -2,10 +2,14 @@
 
 mod attempts;
 mod batch;
+mod closing;
 mod completion;
+mod fan_out;
+mod flow;
 mod operation;
 mod schedule;
 mod state;
+mod streaming;
 
 pub use batch::Batch;
 pub use completion::{Completion, write_memcached};
@@ -29,8 +33,6 @@ use crate::resp::{Parser, Progress, Protocol, Reply, RequestLimits, advance_memc
 use crate::tls::{TLS_REQUIRED_ERROR, Transport, UserNameField};
 use schedule::Schedule;
 
-/// Backpressure: no request is parsed while this much output is unsent.
-const OUTPUT_PAUSE_BYTES: usize = 256 << 10;
 /// Backpressure: the socket is not read while this much input waits for the nodes.
 const INPUT_PAUSE_BYTES: usize = 256 << 10;
 /// How long a node's answer to whether a profile must log in applies to further clients.
@@ -79,6 +81,8 @@ pub struct Client {
     is_input_closed: bool,
     /// The socket has failed, so responses are discarded.
     is_output_closed: bool,
+    /// When the proxy sent EOF after the last response.
+    half_closed_us: Option<u64>,
     /// The connection closes at once.
     pub is_aborted: bool,
     pub created_us: u64,
@@ -115,6 +119,7 @@ impl Client {
             is_closing: false,
             is_input_closed: false,
             is_output_closed: false,
+            half_closed_us: None,
             is_aborted: false,
             created_us: backend.now_us(),
             active_us: backend.now_us(),
@@ -165,6 +170,7 @@ impl Client {
             self.send_operations(backend);
             let is_waiting = self.schedule.in_flight > 0
                 || self.schedule.paused_until_us > backend.now_us()
+                || self.schedule.awaits_round
                 || self.is_output_blocked();
             if is_waiting || self.batch.is_empty() {
                 break;
@@ -188,28 +194,14 @@ impl Client {
         }
         // A client may send its entire pipeline before it reads, so blocked output must not stop the reading.
         // A blocked client is read too, or its EOF would go unnoticed.
-        let is_backlogged =
-            !self.needs_input && self.connection.input.len() - self.input_start > INPUT_PAUSE_BYTES;
+        let is_backlogged = !self.needs_input
+            && !self.is_closing
+            && self.connection.input.len() - self.input_start > INPUT_PAUSE_BYTES;
         let reads =
             !self.is_input_closed && (!is_backlogged || self.is_output_blocked() || self.is_blocked());
         let has_output = !self.output.queue.is_empty();
         self.is_aborted |= self.connection.set_interest(backend.poll.as_fd(), reads, has_output).is_err();
         was_blocked && !self.is_output_blocked()
-    }
-
-    /// Returns whether the connection can be closed.
-    #[inline]
-    pub fn is_finished(&self) -> bool {
-        if !(self.is_aborted || self.is_closing || self.is_input_closed || self.is_output_closed) {
-            return false;
-        }
-        let has_ended = self.is_closing || (self.is_input_closed && self.needs_input);
-        let has_sent_all = self.is_output_closed
-            || (self.output.queue.is_empty() && !self.connection.transport.has_unsent());
-        // As in Redis, a client that disconnects while it is blocked consumes nothing.
-        self.is_aborted
-            || (self.is_input_closed && self.is_blocked())
-            || (has_ended && self.batch.is_empty() && has_sent_all)
     }
 
     /// Returns the size of the requests that have been received but not turned into operations.
@@ -267,11 +259,6 @@ impl Client {
         if !std::mem::replace(&mut self.is_aborted, true) {
             log_lines::add(&format!("closing client {}: {reason}", self.peer_address()));
         }
-    }
-
-    #[inline]
-    pub fn is_output_blocked(&self) -> bool {
-        self.output.queue.len() > OUTPUT_PAUSE_BYTES
     }
 
     #[inline]

@@ -72,6 +72,7 @@ pub enum Encoding {
 pub enum StoredReply {
     /// A range of the batch's reply buffer.
     Buffered(Range<usize>),
+    /// A reply that is freed as soon as it has been passed on.
     Large(Arc<Vec<u8>>),
 }
 
@@ -119,6 +120,8 @@ pub struct Operation {
     pub lane: Lane,
     /// The operation is sent only when all earlier operations of the client have their replies.
     pub is_barrier: bool,
+    /// The operation must not overtake the earlier requests of other clients (`worker/rounds.rs`).
+    pub needs_round: bool,
     pub encoding: Encoding,
     pub state: State,
     pub reply: StoredReply,
@@ -146,6 +149,7 @@ impl Operation {
             scope: if let Route::Slot(slot) = route { Scope::Slot(slot) } else { Scope::None },
             lane: Lane::Shared,
             is_barrier: false,
+            needs_round: kind == Kind::Publish,
             encoding: Encoding::Verbatim,
             state: State::Waiting,
             reply: StoredReply::Buffered(0..0),

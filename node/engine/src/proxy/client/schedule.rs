@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use super::Client;
 use super::batch::OPERATIONS_MAX;
+use super::closing::DRAIN_BLOCK_US;
 use super::operation::{Kind, Operation, Scope, State};
 use crate::once::TOKEN_ARGS;
-use crate::proxy::backend::{Backend, Lane, Pending};
+use crate::proxy::backend::{Backend, Lane, Pending, RoundWaiter};
 use crate::proxy::routes::{Destination, Route};
 use crate::proxy::shared::lock;
 use crate::proxy::table::Key;
@@ -51,12 +52,21 @@ pub struct Schedule {
     pub paused_until_us: u64,
     /// Until this time, the client sends one operation at a time on private links, because its replies are large.
     pub isolated_until_us: u64,
+    /// The estimated size of a reply (`flow.rs`).
+    pub reply_bytes: Option<usize>,
+    pub awaits_round: bool,
+    /// The latest round that has been completed for this batch.
+    round: RoundWaiter,
 }
 
 impl Schedule {
     #[inline]
     pub fn reset(&mut self) {
-        (self.next, self.retries, self.paused_until_us) = (0, 0, 0);
+        (self.next, self.retries, self.paused_until_us, self.round.operations_end) = (0, 0, 0, 0);
+    }
+
+    pub fn complete_round(&mut self, round: RoundWaiter) {
+        (self.round, self.awaits_round) = (round, false);
     }
 }
 
@@ -66,6 +76,11 @@ impl Client {
     pub(super) fn send_operations(&mut self, backend: &mut Backend) {
         if self.schedule.has_failures {
             if self.schedule.in_flight > 0 {
+                return;
+            }
+            // A retry could consume data for a client that has disconnected.
+            if self.is_input_closed && self.is_blocked() {
+                self.is_aborted = true;
                 return;
             }
             self.begin_retry(backend);
@@ -119,16 +134,17 @@ impl Client {
         let is_isolated = now_us < self.schedule.isolated_until_us
             && operation.details.as_ref().is_none_or(|details| details.pool.is_none());
         let lane = if is_isolated && operation.lane == Lane::Shared { Lane::Private } else { operation.lane };
-        if is_isolated && (self.schedule.in_flight > 0 || self.is_output_blocked()) {
+        if (is_isolated && self.schedule.in_flight > 0) || !self.has_capacity_for(index) {
             return false;
         }
         if self.schedule.in_flight > 0 && self.must_wait(backend, index, lane) {
             return false;
         }
         let ask = operation.details.as_ref().and_then(|details| details.ask);
-        let deadline_us = operation.deadline_us;
+        let Operation { deadline_us, is_expired, needs_round, .. } = *operation;
         match backend.resolve(ask.unwrap_or(operation.route)) {
-            Destination::Node(_) if operation.is_expired => self.time_out(backend, index),
+            Destination::Node(_) if is_expired => self.time_out(backend, index),
+            Destination::Node(_) if needs_round && !self.has_completed_round(backend, index) => return false,
             Destination::Node(node) => return self.send_to(backend, index, node, lane),
             Destination::Gone if ask.is_some() => {
                 self.batch.operations[index].details_mut().ask = None;
@@ -151,6 +167,17 @@ impl Client {
             }
         }
         true
+    }
+
+    /// Returns whether a round has been completed for an operation, and otherwise requests one.
+    fn has_completed_round(&mut self, backend: &mut Backend, index: usize) -> bool {
+        let (schedule, reroutes) = (&mut self.schedule, backend.reroutes);
+        let is_complete = index < schedule.round.operations_end && schedule.round.reroutes == reroutes;
+        if !is_complete && !std::mem::replace(&mut schedule.awaits_round, true) {
+            let operations_end = self.batch.operations.len();
+            backend.round_waiters.push(RoundWaiter { client: self.key, operations_end, reroutes });
+        }
+        is_complete
     }
 
     /// Returns whether an operation must wait for the operations in flight.
@@ -258,6 +285,7 @@ impl Client {
     fn write_detailed(&mut self, backend: &mut Backend, index: usize, key: Key) {
         let (now_us, (_, ttl_ms)) = (backend.now_us(), backend.token_times_ms());
         let shared = Arc::clone(&backend.shared);
+        let drain_limit_us = backend.draining_since_us.map(|_| DRAIN_BLOCK_US);
         let operation = &mut self.batch.operations[index];
         let (has_token, may_have_run) = (operation.token.is_some(), operation.may_have_run);
         let (Some(link), Some(details)) = (backend.link_for_writing(key), &mut operation.details) else {
@@ -280,10 +308,8 @@ impl Client {
             leading_replies += 1;
         }
         // A blocking command must end while its token's session is valid.
-        let wait_us = details
-            .blocking
-            .as_mut()
-            .map(|blocking| blocking.begin_attempt(now_us, has_token.then_some(ttl_ms as u64 * 1_000 / 4)));
+        let limit_us = drain_limit_us.or(has_token.then_some(ttl_ms as u64 * 1_000 / 4));
+        let wait_us = details.blocking.as_mut().map(|blocking| blocking.begin_attempt(now_us, limit_us));
         // The watch was lost with its link. DISCARD returns the reply of the EXEC if it ran, and otherwise null.
         let resolves_exec = details.watch_link.is_some() && may_have_run;
         let blocking = details.blocking.take();

@@ -4,7 +4,7 @@ mod stats;
 
 use std::ops::Range;
 
-use super::backend::Backend;
+use super::backend::{Backend, Lane};
 use super::client::{self, Access, Client, Encoding, Handled, Kind, Operation, write_memcached};
 use super::frames::{error_text, integer, string};
 use super::redis::{Credentials, log_in, push_login};
@@ -94,8 +94,9 @@ pub fn complete(
         Completion::AllShards(_) => {}
         Completion::Stats(request) => {
             out.request = request;
-            if !stats::write_merged(replies().filter_map(string), backend, out) {
-                write_memcached(out, first);
+            let failure = replies().find(|reply| string(reply).is_none());
+            if failure.is_some() || !stats::write_merged(replies().filter_map(string), backend, out) {
+                write_memcached(out, failure.unwrap_or(first));
             }
         }
         Completion::LoginCheck if integer(first) == Some(1) => client.is_logging_in = true,
@@ -281,6 +282,17 @@ fn push_to_all_shards(
     args: Args<'_>,
     completion: Completion,
 ) {
+    // The only write is a flush, which must cover every key.
+    if kind == Kind::Write && backend.options.is_sharded {
+        let start = begin_request(client, request_kind);
+        client.batch.copy_args(args);
+        return client.push_fan_out(
+            backend,
+            (start, 2 + args.len()),
+            (kind, Lane::Shared),
+            completion.into(),
+        );
+    }
     let first = client.batch.operations.len();
     for route in backend.routes.all_shards() {
         push(client, Operation::new(route, kind), request_kind, args);
@@ -302,7 +314,7 @@ fn push_credentials(
 }
 
 /// Returns the values in a successful response to a retrieval command.
-fn values_of(reply: &[u8]) -> Option<&[u8]> {
+pub fn values_of(reply: &[u8]) -> Option<&[u8]> {
     string(reply)?.strip_suffix(END).filter(|values| values.is_empty() || values.starts_with(b"VALUE "))
 }
 

@@ -14,14 +14,16 @@ const NOT_AMOUNTS: [&str; 9] =
 
 type Section = (String, Vec<(String, String)>);
 
-/// Returns the text of INFO for the port.
-pub(super) fn merge<'a>(
-    replies: impl Iterator<Item = &'a [u8]>,
-    backend: &Backend,
-    has_proxy_section: bool,
-) -> String {
-    let texts: Vec<_> = replies.filter_map(string).map(String::from_utf8_lossy).collect();
+/// Returns whether the amounts of a section are summed.
+pub(super) fn is_summed(section: &[u8]) -> bool {
+    SUMMED_SECTIONS.iter().any(|title| section.eq_ignore_ascii_case(title.as_bytes()))
+}
+
+/// Returns the text of INFO for the port. If a shard has failed, the sections with sums are omitted.
+pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: bool) -> String {
+    let texts: Vec<_> = replies.iter().copied().filter_map(string).map(String::from_utf8_lossy).collect();
     let mut sections = merge_sections(texts.iter().map(AsRef::as_ref));
+    sections.retain(|(title, _)| texts.len() == replies.len() || !is_summed(title.as_bytes()));
     let shared = &backend.shared;
     for (name, value) in sections.iter_mut().flat_map(|(_, fields)| fields) {
         match name.as_str() {
@@ -67,9 +69,7 @@ fn merge_sections<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<Section> {
         {
             match fields.iter_mut().find(|field| field.0 == name) {
                 None => fields.push((name.to_owned(), value.to_owned())),
-                Some((_, total)) if SUMMED_SECTIONS.contains(&title.as_str()) => {
-                    *total = add(name, total, value)
-                }
+                Some((_, total)) if is_summed(title.as_bytes()) => *total = add(name, total, value),
                 Some(_) => {}
             }
         }

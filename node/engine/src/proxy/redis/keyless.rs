@@ -8,6 +8,7 @@ use super::merge::{self, Merge};
 use super::{Completion, blocking, pubsub, search, session, transaction, unsupported};
 use crate::command_table::{CommandError, CommandSpec, Flags, Group};
 use crate::commands::parse_cursor;
+use crate::config::settings;
 use crate::proxy::backend::{Backend, Lane, ScriptCache};
 use crate::proxy::client::{Client, Kind, Operation};
 use crate::proxy::frames::error_text;
@@ -46,7 +47,10 @@ pub(super) fn push(
             push_to(client, &backend.routes.all_shards(), spec, args, Merge::Concatenate)
         }
         "pubsub|shardnumsub" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::SumPairs),
-        "randomkey" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::Random),
+        "randomkey" => push_for_keyspace(client, backend, spec, args, Merge::Random),
+        "keys" => push_for_keyspace(client, backend, spec, args, Merge::Concatenate),
+        "dbsize" => push_for_keyspace(client, backend, spec, args, Merge::Sum),
+        "flushdb" | "flushall" => push_for_keyspace(client, backend, spec, args, Merge::AllSucceeded),
         "info" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::for_info(args)),
         // The proxy loads a script wherever it is used, so a shard that is down must not fail these commands.
         "script|load" | "script|exists" => {
@@ -93,6 +97,27 @@ pub(super) fn covers_all_shards(spec: &CommandSpec) -> bool {
     spec.tips.iter().any(|tip| matches!(*tip, "request_policy:all_shards" | "request_policy:all_nodes"))
 }
 
+/// Refuses a change that the nodes would accept, but that a restarted or new node would silently lack.
+pub(super) fn check_lasting(spec: &CommandSpec, args: Args<'_>) -> Result<(), CommandError> {
+    let (change, remedy) = match spec.name {
+        "acl|setuser" => ("ACL SETUSER".to_owned(), "pycluster acl set"),
+        "acl|deluser" => ("ACL DELUSER".to_owned(), "pycluster acl delete"),
+        "config|set" => {
+            let is_named = |name: &str| {
+                args.iter_from(2).step_by(2).any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()))
+            };
+            let mut local =
+                settings().filter(|row| row.is_mutable() && row.has_effect() && !row.is_replicated());
+            let Some(row) = local.find(|row| row.names().any(is_named)) else { return Ok(()) };
+            (format!("CONFIG SET {}", row.name), "pycluster config set")
+        }
+        _ => return Ok(()),
+    };
+    Err(CommandError::new(format!(
+        "ERR {change} is not supported at a proxy port, because a restarted node would lose the change; use `{remedy}`"
+    )))
+}
+
 pub(super) fn complete_script_flush(client: &mut Client, backend: &mut Backend, operations: Range<usize>) {
     if operations.clone().all(|index| error_text(client.batch.reply(index)).is_none()) {
         *lock(&backend.shared.scripts) = ScriptCache::default();
@@ -110,6 +135,7 @@ fn push_by_policy(
     if !covers_all_shards(spec) {
         return Err(unsupported(spec.name));
     }
+    check_lasting(spec, args)?;
     let is_special = spec.tips.contains(&"response_policy:special");
     if is_special && backend.options.is_sharded {
         return Err(unsupported(spec.name));
@@ -123,16 +149,33 @@ fn push_by_policy(
     Ok(())
 }
 
-/// Sends a command to each route, after the client's earlier commands and before its later ones.
-fn push_to(client: &mut Client, routes: &[Route], spec: &CommandSpec, args: Args<'_>, merge: Merge) {
+/// Sends a command that must cover every key to all shards.
+fn push_for_keyspace(
+    client: &mut Client,
+    backend: &Backend,
+    spec: &CommandSpec,
+    args: Args<'_>,
+    merge: Merge,
+) {
+    if !backend.options.is_sharded {
+        return push_to(client, &backend.routes.all_shards(), spec, args, merge);
+    }
+    let start = client.batch.position();
+    client.batch.copy_args(args);
+    client.push_fan_out(backend, (start, args.len()), kind_and_lane(spec), Completion::Merge(merge).into());
+}
+
+fn kind_and_lane(spec: &CommandSpec) -> (Kind, Lane) {
     let kind =
         if spec.flags.intersects(Flags::WRITE | Flags::READONLY) { kind_of(spec) } else { Kind::Idempotent };
     // KILL must not wait behind the script that it ends, and FLUSHALL may wait for the disk.
-    let lane = if spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall" {
-        Lane::Private
-    } else {
-        Lane::Shared
-    };
+    let is_private = spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall";
+    (kind, if is_private { Lane::Private } else { Lane::Shared })
+}
+
+/// Sends a command to each route, after the client's earlier commands and before its later ones.
+fn push_to(client: &mut Client, routes: &[Route], spec: &CommandSpec, args: Args<'_>, merge: Merge) {
+    let (kind, lane) = kind_and_lane(spec);
     let batch = &mut client.batch;
     let (first, start) = (batch.operations.len(), batch.position());
     batch.copy_args(args);

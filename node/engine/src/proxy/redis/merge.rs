@@ -26,9 +26,10 @@ pub enum Merge {
     Random,
     /// One element per key, taken from the reply with the given index.
     ByKey(Vec<u16>),
-    /// INFO, from the shards that have replied.
+    /// INFO. Clients send it when they connect, so a failed shard is an error only if a sum was requested by name.
     Info {
         has_proxy_section: bool,
+        needs_sums: bool,
     },
 }
 
@@ -50,14 +51,17 @@ impl Merge {
                 .iter()
                 .any(|name| section.eq_ignore_ascii_case(name.as_bytes()))
         };
-        Self::Info { has_proxy_section: args.len() == 1 || args.iter_from(1).any(is_included) }
+        Self::Info {
+            has_proxy_section: args.len() == 1 || args.iter_from(1).any(is_included),
+            needs_sums: args.iter_from(1).any(info::is_summed),
+        }
     }
 
     /// Writes the combination of `replies`.
     pub(super) fn write(&self, replies: &[&[u8]], backend: &mut Backend, out: &mut Reply) {
         let succeeded = || replies.iter().copied().filter(|reply| error_text(reply).is_none());
-        let tolerates_errors =
-            matches!(self, Self::OneSucceeded | Self::Info { .. }) && succeeded().next().is_some();
+        let tolerates_errors = matches!(self, Self::OneSucceeded | Self::Info { needs_sums: false, .. })
+            && succeeded().next().is_some();
         if !tolerates_errors && write_error(replies, out) {
             return;
         }
@@ -92,8 +96,8 @@ impl Merge {
                     }
                 }
             }
-            Self::Info { has_proxy_section } => {
-                out.verbatim(info::merge(succeeded(), backend, *has_proxy_section).as_bytes())
+            Self::Info { has_proxy_section, .. } => {
+                out.verbatim(info::merge(replies, backend, *has_proxy_section).as_bytes())
             }
         }
     }

@@ -1,6 +1,7 @@
 //! The Redis front end: turns each request into operations, or answers it locally.
 
 mod blocking;
+mod client_list;
 mod info;
 mod keyed;
 mod keyless;
@@ -10,7 +11,9 @@ mod search;
 mod session;
 mod transaction;
 
-pub use pubsub::{Subscriptions, deliver_message, restore_subscriptions};
+pub use client_list::describe;
+pub use merge::Merge;
+pub use pubsub::{Subscriptions, deliver_message, is_subscribing, restore_subscriptions};
 pub use session::{Credentials, log_in, push_login};
 pub use transaction::{Transaction, Watch};
 
@@ -24,7 +27,6 @@ use crate::commands::registry;
 use crate::dispatch::{is_http_request, resolve_and_check_arity};
 use crate::resp::Args;
 use crate::slot::SlotIndex;
-use merge::Merge;
 
 /// What to do with the replies to a request.
 pub enum Completion {
@@ -42,6 +44,8 @@ pub enum Completion {
     Subscribed(SubscriptionKind, Vec<Vec<u8>>),
     Unsubscribed(SubscriptionKind, Vec<Vec<u8>>),
     Resubscribed,
+    /// CLIENT LIST, with its number.
+    ClientList(u64, client_list::Filter),
 }
 
 impl From<Completion> for client::Completion {
@@ -83,6 +87,9 @@ pub fn complete(
             pubsub::complete_subscribe(client, backend, operations, kind, names)
         }
         Completion::Unsubscribed(kind, names) => pubsub::complete_unsubscribe(client, backend, kind, &names),
+        Completion::ClientList(number, filter) => {
+            client_list::complete(client, backend, operations.start, number, &filter)
+        }
         Completion::Resubscribed => pubsub::complete_restore(client, operations),
     }
 }

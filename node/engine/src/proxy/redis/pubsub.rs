@@ -30,6 +30,15 @@ pub struct Subscriptions {
     names: [IndexSet<Vec<u8>>; 3],
     /// A link has closed or the routes have changed since the subscriptions were made.
     pub needs_restore: bool,
+    /// While a subscription awaits its confirmation, the messages that must follow it.
+    early: Option<EarlyMessages>,
+}
+
+#[derive(Default)]
+struct EarlyMessages {
+    /// Each message, with the kind and name of its subscription.
+    messages: Vec<(SubscriptionKind, Vec<u8>, Vec<u8>)>,
+    bytes: usize,
 }
 
 impl Subscriptions {
@@ -49,15 +58,17 @@ impl Subscriptions {
 /// Handles a command that subscribes or unsubscribes.
 pub(super) fn push(
     client: &mut Client,
-    backend: &Backend,
+    backend: &mut Backend,
     spec: &CommandSpec,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
     let is_named = |kind: &SubscriptionKind| <[_; 2]>::from(kind.confirmation_types()).contains(&spec.name);
     let kind = KINDS.into_iter().find(is_named).ok_or_else(|| super::unsupported(spec.name))?;
     let subscribes = spec.name == kind.confirmation_types().0;
+    backend.subscribers.push(client.key);
     // Created now, so that a link that fails before the confirmation is noticed.
     let subscriptions = client.state_mut().subscriptions.get_or_insert_default();
+    subscriptions.early = subscribes.then(EarlyMessages::default);
     let names = if args.len() > 1 {
         args.skip(1).to_vec()
     } else {
@@ -74,6 +85,13 @@ pub(super) fn push(
         if subscribes { Completion::Subscribed(kind, names) } else { Completion::Unsubscribed(kind, names) };
     client.batch.barrier_from(first, completion.into());
     Ok(())
+}
+
+/// Returns whether a client is changing its subscriptions, and a round can wait for the change without a deadlock.
+pub fn is_subscribing(client: &Client) -> bool {
+    let operations = &client.batch.operations[client.batch.head..];
+    operations.last().is_some_and(|operation| operation.lane == Lane::Subscription)
+        && !operations.iter().any(|operation| operation.needs_round)
 }
 
 /// Applies the restrictions of a subscribed RESP2 connection. Returns true if it has answered the command.
@@ -117,6 +135,10 @@ pub(super) fn complete_subscribe(
             });
         }
     }
+    let early = client.subscriptions_mut().and_then(|subscriptions| subscriptions.early.take());
+    for (kind, name, frame) in early.unwrap_or_default().messages {
+        write_message(client, kind, &name, &frame);
+    }
     close_if_unsubscribed(client, backend);
 }
 
@@ -147,6 +169,7 @@ pub fn restore_subscriptions(client: &mut Client, backend: &mut Backend) {
         return;
     };
     subscriptions.needs_restore = false;
+    backend.subscribers.push(client.key);
     let mut node_ids = Vec::new();
     for kind in KINDS {
         for (route, names) in place(backend, kind, subscriptions.names(kind)) {
@@ -201,14 +224,30 @@ pub fn deliver_message(client: &mut Client, backend: &Backend, frame: &[u8], is_
     };
     // A published message reaches every node that has a matching subscription.
     let is_only_copy = is_from_home || kind == SubscriptionKind::Shard || is_event_channel(channel);
-    if !is_only_copy || !subscriptions.names(kind).contains(name) {
+    if !is_only_copy {
         return;
     }
-    client.output.raw(if client.output.is_resp3() { b">" } else { b"*" });
-    client.output.raw(&frame[1..]);
+    let is_confirmed = subscriptions.names(kind).contains(name);
+    let mut early_bytes = 0;
+    match subscriptions.early.as_mut().filter(|early| !is_confirmed || early.bytes > 0) {
+        Some(early) => {
+            early.messages.push((kind, name.to_vec(), frame.to_vec()));
+            early.bytes += frame.len();
+            early_bytes = early.bytes;
+        }
+        None => write_message(client, kind, name, frame),
+    }
     let limit_bytes = backend.settings.config.output_limits.pubsub.hard_bytes;
-    if limit_bytes > 0 && client.output.queue.len() as u64 > limit_bytes {
+    if limit_bytes > 0 && (client.output.queue.len() + early_bytes) as u64 > limit_bytes {
         client.abort("its unread messages exceed client-output-buffer-limit");
+    }
+}
+
+/// Writes a message if the client has its subscription.
+fn write_message(client: &mut Client, kind: SubscriptionKind, name: &[u8], frame: &[u8]) {
+    if client.subscriptions_mut().is_some_and(|subscriptions| subscriptions.names(kind).contains(name)) {
+        client.output.raw(if client.output.is_resp3() { b">" } else { b"*" });
+        client.output.raw(&frame[1..]);
     }
 }
 

@@ -3,9 +3,8 @@
 
 use std::ops::Range;
 
-use super::{Completion, unsupported};
+use super::{Completion, client_list, unsupported};
 use crate::acl::DEFAULT_USER;
-use crate::clients::SubscriptionKind;
 use crate::command_table::{CommandError, CommandSpec};
 use crate::commands::{validate_library_info, validate_name};
 use crate::proxy::backend::{Backend, Profile};
@@ -13,7 +12,6 @@ use crate::proxy::client::{Access, Client, Kind, Operation};
 use crate::proxy::frames::{elements, error_text, string};
 use crate::proxy::routes::Route;
 use crate::resp::{Args, Protocol, Reply, parse_i64};
-use crate::sockets::{format_address, unknown_address};
 
 /// A user name and a password.
 pub type Credentials = (Vec<u8>, Vec<u8>);
@@ -58,6 +56,7 @@ pub(super) fn push(
             Change::Select(database)
         }
         "reset" => Change::Reset,
+        "client|list" => return client_list::push(client, backend, args),
         _ => return answer_locally(client, backend, spec, args),
     };
     client.batch.barrier_from(first, Completion::Session(Box::new(change)).into());
@@ -197,9 +196,8 @@ fn answer_locally(
             client.respond(|reply| if name.is_empty() { reply.null() } else { reply.bulk(&name) });
             return Ok(());
         }
-        // Other clients are not listed, so no permission is needed.
-        "client|info" | "client|list" => {
-            let line = describe(client, backend, spec.name);
+        "client|info" => {
+            let line = client_list::describe_with_command(client, backend, spec.name).text;
             client.respond(|reply| reply.verbatim(line.as_bytes()));
             return Ok(());
         }
@@ -207,30 +205,4 @@ fn answer_locally(
     }
     client.respond(Reply::ok);
     Ok(())
-}
-
-/// Returns the line of CLIENT INFO, with the fields that the proxy knows.
-fn describe(client: &mut Client, backend: &Backend, command: &str) -> String {
-    let local = rustix::net::getsockname(&client.connection.socket)
-        .map_or_else(|_| unknown_address(), format_address);
-    let age_s = (backend.now_us() - client.created_us) / 1_000_000;
-    let profile = client.pool.profile.clone();
-    let user = profile.credentials.map(|(user, _)| user).or_else(|| client.pool.user.borrow().clone());
-    let (id, address, state) = (client.id, client.peer_address(), client.state_mut());
-    let count =
-        |kind| state.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.names(kind).len());
-    let text = String::from_utf8_lossy;
-    format!(
-        "id={id} addr={address} laddr={local} name={} age={age_s} idle=0 flags=N db={} sub={} psub={} ssub={} multi=-1 \
-         cmd={command} user={} resp={} lib-name={} lib-ver={}\n",
-        text(&state.name),
-        profile.database,
-        count(SubscriptionKind::Channel),
-        count(SubscriptionKind::Pattern),
-        count(SubscriptionKind::Shard),
-        text(user.as_deref().unwrap_or(DEFAULT_USER)),
-        if profile.is_resp3 { 3 } else { 2 },
-        text(&state.library_name),
-        text(&state.library_version),
-    )
 }

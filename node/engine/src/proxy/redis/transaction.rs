@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::keyed::{
     CROSS_SLOT_ERROR, Placement, Split, is_data_command, kind_of, operation_for, track_script,
 };
-use super::keyless::{covers_all_shards, is_stateless};
+use super::keyless::{check_lasting, covers_all_shards, is_stateless};
 use super::merge::{Merge, write_error};
 use super::search::is_search_command;
 use super::{Completion, unsupported};
@@ -20,8 +20,9 @@ use crate::resp::{ArgStore, Args, Reply, StoredArgs};
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
 const CROSS_SLOT_TRANSACTION_ERROR: &str = "CROSSSLOT Keys in the transaction don't hash to the same slot. Give the keys a common \
-     hash tag, as in {user1}:a and {user1}:b, use a pipeline without MULTI, or let the proxy split such transactions \
-     (--proxy-port PORT,transactions=per-shard)";
+     hash tag, as in {user1}:a and {user1}:b. Job queues such as Celery need atomic transactions, so use a proxy port for a \
+     plain port (--proxy-port PORT=PLAINPORT). Only for a cache that uses MULTI just to batch commands, use \
+     --proxy-port PORT,transactions=per-shard, which gives up atomicity";
 
 /// The commands that a client has queued.
 #[derive(Default)]
@@ -92,6 +93,7 @@ pub(super) fn queue(
     if spec.flags.contains(Flags::NO_MULTI) || spec.name == "watch" {
         return Err(not_allowed(spec));
     }
+    check_lasting(spec, args)?;
     let is_shard_wide =
         (covers_all_shards(spec) || matches!(spec.name, "scan" | "swapdb") || is_search_command(spec))
             && spec.group != Group::Connection;
@@ -303,6 +305,7 @@ impl<'a> Builder<'a> {
         }
         // A message often announces an earlier write, which may be on another shard.
         operation.is_barrier |= spec.group == Group::PubSub;
+        operation.needs_round |= spec.group == Group::PubSub;
         operation.prefix_replies += 1;
         track_script(self.backend, spec, args, operation);
         self.batch.write_array(part.map_or(args.len(), |(split, keys)| split.arg_count(keys)));

@@ -7,8 +7,8 @@ use super::links::LinkFailure;
 use super::{LARGE_BUFFERS_BYTES, Worker, enqueue};
 use crate::proxy::acceptor::TICK_US;
 use crate::proxy::backend::{Lane, Link};
-use crate::proxy::client::Client;
-use crate::proxy::routes::{Destination, Route, Routes};
+use crate::proxy::routes::{Destination, Route};
+use crate::proxy::shared::lock;
 
 /// The interval between scans of all clients.
 const SWEEP_US: u64 = 1_000_000;
@@ -19,15 +19,17 @@ const RETAINED_POOLS_MAX: usize = 64;
 /// A node is slow once a shared link has waited this long for a reply.
 const SLOW_NODE_US: u64 = 250_000;
 const TLS_HANDSHAKE_TIMEOUT_US: u64 = 10_000_000;
-/// A draining proxy waits this long for the next request of an active client, because closing the connection
-/// after a response cannot cross a request.
-const DRAIN_QUIET_US: u64 = 100_000;
 
 impl Worker {
-    /// Switches to new routes, and lets all waiting clients retry at once.
-    pub(super) fn change_routes(&mut self, routes: Arc<Routes>) {
-        for key in self.backend.set_routes(routes) {
-            self.close_link(key, &LinkFailure::Lost("its primary has been replaced".to_owned()));
+    /// Switches to the latest routes and home shard. After a change, all waiting clients retry at once.
+    pub(super) fn follow_routes(&mut self) {
+        let routes = Arc::clone(&lock(&self.backend.shared.routes));
+        if !Arc::ptr_eq(&routes, &self.backend.routes) {
+            for key in self.backend.set_routes(routes) {
+                self.close_link(key, &LinkFailure::Lost("its primary has been replaced".to_owned()));
+            }
+        } else if self.home == self.current_home() {
+            return;
         }
         self.reroute_clients();
     }
@@ -49,14 +51,12 @@ impl Worker {
             return;
         }
         self.next_tick_us = now_us + TICK_US / 2;
-        if self.home != self.current_home() {
-            self.reroute_clients();
-        }
+        self.follow_routes();
         self.limit_client_memory();
         self.close_stalled_links();
         self.avoid_slow_nodes();
         self.maintain_pools();
-        if now_us >= self.next_sweep_us || self.is_draining {
+        if now_us >= self.next_sweep_us || self.is_draining() {
             self.next_sweep_us = now_us + SWEEP_US;
             self.sweep_clients();
         }
@@ -69,6 +69,7 @@ impl Worker {
 
     fn reroute_clients(&mut self) {
         self.home = self.current_home();
+        self.backend.reroutes += 1;
         for client in self.clients.values_mut() {
             let has_subscriptions =
                 client.subscriptions_mut().map(|subscriptions| subscriptions.needs_restore = true).is_some();
@@ -209,17 +210,9 @@ impl Worker {
                 && now_us > client.created_us + TLS_HANDSHAKE_TIMEOUT_US;
             client.is_aborted |=
                 has_stalled_handshake || (timeout_us > 0 && idle_us > timeout_us && !is_waiting);
-            if client.is_aborted || self.is_draining {
+            if client.is_aborted || client.is_lingering() || self.backend.draining_since_us.is_some() {
                 enqueue(&mut self.queued, client);
             }
         }
     }
-}
-
-/// Returns whether a draining proxy can close a client without losing a request.
-pub(super) fn can_drain(client: &Client, now_us: u64) -> bool {
-    let is_in_transaction =
-        client.state.as_ref().is_some_and(|state| state.transaction.is_some() || state.watch.is_some());
-    let is_between_requests = !client.output.queue.is_empty() || now_us > client.active_us + DRAIN_QUIET_US;
-    client.is_blocked() || (client.is_idle() && !is_in_transaction && is_between_requests)
 }

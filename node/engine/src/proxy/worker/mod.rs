@@ -5,6 +5,7 @@
 
 mod housekeeping;
 mod links;
+mod rounds;
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -15,7 +16,7 @@ use std::sync::atomic::Ordering;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{self, AddressFamily, sockopt};
+use rustix::net::{self, AddressFamily};
 
 use super::acceptor::TICK_US;
 use super::backend::{Backend, LINK_TOKEN_BIT};
@@ -49,7 +50,7 @@ pub struct Worker {
     next_sweep_us: u64,
     /// The incarnation that served pub/sub at the last check.
     home: Option<u64>,
-    is_draining: bool,
+    rounds: rounds::Rounds,
     /// The input buffer that a connection borrows for a read.
     spare: Vec<u8>,
 }
@@ -70,7 +71,7 @@ impl Worker {
             next_tick_us: 0,
             next_sweep_us: 0,
             home: None,
-            is_draining: false,
+            rounds: rounds::Rounds::default(),
             spare: Vec::new(),
         })
     }
@@ -80,8 +81,9 @@ impl Worker {
         let mut events = [const { MaybeUninit::uninit() }; EVENTS_MAX];
         let mut serving = Vec::new();
         while !self.is_drained() {
+            let round = self.latest_round();
             let ready: &[epoll::Event] =
-                match epoll::wait(&self.backend.poll, &mut events[..], self.timeout().as_ref()) {
+                match epoll::wait(&self.backend.poll, &mut events[..], self.timeout(round).as_ref()) {
                     Ok((ready, _)) => ready,
                     Err(Errno::INTR) => &[],
                     Err(error) => return Err(error.into()),
@@ -101,9 +103,20 @@ impl Worker {
             if self.backend.now_us() >= self.next_timer_us.min(self.next_tick_us) {
                 self.run_timers();
             }
+            if self.is_behind(round) {
+                // The round also waits for the subscriptions that new routes displace.
+                self.follow_routes();
+            }
             std::mem::swap(&mut serving, &mut self.queued);
             self.finish_iteration(&serving);
             serving.clear();
+            self.advance_rounds(round);
+        }
+        if self.clients.len() > 0 {
+            let count = self.clients.len();
+            log_lines::add(&format!(
+                "the drain has timed out; closing {count} clients that may not have all their replies"
+            ));
         }
         Ok(())
     }
@@ -112,21 +125,26 @@ impl Worker {
         &self.backend.shared.workers[self.index]
     }
 
+    fn is_draining(&self) -> bool {
+        self.backend.draining_since_us.is_some()
+    }
+
     fn is_drained(&self) -> bool {
         let deadline_us = || self.backend.shared.drain_deadline_us.load(Ordering::SeqCst);
-        self.is_draining && (self.clients.len() == 0 || self.backend.now_us() >= deadline_us())
+        self.is_draining() && (self.clients.len() == 0 || self.backend.now_us() >= deadline_us())
     }
 
     /// Returns how long to wait for events. The acceptor wakes the worker for its periodic tasks, because a
     /// timeout makes each wait more expensive.
-    fn timeout(&self) -> Option<Timespec> {
-        let wait_us = if !self.queued.is_empty() || !self.backend.unflushed.is_empty() {
-            0
-        } else if self.next_timer_us != u64::MAX || self.is_draining {
-            self.next_timer_us.saturating_sub(self.backend.now_us()).min(TICK_US)
-        } else {
-            return None;
-        };
+    fn timeout(&self, round: u64) -> Option<Timespec> {
+        let wait_us =
+            if !self.queued.is_empty() || !self.backend.unflushed.is_empty() || self.is_behind(round) {
+                0
+            } else if self.next_timer_us != u64::MAX || self.is_draining() {
+                self.next_timer_us.saturating_sub(self.backend.now_us()).min(TICK_US)
+            } else {
+                return None;
+            };
         Some(Timespec { tv_sec: 0, tv_nsec: 1_000 * wait_us as i64 })
     }
 
@@ -137,10 +155,7 @@ impl Worker {
         // The acceptor hands over its last connection before it sets this flag.
         let is_draining = shared.is_draining.load(Ordering::SeqCst);
         self.backend.settings = Arc::clone(&lock(&shared.settings));
-        let routes = Arc::clone(&lock(&shared.routes));
-        if !Arc::ptr_eq(&routes, &self.backend.routes) {
-            self.change_routes(routes);
-        }
+        self.follow_routes();
         let accepted = std::mem::take(&mut *lock(&self.handle().accepted));
         for socket in accepted {
             if let Err(error) = self.add_client(socket) {
@@ -148,8 +163,8 @@ impl Worker {
                 log_lines::add(&format!("cannot serve a new client: {error}"));
             }
         }
-        if is_draining && !self.is_draining {
-            self.is_draining = true;
+        if is_draining && !self.is_draining() {
+            self.backend.draining_since_us = Some(self.backend.now_us());
             self.next_tick_us = 0;
         }
     }
@@ -206,14 +221,8 @@ impl Worker {
         self.flush_links();
         for key in keys {
             let Some(client) = self.clients.get_mut(*key) else { continue };
-            if self.is_draining
-                && !client.is_closing
-                && housekeeping::can_drain(client, self.backend.now_us())
-            {
-                // The client then receives its last response together with the EOF, and does not reuse the
-                // connection. The option does not exist for Unix sockets.
-                let _ = sockopt::set_tcp_cork(&client.connection.socket, true);
-                (client.is_closing, client.is_aborted) = (true, client.is_blocked());
+            if let Some(since_us) = self.backend.draining_since_us {
+                client.drain(&mut self.backend, since_us);
             }
             if client.flush(&self.backend) {
                 enqueue(&mut self.queued, client);
@@ -223,7 +232,7 @@ impl Worker {
             {
                 self.large.push(*key);
             }
-            if client.is_finished() {
+            if client.poll_close(&mut self.backend) {
                 client.close_links(&mut self.backend, |_| true);
                 self.clients.remove(*key);
                 self.handle().clients.fetch_sub(1, Ordering::Relaxed);
