@@ -1,11 +1,11 @@
 //! A non-blocking socket with optional TLS, registered with a worker's epoll instance.
 
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{BorrowedFd, OwnedFd};
 
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{self, AddressFamily, RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, sockopt};
+use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, sockopt};
 
 use crate::resp::SendQueue;
 use crate::tls::Transport;
@@ -103,20 +103,6 @@ impl Connection {
             // This fails only if the connection is already broken, which the next read reports.
             let _ = net::shutdown(&self.socket, Shutdown::Write);
         }
-    }
-
-    /// Returns whether the kernel holds output that the peer's TCP has not acknowledged.
-    pub fn has_unacknowledged_output(&self) -> bool {
-        // A Unix socket writes straight into its peer's receive queue.
-        if net::getsockname(&self.socket).is_ok_and(|address| address.address_family() == AddressFamily::UNIX)
-        {
-            return false;
-        }
-        let mut bytes: libc::c_int = 0;
-        // SAFETY: the descriptor is open, and TIOCOUTQ writes one `c_int` through the pointer, which is valid for the
-        // call. rustix has no safe wrapper for this request.
-        let result = unsafe { libc::ioctl(self.socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
-        result == 0 && bytes > 0
     }
 
     /// Selects the events that epoll reports. `has_output` is true if output is waiting to be sent.

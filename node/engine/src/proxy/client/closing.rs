@@ -8,6 +8,7 @@
 use super::Client;
 use super::operation::{Kind, State};
 use crate::proxy::backend::Backend;
+use crate::tcp_liveness::has_undelivered_output;
 
 /// How long a command may block while the proxy drains.
 pub(super) const DRAIN_BLOCK_US: u64 = 50_000;
@@ -69,7 +70,7 @@ impl Client {
 
     /// Half-closes the connection. Returns true once closing it can no longer discard a reply.
     fn linger(&mut self, now_us: u64) -> bool {
-        let is_delivered = !self.connection.has_unacknowledged_output();
+        let is_delivered = !has_undelivered_output(&self.connection.socket);
         let since_us = *self.half_closed_us.get_or_insert_with(|| {
             self.connection.half_close();
             now_us
