@@ -275,7 +275,7 @@ def test_write_behind_loses_nothing_while_the_database_disk_is_full(
         full.clear()
         with write_behind:
             wait_until(
-                lambda: database.read("full4") == 4,
+                lambda: database.read("full4") == 4 and cluster.xlen("journal:full") == 0,
                 "the journal to be flushed after the disk has space again",
             )
             write_behind.set("full5", 5)
