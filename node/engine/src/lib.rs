@@ -14,6 +14,7 @@ pub mod collections;
 pub mod command_table;
 pub mod commands;
 pub mod config;
+pub mod coordination_limit;
 pub mod descriptors;
 pub mod disk;
 pub mod dispatch;

@@ -346,7 +346,5 @@ fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
 
 /// Falls back to a full search for an evictable key when most keys are protected.
 fn evict_by_search(keyspace: &mut Keyspace, policy: Policy) -> bool {
-    policy != Policy::NoEviction
-        && keyspace.has_protected_patterns()
-        && keyspace.evict_any(policy.is_volatile_only())
+    policy != Policy::NoEviction && keyspace.evict_any(policy.is_volatile_only())
 }

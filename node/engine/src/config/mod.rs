@@ -44,6 +44,8 @@ pub struct Config {
     pub maxmemory: u64,
     /// The memory limit for all clients combined.
     pub maxmemory_clients: MemoryShare,
+    /// The memory limit for the keys that are protected from eviction by default.
+    pub maxmemory_coordination: MemoryShare,
     pub maxmemory_policy: Policy,
     /// Keys that are never evicted.
     pub eviction_protect: ProtectedPatterns,
@@ -211,6 +213,7 @@ impl Default for Config {
         Self {
             maxmemory: 0,
             maxmemory_clients: MemoryShare::Bytes(0),
+            maxmemory_coordination: MemoryShare::Percent(50),
             maxmemory_policy: Policy::NoEviction,
             eviction_protect: ProtectedPatterns::default(),
             maxmemory_samples: 5,

@@ -62,7 +62,7 @@ fn sample_total_bytes(keyspace: &Keyspace, scope: EvictionScope, rng: &mut Rng) 
         let (mut seen, mut bytes) = (0u32, 0);
         database.visit_from(rng.next_below(keys), SAMPLE_KEYS, scope.volatile_only, |entry| {
             seen += 1;
-            bytes += if keyspace.is_protected(entry.key()) { 0 } else { weight(entry) };
+            bytes += if keyspace.is_protected(entry) { 0 } else { weight(entry) };
         });
         total_bytes += bytes as f64 * keys as f64 / f64::from(seen.max(1));
     }

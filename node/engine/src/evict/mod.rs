@@ -4,6 +4,7 @@ mod access;
 mod admission_queue;
 mod advisor;
 mod capacity;
+mod coordination;
 mod evictor;
 mod ghosts;
 #[cfg(test)]
@@ -25,6 +26,7 @@ mod weight;
 pub use access::{AccessClock, LFU_COUNT_INITIAL};
 pub use admission_queue::record_new_collection_size;
 pub use advisor::{Advisor, CacheConditions, Estimate};
+pub use coordination::{is_coordination_key, is_coordination_write, lock_holder_key};
 pub use evictor::{Evictor, NoCandidate, time_budget_us};
 pub use policy::{AccessMetric, Policy};
 pub use protected::ProtectedPatterns;

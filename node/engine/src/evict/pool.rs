@@ -29,11 +29,20 @@ pub struct EvictionPool {
 }
 
 impl EvictionPool {
-    /// Adds a key to the pool if its score is high enough. `address` is the address of its entry.
+    /// Adds a key to the pool if its score is high enough. `address` is the address of its entry. `key`
+    /// returns its name, or `None` if it is protected, and is called only for a high enough score.
     #[inline]
-    pub fn offer<'a>(&mut self, score: u64, db: usize, address: usize, key: impl FnOnce() -> &'a [u8]) {
-        if self.candidates.len() < SCORE_FILTER_MIN_CANDIDATES || score > self.candidates[0].score {
-            self.insert(score, db, address, key());
+    pub fn offer<'a>(
+        &mut self,
+        score: u64,
+        db: usize,
+        address: usize,
+        key: impl FnOnce() -> Option<&'a [u8]>,
+    ) {
+        if (self.candidates.len() < SCORE_FILTER_MIN_CANDIDATES || score > self.candidates[0].score)
+            && let Some(key) = key()
+        {
+            self.insert(score, db, address, key);
         }
     }
 
@@ -87,7 +96,7 @@ mod tests {
         for index in 0..100u64 {
             let score = index * 37 % 100;
             let key = score.to_string();
-            (0..2).for_each(|_| pool.offer(score, 0, index as usize, || key.as_bytes()));
+            (0..2).for_each(|_| pool.offer(score, 0, index as usize, || Some(key.as_bytes())));
         }
         let scores: Vec<u64> =
             std::iter::from_fn(|| pool.pop_best().map(|candidate| candidate.score)).collect();

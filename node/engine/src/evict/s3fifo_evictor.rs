@@ -121,7 +121,7 @@ impl S3FifoEvictor {
         sweep.next_batch(keyspace, scope, |db, entry| {
             let QueuePosition { is_main, enqueued_at: enqueue_stamp } = s3fifo.position(entry.access_bits());
             let pool = if is_main { &mut *main } else { &mut *small };
-            pool.offer(u64::MAX - enqueue_stamp, db, entry.address(), || entry.key());
+            pool.offer(u64::MAX - enqueue_stamp, db, entry.address(), || keyspace.unprotected_name(entry));
         });
     }
 

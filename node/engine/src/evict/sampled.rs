@@ -117,7 +117,9 @@ impl SampledEvictor {
             if round > 0 || sweep.tick_and_check_batch_due() {
                 let clock = &keyspace.access_clock;
                 sweep.next_batch(keyspace, scope, |db, entry| {
-                    pool.offer(score(entry, ranking, clock), db, entry.address(), || entry.key());
+                    pool.offer(score(entry, ranking, clock), db, entry.address(), || {
+                        keyspace.unprotected_name(entry)
+                    });
                 });
             }
             while let Some(candidate) = pool.pop_best() {

@@ -52,20 +52,13 @@ impl Sweep {
         is_due
     }
 
-    /// Calls `visit` with the database number and entry of the next keys in each database, skipping protected
-    /// keys.
+    /// Calls `visit` with the database number and entry of the next keys in each database.
     pub fn next_batch(
         &mut self,
         keyspace: &Keyspace,
         scope: EvictionScope,
         mut visit: impl FnMut(usize, EntryRef<'_>),
     ) {
-        let has_protected = keyspace.has_protected_patterns();
-        let mut visit = |db, entry: EntryRef<'_>| {
-            if !has_protected || !keyspace.is_protected(entry.key()) {
-                visit(db, entry);
-            }
-        };
         let samples = scope.samples.saturating_mul(EVICTIONS_PER_BATCH);
         self.remaining = EVICTIONS_PER_BATCH - 1;
         self.cursors.resize(keyspace.database_count(), 0);

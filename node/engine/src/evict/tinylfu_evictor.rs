@@ -92,7 +92,7 @@ impl TinyLfuEvictor {
         sweep.next_batch(keyspace, scope, |db, entry| {
             if tinylfu.age(entry.access_bits()) >= age_min {
                 pool.offer(tinylfu.score(entry.access_bits(), weight(entry)), db, entry.address(), || {
-                    entry.key()
+                    keyspace.unprotected_name(entry)
                 });
             }
         });

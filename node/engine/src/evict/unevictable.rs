@@ -7,17 +7,17 @@ use crate::keyspace::Keyspace;
 /// Keys sampled per database.
 const SAMPLES_PER_DATABASE: usize = 64;
 
-/// Uses sampling to estimate the total bytes of unevictable keys: protected keys and, under a volatile
-/// policy, keys without a TTL.
+/// Estimates the total bytes of unevictable keys: protected keys and, under a volatile policy, keys without a
+/// TTL. Coordination keys have been measured, and the other keys are sampled.
 ///
 /// The median size is extrapolated rather than the mean, so that one long job queue in the sample does not
 /// count as thousands of such queues.
 pub fn unevictable_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> u64 {
     let volatile_only = policy.is_volatile_only();
+    let mut total_bytes = keyspace.coordination_usage().bytes;
     if !volatile_only && !keyspace.has_protected_patterns() {
-        return 0;
+        return total_bytes;
     }
-    let mut total_bytes = 0;
     for database in keyspace.database_numbers().map(|number| keyspace.database(number)) {
         if database.is_empty() {
             continue;
@@ -25,7 +25,9 @@ pub fn unevictable_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> 
         let (mut seen, mut sizes) = (0, Vec::new());
         database.visit_from(rng.next_below(database.len()), SAMPLES_PER_DATABASE, false, |entry| {
             seen += 1;
-            if keyspace.is_protected(entry.key()) || (volatile_only && entry.expiry_ms().is_none()) {
+            let is_unevictable =
+                keyspace.is_protected(entry) || (volatile_only && entry.expiry_ms().is_none());
+            if is_unevictable && !keyspace.is_coordination_key(entry) {
                 sizes.push(entry.memory_bytes() as u64);
             }
         });

@@ -1,6 +1,7 @@
 //! Side effects on keys, such as expiry and eviction, that commands do not report themselves.
 
 use super::access_log::AccessLog;
+use super::entry::EntryRef;
 use super::protection_state::{NEW_CANDIDATES_MAX, NewCandidates};
 
 /// A keyspace event that is not reported by the command itself.
@@ -86,6 +87,15 @@ impl Effects {
     pub(super) fn track_candidate(&mut self, db: usize, key: &[u8]) {
         if self.new_candidates.is_some() {
             self.push_candidate(db, key);
+        }
+    }
+
+    /// Like [`track_candidate`](Self::track_candidate), for an existing key that is not a coordination key.
+    #[inline]
+    pub(super) fn track_unprotected(&mut self, db: usize, entry: EntryRef<'_>) {
+        let candidates = self.new_candidates.as_deref();
+        if candidates.is_some_and(|candidates| !candidates.volatile_only || entry.expiry_ms().is_some()) {
+            self.push_candidate(db, entry.key());
         }
     }
 

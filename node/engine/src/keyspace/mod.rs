@@ -6,6 +6,7 @@
 
 mod access_log;
 mod cell;
+mod coordination_meter;
 mod database;
 mod database_mut;
 mod databases;
@@ -62,6 +63,7 @@ pub use item::{CasGenerator, ITEM_AUX_FIELD, Item, ItemState};
 pub use keys::Keys;
 pub use memcached_state::encode_flush_record;
 pub use prefetch::{CACHE_LINE_BYTES, prefetch};
+pub use protection_state::CoordinationUsage;
 pub use snapshot_walk::SnapshotProgress;
 pub use space::{ExpiryMode, Keyspace, KeyspaceStats};
 pub use value::{

@@ -1,13 +1,15 @@
-//! Fallback eviction for when nearly all keys are protected by `eviction-protect`.
+//! Protection from eviction, and the fallback eviction for when nearly all keys are protected.
+//!
+//! Coordination keys and the keys that match `eviction-protect` are protected.
 //!
 //! Evictors sample keys and give up if all samples are protected. The keyspace is then searched, starting
-//! where the previous search stopped. If the search finds nothing, only keys that are created or given a TTL
-//! later can be evictable. Those keys are recorded as they appear, so a fruitless search is not repeated.
+//! where the previous search stopped. If the search finds nothing, only keys that are created, given a TTL or
+//! unprotected later can be evictable. Those keys are recorded, so a fruitless search is not repeated.
 
 use super::entry::EntryRef;
 use super::protection_state::NewCandidates;
 use super::space::Keyspace;
-use crate::evict::ProtectedPatterns;
+use crate::evict::{ProtectedPatterns, is_coordination_key, lock_holder_key};
 
 /// Keys examined per scan step of a search.
 const SEARCH_BATCH_KEYS: usize = 64;
@@ -27,16 +29,36 @@ impl Keyspace {
         !self.protection.protected.is_empty()
     }
 
-    /// Whether `key` is protected from eviction.
+    /// Whether `entry` is protected from eviction.
     #[inline]
-    pub fn is_protected(&self, key: &[u8]) -> bool {
-        self.protection.protected.matches(key)
+    pub fn is_protected(&self, entry: EntryRef<'_>) -> bool {
+        self.protection.protected.matches(entry.key()) || self.is_coordination_key(entry)
+    }
+
+    /// Whether `entry` is protected by default, as a lock, a rate limit or an unwritten change.
+    #[inline]
+    pub fn is_coordination_key(&self, entry: EntryRef<'_>) -> bool {
+        is_coordination_key(entry, self.protection.now_us)
+    }
+
+    /// Returns the name of `entry`, unless it is protected from eviction.
+    #[inline]
+    pub fn unprotected_name<'a>(&self, entry: EntryRef<'a>) -> Option<&'a [u8]> {
+        (!self.is_protected(entry)).then(|| entry.key())
+    }
+
+    /// Whether `entry` may be evicted from database `db`. This is the complete check, and costs a lookup more
+    /// than [`is_protected`](Self::is_protected).
+    pub(super) fn may_evict(&self, db: usize, entry: EntryRef<'_>) -> bool {
+        let is_held = |holder_key: Vec<u8>| self.database(db).find(&self.hash_key(&holder_key)).is_some();
+        !self.is_protected(entry) && !lock_holder_key(entry).is_some_and(is_held)
     }
 
     /// Searches the whole keyspace for an evictable key and evicts it. Returns false if there is none. With
     /// `volatile_only`, only keys with a TTL are evictable.
     pub fn evict_any(&mut self, volatile_only: bool) -> bool {
-        if self.protection.protected.matches_all() {
+        let keys = if volatile_only { self.volatile_len() } else { self.total_len() };
+        if keys == 0 || self.protection.protected.matches_all() {
             return false;
         }
         if self
@@ -84,12 +106,20 @@ impl Keyspace {
             loop {
                 let mut found: Option<Vec<u8>> = None;
                 let visit = |entry: EntryRef<'_>| {
-                    let is_in_scope = !volatile_only || entry.expiry_ms().is_some();
-                    if is_in_scope && found.is_none() && !self.protection.protected.matches(entry.key()) {
+                    if found.is_none() && self.may_evict(db, entry) {
                         found = Some(entry.key().to_vec());
                     }
                 };
-                let next = self.database(db).scan(cursor, SEARCH_BATCH_KEYS, visit);
+                let database = self.database(db);
+                let next = if !volatile_only {
+                    database.scan(cursor, SEARCH_BATCH_KEYS, visit)
+                } else if cursor < database.volatile_len() {
+                    // The cursor is a rank among the keys with a TTL, so that all other keys are skipped.
+                    database.visit_from(cursor, SEARCH_BATCH_KEYS, true, visit);
+                    cursor + SEARCH_BATCH_KEYS as u64
+                } else {
+                    0
+                };
                 if let Some(key) = found {
                     // Resume at the same cursor, because this batch may contain more evictable keys.
                     self.protection.position = (db, cursor);

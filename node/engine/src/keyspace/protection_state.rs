@@ -1,4 +1,4 @@
-//! The state of the search for keys that `eviction-protect` does not protect.
+//! The state of eviction protection: the search for unprotected keys, and the memory of coordination keys.
 
 use crate::evict::ProtectedPatterns;
 
@@ -11,6 +11,29 @@ pub(super) struct Protection {
     pub protected: ProtectedPatterns,
     /// The database and cursor at which the search resumes.
     pub position: (usize, u64),
+    /// The Unix time of the last timer tick, in microseconds. An outdated time only protects keys for longer.
+    pub now_us: i64,
+    pub meter: CoordinationMeter,
+}
+
+/// The number and the memory of the coordination keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CoordinationUsage {
+    pub keys: u64,
+    pub bytes: u64,
+}
+
+/// The progress of the scan that measures the coordination keys.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CoordinationMeter {
+    /// The result of the last complete pass.
+    pub measured: CoordinationUsage,
+    /// The result of the current pass so far.
+    pub partial: CoordinationUsage,
+    /// The database and cursor at which the scan resumes.
+    pub position: (usize, u64),
+    /// The number of keys that must be scanned to keep pace with the writes.
+    pub due_keys: f64,
 }
 
 /// Keys that were created or given a TTL since a search found no evictable key.

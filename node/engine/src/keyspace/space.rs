@@ -412,7 +412,7 @@ impl Keyspace {
 
     /// Evicts a key. Returns false if it does not exist or is protected.
     pub fn evict(&mut self, db: usize, key: &HashedKey<'_>) -> bool {
-        if self.is_protected(key.bytes) {
+        if self.database(db).find(key).is_some_and(|entry| !self.may_evict(db, entry)) {
             return false;
         }
         let mut database = self.database_mut(db);

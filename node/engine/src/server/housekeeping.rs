@@ -6,6 +6,7 @@
 
 use super::Core;
 use crate::clock::monotonic_us;
+use crate::coordination_limit;
 use crate::keyspace::ExpiryMode;
 use crate::memory_limit::{self, EvictionOutcome};
 use crate::observe::LatencyEvent;
@@ -82,6 +83,7 @@ impl Core {
             self.run_expire_slice(),
             self.run_local_expire_slice(),
             self.run_lazy_free_slice(is_idle),
+            coordination_limit::run_slice(&mut self.keyspace, &self.server.config, self.server.now.unix_us),
             self.run_eviction_slice(),
             self.defragment_slice(is_idle),
             self.run_advisor_slice(),

@@ -7,6 +7,7 @@ use crate::command_table::{CommandError, Entry, Flags, for_each_key};
 use crate::commands::call::Call;
 use crate::commands::nested::NestedExecutor;
 use crate::commands::{registry, resolve_subcommand};
+use crate::coordination_limit;
 use crate::ownership::cluster_slot;
 use crate::resp::{Args, Protocol};
 use crate::scripts::{ControlRequestState, RunningScript, ScriptRules};
@@ -159,6 +160,14 @@ fn check_allowed(
         return Err(CommandError::from_static(
             "TRYAGAIN A key used by the script is being migrated to another node",
         ));
+    }
+    if flags.contains(Flags::DENYOOM) {
+        let mut keys = call.keys.in_database(session.db);
+        let verdict = coordination_limit::check_write(&mut keys, &call.server.config, entry.spec.name, args);
+        // As with `maxmemory`, a script that has started to write runs to its end.
+        if !rules.has_written && !rules.allows_oom {
+            verdict?;
+        }
     }
     Ok(slot)
 }

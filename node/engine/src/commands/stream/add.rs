@@ -12,6 +12,7 @@ use crate::command_table::{CommandError, Group, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
+use crate::coordination_limit;
 
 const ZERO_ID_ERROR: CommandError =
     CommandError::from_static("ERR The ID specified in XADD must be greater than 0-0");
@@ -51,6 +52,7 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
     if parsed.id.and_then(|id| id.with_seq(0)) == Some(StreamId::MIN) {
         return Err(ZERO_ID_ERROR);
     }
+    coordination_limit::check_write(&mut call.keys, &call.server.config, "xadd", call.args)?;
     let key = call.key(1);
     let (now_ms, args) = (call.now.unix_ms() as u64, call.args);
     let limits = block_limits(call);

@@ -42,6 +42,17 @@ pub(super) const TABLE: &[Setting] = &[
         },
     )
     .with_unit("bytes"),
+    row(
+        "maxmemory-coordination",
+        Kind::Custom {
+            get: |config| config.maxmemory_coordination.to_string(),
+            set: |config, value| {
+                config.maxmemory_coordination = MemoryShare::parse(value)?;
+                Ok(())
+            },
+        },
+    )
+    .with_unit("bytes"),
     memory!("script-memory-max", script_memory_max, 0, SIZE_MAX),
     integer!("lfu-log-factor", lfu_log_factor, 0, INT_MAX),
     integer!("lfu-decay-time", lfu_decay_time, 0, INT_MAX).with_unit("min"),

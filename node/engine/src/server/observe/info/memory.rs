@@ -3,6 +3,7 @@
 use super::InfoContext;
 use super::fields::Fields;
 use crate::config::format_memory;
+use crate::coordination_limit;
 use crate::memory_limit::uncounted_bytes;
 use crate::observe::process;
 use crate::server::Server;
@@ -52,6 +53,10 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("active_defrag_running", server.memory.defragmentation.percent);
     fields.add("lazyfree_pending_objects", subject.keyspace.lazy_free_pending());
     fields.add("lazyfreed_objects", subject.keyspace.stats.freed_lazily);
+    let coordination = subject.keyspace.coordination_usage();
+    fields.add("coordination_keys", coordination.keys);
+    fields.add("used_memory_coordination", coordination.bytes);
+    fields.add("maxmemory_coordination", coordination_limit::limit_bytes(&server.config).unwrap_or(0));
 }
 
 /// Adds the memory used by scripts and functions: their Lua VMs and their source code.
