@@ -152,7 +152,7 @@ class NodeRecord:
         plain_port: The port at which clients that are not cluster-aware reach the node's shard, which then
             has no slots. 0 for all other nodes.
         imports, open_slots: For a primary, the slots that are migrating to or from its shard.
-        is_empty: The node is a replica that has no copy of its shard's data yet.
+        is_empty: The node is a replica that has had no copy of its shard's data for the node timeout.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)

@@ -45,6 +45,8 @@ class LocalNodeState:
         has_started: This bus has seen a process of the node start.
         host, port: The address for clients. The port is 0 until the node has reported it.
         unresponsive_ms: How long the node has been observed without a heartbeat.
+        empty_ms: How long the node has been observed without a copy of its shard's data.
+        is_empty: That has lasted for the node timeout. A quick first sync therefore changes no view.
         is_spared: The node is hung, but is not killed yet because it may hold the only current data.
         replication_fault: Set by :class:`ReplicationHealth`.
         replication_id: The replication id that the node's offsets refer to.
@@ -63,6 +65,8 @@ class LocalNodeState:
     status: NodeStats | None = None
     data: ReplicationState | None = None
     unresponsive_ms: int = 0
+    empty_ms: int = 0
+    is_empty: bool = False
     is_spared: bool = False
     replication_fault: ReplicationFault | None = None
     changed_unix_ms: int = 0
@@ -88,7 +92,7 @@ class LocalNodeState:
         return self.link is LinkState.CONNECTED and (self.data is None or self.data.is_syncing)
 
     @property
-    def is_empty(self) -> bool:
+    def has_no_data(self) -> bool:
         """Whether the node has reported that it has no copy of its shard's data."""
         data = self.data
         return data is not None and not (data.upstream_run_id or data.data_version or data.keys_count)
@@ -269,6 +273,10 @@ class NodeHealth:
         self._last_check_ms = now_ms
         hung: list[Incarnation] = []
         for node_state in self.node_states.values():
+            node_state.empty_ms = node_state.empty_ms + elapsed_ms if node_state.has_no_data else 0
+            if node_state.is_empty != (node_state.empty_ms >= self._node_timeout_ms):
+                node_state.is_empty = not node_state.is_empty
+                self.change_count += 1
             if node_state.health is Health.FAIL:
                 continue
             is_responsive = node_state.node_id in responsive

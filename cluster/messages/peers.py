@@ -362,7 +362,7 @@ class NodeGossip:
         is_loading: The node is loading its files or a full sync.
         replication_fault: Only set for a primary.
         up_to_date_replicas: The replicas that the node, as a primary, has confirmed to be up to date.
-        is_empty: The node has no copy of its shard's data.
+        is_empty: The node has had no copy of its shard's data for the node timeout.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
