@@ -239,6 +239,8 @@ def _up_options(profile: Profile, base_port: int) -> list[str]:
     plain = ports[Port.PLAIN]
     return [
         *profile.options,
+        # A restart would otherwise replay the commands of all earlier events.
+        *("--auto-aof-rewrite-min-size", "1mb"),
         *("--eviction-protect", f"{PROTECTED_PREFIX}*"),
         *("--plain-port", f"{plain}{profile.plain_port_settings}"),
         *("--proxy-port", str(ports[Port.PROXY])),

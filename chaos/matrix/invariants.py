@@ -69,7 +69,7 @@ class CounterBounds:
 
 @attrs.define
 class JobQueue:
-    """A queue that delivers each job once, except that a failed pop may lose one."""
+    """A queue that delivers each job once, except that an indeterminate pop may lose one."""
 
     jobs: GrowingSet = attrs.field(factory=lambda: GrowingSet("jobs"))
     delivered: list[str] = attrs.field(factory=list)

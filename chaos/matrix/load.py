@@ -8,6 +8,7 @@ import uuid
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 
 import attrs
 
@@ -90,7 +91,7 @@ class CellRun:
             thread.join(PROGRESS_TIMEOUT_S)
             if thread.is_alive():
                 self.decide(Status.VIOLATED, f"a call did not return within {PROGRESS_TIMEOUT_S:.0f} s")
-        if (workload := self.workload) is not None and self._retry(lambda: workload.verify(circumstances)):
+        if self.workload is not None and self._retry(partial(self.workload.verify, circumstances)):
             self.decide(Status.PASSED)
         self.decide(Status.VIOLATED, f"no recovery: the final check keeps failing with {self.last_error}")
 

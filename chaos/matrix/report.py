@@ -75,7 +75,7 @@ def describe_problems(results: Mapping[Cell, Result]) -> list[str]:
         if result.status in (Status.VIOLATED, Status.INCONCLUSIVE):
             groups[result.status, cell.event, result.reason].append(cell)
     return [
-        f"{status}: {first}{f' and {len(others)} more' if others else ''}: {reason}"
+        f"{status}: {first}{f' and {len(others)} more' if others else ''}: {' '.join(reason.split())}"
         for (status, _, reason), (first, *others) in groups.items()
     ]
 

@@ -18,7 +18,7 @@ from pycluster.chaos.timeline import RECOVERY_TIMEOUT_S, RecoveryTimeoutError
 from pycluster.client import ClusterError
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.errors import StartError, SupervisorError
 
 HEALTH_INTERVAL_S = 0.15
 
@@ -70,6 +70,7 @@ def _run_event(event: Event, stage: Stage) -> bool:
     deployment, load = stage.deployment, stage.load
     with closing(load):
         try:
+            _wait_for_recovery(deployment)
             _fail_back(deployment)
             stage.flush(Port.NODE)
             stage.flush(Port.PLAIN)
@@ -79,11 +80,11 @@ def _run_event(event: Event, stage: Stage) -> bool:
         load.start()
         try:
             load.verify(_act_and_recover(event, stage))
-        except (NotCarriedOutError, ClusterError) as exc:
-            load.decide(Status.INCONCLUSIVE, f"the event failed: {exc}")
-            return False
         except (RecoveryTimeoutError, StartError) as exc:
             load.decide(Status.VIOLATED, f"no recovery: {exc}")
+            return False
+        except (NotCarriedOutError, ClusterError, SupervisorError, OSError) as exc:
+            load.decide(Status.INCONCLUSIVE, f"the event failed: {exc}")
             return False
     return True
 
@@ -105,13 +106,13 @@ def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
 
 
 def _fail_back(deployment: Deployment) -> bool:
-    """Restore the original primaries, and return whether any had been replaced."""
+    """Restore the original primaries of a healthy cluster, and return whether any had been replaced."""
     has_switched = False
     for _ in poll(RECOVERY_TIMEOUT_S, HEALTH_INTERVAL_S):
-        _wait_for_recovery(deployment)
         if not (requests := deployment.fail_back()):
             return has_switched
         has_switched = True
+        _wait_for_recovery(deployment)
     raise RecoveryTimeoutError(f"no switchover after {RECOVERY_TIMEOUT_S:.0f} s: {requests}")
 
 

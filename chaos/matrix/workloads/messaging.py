@@ -8,6 +8,7 @@ from pycluster.chaos.matrix.invariants import AtMostOnce, JobQueue, ViolationErr
 from pycluster.chaos.matrix.ports import CLUSTER_PORTS
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
 from pycluster.client import ClusterError, ConnectionLostError
+from pycluster.client.errors import maybe_executed
 
 BATCH = 4
 BLOCK_S = 0.2
@@ -54,7 +55,7 @@ class Queues(Workload):
         except ClusterError as exc:
             if isinstance(exc, ConnectionLostError) and time.monotonic() - begin < PROMPT_S:
                 self._queue.disconnected_pops += 1
-            else:
+            elif maybe_executed(exc):
                 self._queue.failed_pops += 1
             raise
         return None if reply is None else reply[1]
