@@ -194,6 +194,10 @@ class Iteration(ABC, Generic[V]):
             ownership = Ownership.from_cluster_nodes(nodes or b"") or Ownership.from_cluster_slots(
                 self.execute("CLUSTER", "SLOTS", node=node, binary=True), node
             )
+            # A restarted primary lists its slots while it is still empty and waits for a failover.
+            state = info.parse(self._execute_if_allowed(("CLUSTER", "INFO"), node=node) or b"")
+            if state.get("cluster_state") == "fail":
+                ownership = Ownership(0)
         run_id = (self._query_server_info(node=node)).get("run_id")
         return NodeState(None if run_id is None else str(run_id), ownership)
 

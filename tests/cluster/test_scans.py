@@ -219,7 +219,7 @@ def test_search_cursor_fits_a_double_and_is_unknown_after_a_failover(cluster: Pr
             client.execute_command("FT.DROPINDEX", "rows", "DD")
 
 
-def test_replica_without_data_refuses_to_continue_a_scan(cluster: ProxiedCluster) -> None:
+def test_replica_without_data_refuses_to_list_keys(cluster: ProxiedCluster) -> None:
     primary = cluster.primary_of("b")
     replica = cluster.wait_for_replica(primary)
     scan = Scan("SCAN")
@@ -231,3 +231,6 @@ def test_replica_without_data_refuses_to_continue_a_scan(cluster: ProxiedCluster
             wait_until(lambda: is_replica(client), "the replica to restart")
             with pytest.raises(redis.RedisError, match="has not received"):
                 scan.page(client)
+            for list_keys in (client.scan, client.keys):
+                with pytest.raises(redis.RedisError, match="has not received"):
+                    list_keys()

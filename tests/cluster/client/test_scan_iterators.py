@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import islice
 
 import pytest
+from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
 from client_servers.valkey import StandaloneValkey, ValkeyCluster
 
 from pycluster.client import Cluster, key_slot
@@ -77,3 +78,15 @@ def test_user_without_info_and_cluster_nodes_can_scan(
         finally:
             admin.execute_all("ACL", "DELUSER", "scanner")
             admin.delete(*MEMBERS)
+
+
+def test_primary_that_is_not_serving_covers_no_slot(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pycluster.client.commands.scan_coverage.ROUNDS_MAX", 1)
+    with ScriptedServer(reply_sequence(b"+redis_version:7.0.0\r\n")) as server:
+        server.slots = slots_reply(server.address)
+        with Cluster(*server.address) as client:
+            # The server gives this reply to both CLUSTER NODES and CLUSTER INFO.
+            text = b"id address myself,master - 0 0 1 connected 0-16383\r\ncluster_state:fail\r\n"
+            server.slots = b"$%d\r\n%b\r\n" % (len(text), text)
+            with pytest.raises(TryAgainError, match="16384 slots"):
+                list(client.scan_iter())

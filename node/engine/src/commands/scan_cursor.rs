@@ -24,7 +24,7 @@ const TOO_MANY_RESTARTS_ERROR: CommandError = CommandError::from_static(
     "ERR the scan keeps moving between nodes and cannot finish: start it again, and send every page to the primary",
 );
 const NOT_SYNCED_ERROR: CommandError = CommandError::from_static(
-    "MASTERDOWN this replica has not received its primary's data yet, so the scan would be incomplete",
+    "MASTERDOWN this node has not received its shard's data yet, so the result would be incomplete",
 );
 
 /// Identifies the state in which a cursor is valid.
@@ -183,8 +183,8 @@ pub(super) fn parse_cursor_arg(call: &Call<'_>, index: usize) -> Result<u64, Com
     parse_cursor(call.args.get(index)).ok_or(CommandError::INVALID_CURSOR)
 }
 
-/// Fails on a replica that has not synced since it started. It is empty or has outdated files, so a scan would
-/// end early.
+/// Fails on a node that has neither synced nor been promoted since it started. It is empty or has outdated files,
+/// so a listing of its keys would be incomplete.
 pub(super) fn check_is_synced(call: &Call<'_>) -> CommandResult {
     // A former primary also awaits its first sync, but it has the data.
     let may_lack_keys = call.server.replication.is_from_files || call.keys.database().is_empty();

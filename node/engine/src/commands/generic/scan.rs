@@ -116,6 +116,9 @@ fn single_slot_for_pattern(call: &Call<'_>, pattern: &[u8]) -> Option<SlotIndex>
 
 /// KEYS pattern
 fn keys(call: &mut Call<'_>) -> CommandResult {
+    if call.server.identity.cluster {
+        check_is_synced(call)?;
+    }
     let pattern = call.args.get(1);
     let all = pattern == b"*";
     let slot = single_slot_for_pattern(call, pattern);
@@ -145,6 +148,10 @@ fn keys(call: &mut Call<'_>) -> CommandResult {
 
 /// DBSIZE
 fn dbsize(call: &mut Call<'_>) -> CommandResult {
+    // A restarted primary is listed as the owner of its slots until a replica has been promoted.
+    if call.server.identity.cluster && call.server.ownership.topology.is_down() {
+        check_is_synced(call)?;
+    }
     call.reply.integer(call.keys.database().len() as i64);
     Ok(())
 }
