@@ -64,6 +64,8 @@ def test_restart_and_loading_of_the_old_primary():
 
 def test_hung_primary():
     shard = Shard()
+    shard.world.is_idle = True
+    shard.world.advance(500)
     shard.primary.is_stopped = True
     assert shard.waits_ms() == {f"{shard.primary_name} to respond or exit": about(NODE_TIMEOUT_MS)}
 
