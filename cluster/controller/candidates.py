@@ -144,7 +144,11 @@ def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
     # without a position.
     if not data.keys_count or not other.keys_count:
         return (data.keys_count, data.data_version) > (other.keys_count, other.data_version)
-    return (data.written_unix_ms or 0) > (other.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
+    newer_by_ms = (data.written_unix_ms or 0) - (other.written_unix_ms or 0)
+    if abs(newer_by_ms) <= FILE_TIME_TOLERANCE_MS:
+        # Offsets continue across promotions.
+        return data.offset > other.offset > 0
+    return newer_by_ms > 0
 
 
 def _precedes(data: ReplicationState, survivor: ReplicationState) -> bool:
