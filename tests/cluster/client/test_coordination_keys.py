@@ -232,7 +232,7 @@ def test_limit_refuses_new_keys_and_spares_existing_keys_and_the_cache(client: C
     with pytest.raises(OutOfMemoryError, match="'maxmemory-coordination' allows 200000"):
         all(map(bucket.allow, users))
     keys = client.keys("limit:*")
-    assert 0.95 * limit_bytes < len(keys) * client.memory_usage(keys[0]) < 1.25 * limit_bytes
+    assert 0.95 * limit_bytes < len(keys) * (client.memory_usage(keys[0]) or 0) < 1.25 * limit_bytes
     assert info(client, "maxmemory_coordination") == limit_bytes <= info(client, "used_memory_coordination")
     for refused in (
         Lock(client, "new").acquire,
