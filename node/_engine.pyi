@@ -766,6 +766,17 @@ class Proxy:
         """The reason why a thread has stopped, or None."""
 
 @final
+class RdbKeyCounter:
+    """A streaming parser that counts the keys of an RDB snapshot. It buffers no value."""
+
+    def __init__(self) -> None: ...
+    def feed(self, data: bytes) -> None:
+        """Parse the next chunk, of any size. Releases the GIL. Raises `ValueError` if it is corrupt."""
+
+    @property
+    def keys(self) -> int | None:
+        """The number of keys so far, or None if the RDB version or the type of a value is unknown."""
+
 class RdbSplitter:
     """A streaming parser that splits an RDB snapshot into keys with DUMP payloads. It buffers at most one
     value.

@@ -147,6 +147,8 @@ def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
         )
     if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
         reasons += f"; pass the CA certificate with {TLS_URL_EXAMPLE} (after `up --tls`, it is tls/ca.crt)"
+    elif "Protocol error" in reasons or "handshake failed" in reasons:
+        reasons += "; check that this port serves Redis clients, and is not a memcached, HTTP or bus port"
     return f"the {side} cannot be reached: {reasons}"
 
 

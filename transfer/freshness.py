@@ -24,6 +24,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll, retry_on
 from pycluster.transfer.errors import StaleDataError
+from pycluster.transfer.proxy_ports import is_proxy
 from pycluster.transfer.replies import reply_to_dict
 from pycluster.transfer.slot_ownership import SlotOwnership, format_slot_bitmap
 
@@ -105,6 +106,9 @@ class FreshnessVerifier:
             if info_map.get("role") != "master":
                 raise StaleDataError(address, "it is no longer a primary")
             position = Position.from_info(info_map)
+            if is_proxy(info_map):
+                # A proxy follows the cluster map, and the leases show that the map is current.
+                return position
             replicas = [replica for _offset, replica in online_replicas(info_map, address)]
             if info_map.get("cluster_enabled") == "1":
                 view = SlotOwnership.parse(node.call("CLUSTER", "NODES"), address)
@@ -244,8 +248,9 @@ def _is_pycluster_node(info_map: Mapping[str, str]) -> bool:
 
 
 def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
-    if _is_pycluster_node(info_map):
-        # Without a lease the reply is NOQUORUM, even from a node with slots, which otherwise has no SENTINEL.
+    if is_proxy(info_map) or _is_pycluster_node(info_map):
+        # A proxy queries every primary. Without a lease the reply is NOQUORUM, even from a node with slots,
+        # which otherwise has no SENTINEL.
         node.call("SENTINEL", "CKQUORUM", "any")
     elif info_map.get("role") == "master" and info_map.get("min_slaves_good_slaves") == "0":
         raise StaleDataError(

@@ -18,7 +18,7 @@ from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
-from pycluster.transfer.preflight import reject_proxy_source
+from pycluster.transfer.proxy_ports import reject_proxy_source
 from pycluster.transfer.replies import decode
 from pycluster.transfer.search.copier import MISSING_INDEX_HINT, IndexCopier
 from pycluster.transfer.search.definitions import read_definitions

@@ -12,6 +12,7 @@ from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.transfer.databases import blocking_client
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
+from pycluster.transfer.proxy_ports import reject_proxy_source
 from pycluster.transfer.replies import as_target_error, raise_first_error
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, format_slot_bitmap
 from pycluster.transfer.unsupported_keys import check_key_types
@@ -81,12 +82,6 @@ async def run_preflight(
         target_keys=target_keys,
         target_evicted=target_evicted,
     )
-
-
-def reject_proxy_source(fields: Mapping[str, str]) -> None:
-    """Raise SourceError if `fields` are the INFO of a proxy port, which has no replication stream."""
-    if "proxy_shards" in fields:
-        raise SourceError("the source is a proxy port: import from a node's port or from a plain port")
 
 
 def _check_key_types(source: AsyncCluster[bytes], databases: Sequence[int]) -> None:

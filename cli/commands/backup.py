@@ -170,4 +170,6 @@ def _write_backup(
             release=VERSION, unix_ms=started_ms, data=data, users=fetch_users(first), **manifest_fields
         )
         writer.finish(manifest)
+    for warning in snapshotter.warnings:
+        click.echo(f"warning: {warning}", err=True)
     return manifest

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from pycluster.client import Address
 from pycluster.client.options import ClientOptions
+from pycluster.node._engine import RdbKeyCounter
 from pycluster.node.replication.handshake import AccessRefusedError, Handshake, HandshakeError, ReplicaInfo
 from pycluster.node.replication.primary_link import REPLICA_VERSION
 from pycluster.runtime.member_login import INTERNAL_USER, new_login
@@ -67,16 +68,22 @@ class SnapshotLink:
         self.position = Position(handshake.start.replication_id, handshake.start.offset)
         self._received = handshake.start.received
 
-    def copy_to(self, write: Callable[[memoryview], object]) -> None:
+    def copy_to(self, write: Callable[[memoryview], object]) -> int | None:
         """Pass the RDB snapshot to ``write`` in chunks. Exceptions from ``write`` propagate.
 
+        Returns:
+            The number of keys in the snapshot, or None if it has an unknown RDB version or value type.
+
         Raises:
-            SourceError: the connection was lost, or the server violated the protocol.
+            SourceError: the connection was lost, or the server sent invalid data.
         """
-        framing, data = SnapshotFraming(), self._received
+        framing, counter, data = SnapshotFraming(), RdbKeyCounter(), self._received
         while True:
             try:
                 chunk, _commands = framing.feed(data)
+                counter.feed(chunk)
+            except ValueError as exc:
+                raise self._error(f"the snapshot is corrupt: {exc}") from exc
             except SourceError as exc:
                 raise self._error(str(exc)) from exc
             if chunk:
@@ -86,7 +93,7 @@ class SnapshotLink:
                 # next scheduler tick (4 ms or more).
                 os.sched_yield()
             if framing.is_done:
-                return
+                return counter.keys
             data = self._receive()
 
     def keep_alive(self) -> None:

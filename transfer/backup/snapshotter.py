@@ -13,6 +13,7 @@ from pycluster.client.errors import NoPermissionError
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import keys_by_database
 from pycluster.transfer.backup.coverage import MigratingSlots, Snapshot, covered_slots, open_slots
+from pycluster.transfer.backup.key_count import keys_min
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.backup.sources import (
@@ -26,6 +27,7 @@ from pycluster.transfer.backup.sources import (
 from pycluster.transfer.backup.writer import BackupWriter
 from pycluster.transfer.errors import SourceError, StaleDataError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
+from pycluster.transfer.proxy_ports import reject_proxy_source
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, format_slot_bitmap
 
 T = TypeVar("T")
@@ -51,6 +53,9 @@ class Snapshotter:
     Args:
         writer: the backup's destination.
         on_progress: called with the bytes copied and the estimated total.
+
+    Attributes:
+        warnings: Messages that do not make the backup fail.
     """
 
     def __init__(self, writer: BackupWriter, on_progress: Callable[[int, int], None]) -> None:
@@ -60,6 +65,7 @@ class Snapshotter:
         self._names: set[str] = set()
         self._last_error: SourceError | None = None
         self._expected_bytes = 0
+        self.warnings: list[str] = []
 
     @property
     def copied_bytes(self) -> int:
@@ -75,7 +81,9 @@ class Snapshotter:
             OSError: the backup cannot be written.
             ClusterError: no node responds.
         """
-        has_slots = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
+        fields = info(client, client.primaries[0], "default")
+        reject_proxy_source(fields)
+        has_slots = fields.get("cluster_enabled") == "1"
         verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
         missing, parts, no_progress_ms = ALL_SLOTS, list[Part](), 0
         for attempt in range(ROUNDS_MAX):
@@ -199,7 +207,9 @@ class Snapshotter:
             if not (wanted := covered | sum(migration.slots for migration in migrations)):
                 raise moved_error
             return attrs.evolve(
-                self._write(origin, link, wanted, slot_key_counts), slots=covered, migrations=migrations
+                self._write(origin, primary, link, wanted, slot_key_counts),
+                slots=covered,
+                migrations=migrations,
             )
 
     def _inspect_migration(self, origin: BackupSource, peer: Peer, slots: int) -> MigratingSlots | None:
@@ -226,20 +236,24 @@ class Snapshotter:
                     self._last_error = _open_slots_error(
                         migration.slots & ~slots, migration.peer, "that node is not importing them"
                     )
-                return self._write(origin, link, slots, slot_key_counts, suffix="-arrived")
+                return self._write(origin, migration.address, link, slots, slot_key_counts, suffix="-arrived")
         except (SourceError, ClusterError) as exc:
             raise _open_slots_error(migration.slots, migration.peer, str(exc)) from exc
 
     def _write(
         self,
         origin: BackupSource,
+        source: Address,
         link: SnapshotLink,
         slots: int,
         slot_key_counts: Mapping[int, int],
         suffix: str = "",
     ) -> Snapshot:
-        """Write a started snapshot to the file for `slots`. Raises SourceError or ClusterError."""
+        """Write a started snapshot of `source`'s data to the file for `slots`. Raises SourceError or
+        ClusterError.
+        """
         unix_ms = clock.unix_ms()
+        expected_keys = keys_min(link.position, info(origin.client, source, "default"))
         fields = info(origin.client, link.address, "memory", "keyspace")
         databases = keys_by_database(fields)
         memory_bytes = int(fields.get("used_memory_dataset", 0))
@@ -251,7 +265,7 @@ class Snapshotter:
         name = f"{stem}.rdb"
         try:
             with self._writer.create_file(name) as file:
-                link.copy_to(file.write)
+                self._check_key_count(source, link.copy_to(file.write), expected_keys)
         except SourceError as exc:
             if self._writer.is_sequential:
                 raise BackupError(
@@ -271,6 +285,18 @@ class Snapshotter:
         return Snapshot(
             part=part, slot_key_counts=slot_key_counts, keys_total=sum(databases.values()), slots=slots
         )
+
+    def _check_key_count(self, source: Address, copied: int | None, expected: int) -> None:
+        if copied is None:
+            self.warnings.append(
+                f"the key count of {source} was not verified: its snapshot has an RDB version or a type "
+                "that `restore` cannot read"
+            )
+        elif copied < expected:
+            raise SourceError(
+                f"the snapshot of {source} is incomplete: it has {copied} keys, but the source reports at "
+                f"least {expected}"
+            )
 
     def _start_snapshot(self, origin: BackupSource, source: Address) -> SnapshotLink:
         """Start a snapshot that is verified to be current. Raises `SourceError` or `ClusterError`.

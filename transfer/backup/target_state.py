@@ -12,6 +12,7 @@ from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.sources import ALL_SLOTS, info, slot_owners
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
 from pycluster.transfer.errors import TargetFullError
+from pycluster.transfer.proxy_ports import is_proxy, proxy_history_id
 from pycluster.transfer.replies import as_target_error, raise_first_error
 
 TABLE_BYTES_PER_KEY = 8
@@ -75,11 +76,10 @@ class TargetState:
 
 
 def fetch_target_state(client: Cluster[bytes]) -> TargetState:
-    """Query a target's state. Raises ClusterError."""
+    """Query a target's state. Raises ClusterError or TargetError."""
     is_cluster = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
     owners = slot_owners(client) if is_cluster else {client.primaries[0]: ALL_SLOTS}
-    sections = ("server", "replication", "memory", "keyspace", "stats")
-    fields = {node: info(client, node, *sections) for node in owners}
+    fields = {node: info(client, node, "default") for node in owners}
     free_bytes = [int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) for each in fields.values()]
     is_limited = all(int(each.get("maxmemory", 0)) for each in fields.values())
     return TargetState(
@@ -88,14 +88,18 @@ def fetch_target_state(client: Cluster[bytes]) -> TargetState:
         backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
         policies=frozenset(each.get("maxmemory_policy", "") for each in fields.values()),
         datasets={
-            # The replication ID changes when a replica is promoted. The promoted replica may lack the latest
-            # writes.
-            f"{each.get('run_id')} {each.get('master_replid')}": PrimaryDataset(
-                owners[node], int(each.get("evicted_keys", 0))
-            )
+            _history_id(each): PrimaryDataset(owners[node], int(each.get("evicted_keys", 0)))
             for node, each in fields.items()
         },
     )
+
+
+def _history_id(fields: Mapping[str, str]) -> str:
+    """Return a name that changes whenever the server may have lost writes. Raises TargetError."""
+    if is_proxy(fields):
+        return proxy_history_id(fields)
+    # The replication ID changes when a replica is promoted. The promoted replica may lack the latest writes.
+    return f"{fields.get('run_id')} {fields.get('master_replid')}"
 
 
 def _backlog_headroom_bytes(fields: Mapping[str, str]) -> int:

@@ -535,6 +535,7 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<proxy::Proxy>()?;
     module.add_class::<Reply>()?;
     module.add_class::<TlsLink>()?;
+    module.add_class::<rdb::RdbKeyCounter>()?;
     module.add_class::<rdb::RdbSplitter>()?;
     module.add("EngineError", module.py().get_type::<EngineError>())?;
     module.add("DirectoryLockedError", module.py().get_type::<DirectoryLockedError>())?;

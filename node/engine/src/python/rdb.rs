@@ -1,4 +1,4 @@
-//! Python bindings for the RDB functions used by `pycluster import` and `pycluster check`.
+//! Python bindings for the RDB functions used by `pycluster import`, `backup`, `restore` and `check`.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::clock::Now;
 use crate::config::Config;
 use crate::keyspace::type_names;
 use crate::rdb::read::{self, LoadOptions};
-use crate::rdb::split::Splitter;
+use crate::rdb::split::{SplitError, Splitter};
 use crate::scripts::Library;
 
 /// The database, key, expiry as Unix time in milliseconds, and payload.
@@ -81,6 +81,40 @@ impl RdbSplitter {
 
     fn take_trailing_bytes<'py>(&mut self, py: Python<'py>) -> Bound<'py, PyBytes> {
         PyBytes::new(py, &self.splitter.take_trailing_bytes())
+    }
+}
+
+/// Counts the keys of an RDB snapshot, and verifies its checksum.
+#[pyclass(module = "pycluster.node._engine")]
+pub(super) struct RdbKeyCounter {
+    /// `None` after a version or a value type whose layout is unknown.
+    splitter: Option<Splitter>,
+}
+
+#[pymethods]
+impl RdbKeyCounter {
+    #[new]
+    fn new() -> Self {
+        Self { splitter: Some(Splitter::counting()) }
+    }
+
+    fn feed(&mut self, py: Python<'_>, data: &[u8]) -> PyResult<()> {
+        let Some(splitter) = &mut self.splitter else {
+            return Ok(());
+        };
+        match py.detach(|| splitter.feed(data, &mut Vec::new())) {
+            Ok(_) => {}
+            Err(SplitError::Version(_) | SplitError::Type(_) | SplitError::Unsupported(_)) => {
+                self.splitter = None;
+            }
+            Err(error) => return Err(PyValueError::new_err(error.to_string())),
+        }
+        Ok(())
+    }
+
+    #[getter]
+    fn keys(&self) -> Option<u64> {
+        self.splitter.as_ref().map(Splitter::key_count)
     }
 }
 

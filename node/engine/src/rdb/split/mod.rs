@@ -81,6 +81,9 @@ pub struct Splitter {
     libraries: Vec<Vec<u8>>,
     search_catalog: Option<Vec<u8>>,
     skipped: SkippedModuleData,
+    /// Whether values are skipped instead of being returned as records.
+    is_counting: bool,
+    keys: u64,
 }
 
 /// The running checksum, and the offset in `pending` that it covers.
@@ -116,11 +119,23 @@ impl Default for Splitter {
             libraries: Vec::new(),
             search_catalog: None,
             skipped: SkippedModuleData::default(),
+            is_counting: false,
+            keys: 0,
         }
     }
 }
 
 impl Splitter {
+    /// Creates a splitter that only counts keys. It buffers no value, and accepts the values of any module.
+    pub fn counting() -> Self {
+        Self { is_counting: true, ..Self::default() }
+    }
+
+    /// Returns the number of keys that have begun so far.
+    pub fn key_count(&self) -> u64 {
+        self.keys
+    }
+
     /// Consumes the next chunk, which may have any size, and appends the completed keys to `records`. Returns
     /// true when the snapshot has ended.
     ///
@@ -178,6 +193,11 @@ impl Splitter {
             State::Library | State::SearchCatalog => self.read_library_or_catalog(),
             State::Key { number } => self.read_key(number),
             State::TemplateId => self.read_template_id(),
+            State::Value if self.is_counting => {
+                self.payload.clear();
+                self.state = State::Skip;
+                Ok(true)
+            }
             State::Value => self.read_value(records),
             State::Checksum => self.read_checksum(),
             State::Done => Ok(false),
@@ -340,11 +360,11 @@ impl Splitter {
         };
         self.key = decode_string(&bytes[..head], body)?;
         self.at += head + length;
+        self.keys += 1;
+        let accepts_module = self.is_counting || module_id.and_then(loadable_type).is_some();
         match layout_of(number, self.valkey) {
             Some(Layout::Items(items)) => self.skipper.start(items),
-            _ if number == opcode::TYPE_MODULE && module_id.and_then(loadable_type).is_some() => {
-                self.skipper.start(layout::MODULE_DATA);
-            }
+            _ if number == opcode::TYPE_MODULE && accepts_module => self.skipper.start(layout::MODULE_DATA),
             Some(Layout::Unsupported) => {
                 return Err(SplitError::Unsupported(describe_unsupported(
                     &self.key,

@@ -1,0 +1,35 @@
+"""Recognises proxy ports, which report all shards as one standalone server. No I/O."""
+
+from collections.abc import Mapping
+
+from pycluster.transfer.errors import SourceError, TargetError
+
+
+def is_proxy(fields: Mapping[str, str]) -> bool:
+    """Return whether `fields` are the default INFO of a proxy port."""
+    return "proxy_shards" in fields
+
+
+def reject_proxy_source(fields: Mapping[str, str]) -> None:
+    """Raise SourceError if `fields` are the default INFO of a proxy port."""
+    if is_proxy(fields):
+        raise SourceError(
+            "the source is a proxy port, which provides no snapshot or replication stream: use a node's "
+            "port or a plain port"
+        )
+
+
+def proxy_history_id(fields: Mapping[str, str]) -> str:
+    """Return an ID that changes when any primary behind a proxy port restarts or is replaced.
+
+    Raises:
+        TargetError: a shard did not reply, or the proxy is too old to report the ID.
+    """
+    if fields["proxy_shards_reporting"] != fields["proxy_shards"]:
+        raise TargetError("a shard behind the proxy port is not responding")
+    if "proxy_history_id" not in fields:
+        raise TargetError(
+            "the target is a proxy port of pycluster 0.4.0, which hides the loss of keys in a failover: use "
+            "a node's port or a plain port"
+        )
+    return fields["proxy_history_id"]
