@@ -11,6 +11,7 @@ import os
 import select
 import socket
 import sys
+import time
 
 MISSING = {
     "native": "",
@@ -77,7 +78,7 @@ def use_blocking_client(url):
         pipe.incr("every:n")
 
     cluster = Cluster.from_url(url, timeout_s=60, connect_timeout_s=30)
-    cluster.delete("every:n", "every:cached", "every:limit")
+    cluster.delete("every:n", "every:cached", "every:cached:near", "every:limit")
     assert cluster.set("every:large", LARGE)
     assert cluster.pipeline().set("every:large", LARGE).get("every:large").execute() == [True, LARGE]
     assert cluster.transaction(increment, "every:n") == [1]
@@ -94,6 +95,11 @@ def use_blocking_client(url):
     assert (subscriber.get_message(timeout=60) or {})["data"] == b"hello"
     cache = patterns.Cache(cluster).__enter__()
     assert cache.get_or_load("every:cached", lambda: 7, ttl=600) == 7
+    with patterns.NearCache(cluster, hot_reads=0, bound=600) as near:
+        assert near.get("every:cached:near") is None
+        cluster.set("every:cached:near", 1)
+        while near.get("every:cached:near") is None:  # until the invalidation arrives
+            time.sleep(0.01)
     with patterns.Lock(cluster, "every:lock"):
         assert patterns.SlidingWindow(cluster, "every:limit", limit=1_000, period=1).allow()
     with socket.socket() as unused:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import select
 import socket
 import threading
 import weakref
@@ -15,6 +14,7 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
 from pycluster.client.connections.dedicated import DedicatedConnection
+from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.errors import ClusterError, ConnectionLostError, ResponseError
 from pycluster.client.forks import after_fork
 from pycluster.client.patterns.near.state import (
@@ -168,15 +168,13 @@ class NearCache(NearState):
         next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
         while self._thread is not None:
             links = dict(self._links)
-            poller = select.poll()
-            poller.register(self._wakeup_receiver, select.POLLIN)
             by_descriptor = {}
             for node, link in links.items():
                 descriptor = link.connection.fileno()
                 if descriptor >= 0:
                     by_descriptor[descriptor] = node, link
-                    poller.register(descriptor, select.POLLIN)
-            for descriptor, _ in poller.poll(max(0, next_heartbeat_ms - clock.monotonic_ms())):
+            interests = dict.fromkeys([self._wakeup_receiver.fileno(), *by_descriptor], READABLE)
+            for descriptor, _ in wait_ready(interests, next_heartbeat_ms - clock.monotonic_ms()):
                 if descriptor in by_descriptor:
                     self._poll_connection(*by_descriptor[descriptor], heartbeat=False)
                 else:
