@@ -30,6 +30,7 @@ from pycluster.cluster.messages.published_view import (
     migration_participants,
     switchover_participants,
 )
+from pycluster.cluster.messages.requests import NOT_APPLIED_ERROR
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.files.final_positions import load_final_position
 from pycluster.files.heartbeat_page import HeartbeatPage
@@ -56,7 +57,6 @@ COMMIT_TIMEOUT_S = 5.0
 """How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
 NOT_COMMITTED_ERROR = "the cluster could not decide"
 NO_QUORUM_ERROR = f"{NOT_COMMITTED_ERROR}: a quorum of hosts is not reachable, or the bus has just started"
-NOT_APPLIED_ERROR = "the change is committed, but this host has not applied it yet"
 NOT_RECEIVED_ERROR = f"{NOT_APPLIED_ERROR}: it has lost contact with the coordinator"
 
 

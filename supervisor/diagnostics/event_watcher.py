@@ -6,7 +6,7 @@ import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.host_requests import HistoryReply
-from pycluster.files.history import HISTORY_FILE_NAME, parse_failover_records, read_last_lines
+from pycluster.files.history import HISTORY_FILE_NAME, parse_failover_records, read_recent_history_lines
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.restarts import RESTARTS_FILE_NAME, parse_hangs, parse_restarts
 from pycluster.runtime import clock
@@ -56,7 +56,7 @@ class EventWatcher:
         """Return the events since the previous poll, oldest first."""
         found = [*self._cluster_map_events(), *self._failed_backup_events()]
         lines = (
-            read_last_lines(self._directory.path / name, TAIL_BYTES_MAX)
+            read_recent_history_lines(self._directory.path / name, TAIL_BYTES_MAX)
             for name in (HISTORY_FILE_NAME, RESTARTS_FILE_NAME)
         )
         found += self._new_events(None, [line for file in lines for line in file])

@@ -18,7 +18,7 @@ from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 
-DRAIN_TIMEOUT_S = 2.0
+DRAIN_TIMEOUT_S = 6.0
 """An upper bound on the time that a relay needs to drain its clients."""
 RELAY_EXECUTABLE = Path(pycluster.node.__path__[0]) / "pycluster-relay"
 
@@ -43,8 +43,8 @@ class RelayManager(HelperManager):
         return self._sockets.descriptors()
 
     async def _terminate(self, identity: ProcessIdentity) -> None:
-        """Drain the relay, closing each connection after a reply, then stop it. New clients wait for the next
-        relay.
+        """Drain the relay, which delivers the replies to commands that have run, then stop it. New clients
+        wait for the next relay.
         """
         # A relay that does not receive the request is stopped anyway.
         with contextlib.suppress(OSError), trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:

@@ -11,7 +11,7 @@ from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
-from pycluster.cluster.messages.requests import RequestDone
+from pycluster.cluster.messages.requests import NOT_APPLIED_ERROR, RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,
     ChangeSettingsRequest,
@@ -115,6 +115,8 @@ async def _commit_change(
             f"{reply.problem}. The change may still be committed later; check the current value before "
             "retrying"
         )
+    if reply.problem.startswith(NOT_APPLIED_ERROR):
+        raise PartiallyAppliedError(reply.problem)
     if reply.problem == SETTINGS_CONFLICT_ERROR:
         raise _ConcurrentChangeError(
             "the settings were changed concurrently by another command; check the current values and retry"

@@ -27,6 +27,7 @@ PER_PORT_SETTINGS = (
     "maxmemory-policy",
     "maxmemory-samples",
     "maxmemory-clients",
+    "maxmemory-coordination",
     "eviction-protect",
     "item-size-max",
     "lfu-log-factor",

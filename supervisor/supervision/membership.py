@@ -21,6 +21,7 @@ from pycluster.cluster.messages.membership import (
     MoveReplica,
     RemoveNodesRequest,
 )
+from pycluster.cluster.messages.requests import NOT_APPLIED_ERROR
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus, query_bus_status
 from pycluster.supervisor.connections.probe import Target, execute
@@ -270,7 +271,10 @@ class Membership:
                 reply = await self._request_once(request)
             except BusUnresponsiveError as retry_error:
                 raise SupervisorError(f"the bus is not responding: {retry_error}") from retry_error
-        if reply.problem:
+        if reply.problem.startswith(NOT_APPLIED_ERROR):
+            # The cluster map has changed, so `cluster.json` must not be rolled back.
+            log.warning("%s", reply.problem)
+        elif reply.problem:
             raise RefusedError(reply.problem)
 
     async def _request_once(
