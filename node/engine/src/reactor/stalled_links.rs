@@ -7,12 +7,12 @@ use crate::replication::LinkState;
 use crate::server::{Core, Server};
 use crate::tcp_liveness::{enable_probes, is_transfer_stalled, reset_on_close};
 
-const WATCHED: SessionFlags =
-    SessionFlags::PRIMARY.union(SessionFlags::INTERNAL).union(SessionFlags::RELAYED);
+const WATCHED: SessionFlags = SessionFlags::PRIMARY
+    .union(SessionFlags::INTERNAL)
+    .union(SessionFlags::RELAYED)
+    .union(SessionFlags::PROXY_LINK);
 /// A replica resets its own end, and until it returns, its old link retains the stream for a partial resync.
-/// The proxy monitors its links itself.
-const EXEMPT: SessionFlags =
-    SessionFlags::REPLICA.union(SessionFlags::PROXY_LINK).union(SessionFlags::KILLED);
+const EXEMPT: SessionFlags = SessionFlags::REPLICA.union(SessionFlags::KILLED);
 
 pub(super) fn reset_stalled_links(core: &mut Core) {
     let Server { clients, replication, now, .. } = &mut core.server;
