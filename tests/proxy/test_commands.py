@@ -492,7 +492,7 @@ def test_hello_and_client_info_describe_the_client_connection(cluster: ProxiedCl
 
 @pytest.mark.parametrize(
     "line",
-    ["ACL SETUSER ada on", "ACL DELUSER ada", "CONFIG SET hz 11 REQUIREPASS secret", "CONFIG SET save 1"],
+    ["CONFIG SET hz 11 REQUIREPASS secret", "CONFIG SET save 1"],
 )
 def test_change_that_a_restarted_node_would_lose_is_refused(any_pair: Pair, line: str) -> None:
     with any_pair.subject.connect() as wire:

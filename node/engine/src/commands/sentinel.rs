@@ -4,6 +4,7 @@
 use super::call::{Call, CommandResult};
 use super::control::forward_to_python;
 use super::help;
+use crate::clients::SessionFlags;
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::{Command, Handler};
 
@@ -25,6 +26,10 @@ fn ckquorum(call: &mut Call<'_>) -> CommandResult {
         let reason = call.server.ownership.lease.error();
         text.extend_from_slice(reason.as_bytes().strip_prefix(b"CLUSTERDOWN ").unwrap_or_default());
         return Err(CommandError::new(text));
+    }
+    if call.session.flags.contains(SessionFlags::PROXY_LINK) {
+        call.reply.ok();
+        return Ok(());
     }
     forward_sentinel_command(call)
 }

@@ -1,8 +1,10 @@
 //! Merges the INFO replies of all shards: amounts are summed, and other fields are those of the first shard.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 
 use crate::config::format_memory;
+use crate::lua::sha1_hex;
 use crate::proxy::backend::Backend;
 use crate::proxy::frames::string;
 
@@ -39,7 +41,9 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
         let stats = shared.stats().map(|(name, value)| (format!("proxy_{name}"), value.to_string()));
         let shards = ("proxy_shards".to_owned(), backend.routes.primaries().len().to_string());
         let replying = ("proxy_shards_reporting".to_owned(), texts.len().to_string());
-        sections.push(("Proxy".to_owned(), stats.into_iter().chain([shards, replying]).collect()));
+        let history = history_id(&texts).map(|id| ("proxy_history_id".to_owned(), id));
+        let fields = stats.into_iter().chain([shards, replying]).chain(history);
+        sections.push(("Proxy".to_owned(), fields.collect()));
     }
     let mut text = String::new();
     for (title, fields) in &sections {
@@ -53,6 +57,15 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
         }
     }
     text
+}
+
+/// Returns an ID that changes when any primary restarts or is replaced, and may therefore have lost writes.
+/// There is none if the requested sections do not identify the primaries.
+fn history_id(texts: &[Cow<'_, str>]) -> Option<String> {
+    let is_identity = |line: &&str| line.starts_with("run_id:") || line.starts_with("master_replid:");
+    let mut lines: Vec<_> = texts.iter().flat_map(|text| text.lines()).filter(is_identity).collect();
+    lines.sort_unstable();
+    (!lines.is_empty()).then(|| String::from_utf8_lossy(&sha1_hex(lines.concat().as_bytes())).into_owned())
 }
 
 fn merge_sections<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<Section> {

@@ -46,6 +46,8 @@ pub(super) fn push(
         "pubsub|shardchannels" => {
             push_to(client, &backend.routes.all_shards(), spec, args, Merge::Concatenate)
         }
+        // Tools use this command to check that every primary holds a lease.
+        "sentinel|ckquorum" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::AllSucceeded),
         "pubsub|shardnumsub" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::SumPairs),
         "randomkey" => push_for_keyspace(client, backend, spec, args, Merge::Random),
         "keys" => push_for_keyspace(client, backend, spec, args, Merge::Concatenate),
@@ -97,25 +99,21 @@ pub(super) fn covers_all_shards(spec: &CommandSpec) -> bool {
     spec.tips.iter().any(|tip| matches!(*tip, "request_policy:all_shards" | "request_policy:all_nodes"))
 }
 
-/// Refuses a change that the nodes would accept, but that a restarted or new node would silently lack.
+/// Refuses a CONFIG SET that the nodes would accept, but that a failover would silently undo.
 pub(super) fn check_lasting(spec: &CommandSpec, args: Args<'_>) -> Result<(), CommandError> {
-    let (change, remedy) = match spec.name {
-        "acl|setuser" => ("ACL SETUSER".to_owned(), "pycluster acl set"),
-        "acl|deluser" => ("ACL DELUSER".to_owned(), "pycluster acl delete"),
-        "config|set" => {
-            let is_named = |name: &str| {
-                args.iter_from(2).step_by(2).any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()))
-            };
-            let mut local =
-                settings().filter(|row| row.is_mutable() && row.has_effect() && !row.is_replicated());
-            let Some(row) = local.find(|row| row.names().any(is_named)) else { return Ok(()) };
-            (format!("CONFIG SET {}", row.name), "pycluster config set")
-        }
-        _ => return Ok(()),
-    };
-    Err(CommandError::new(format!(
-        "ERR {change} is not supported at a proxy port, because a restarted node would lose the change; use `{remedy}`"
-    )))
+    if spec.name != "config|set" {
+        return Ok(());
+    }
+    let is_named =
+        |name: &str| args.iter_from(2).step_by(2).any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()));
+    let mut local = settings().filter(|row| row.is_mutable() && row.has_effect() && !row.is_replicated());
+    local.find(|row| row.names().any(is_named)).map_or(Ok(()), |row| {
+        Err(CommandError::new(format!(
+            "ERR CONFIG SET {} is not supported at a proxy port, because a restarted node would lose the \
+             change; use `pycluster config set`",
+            row.name
+        )))
+    })
 }
 
 pub(super) fn complete_script_flush(client: &mut Client, backend: &mut Backend, operations: Range<usize>) {
