@@ -18,8 +18,7 @@ impl ProtectedPatterns {
     ///
     /// # Errors
     /// If a quote is unbalanced, or if there is an unescaped comma. Such a comma was probably meant as a
-    /// separator, and the resulting pattern would protect nothing. The same applies to a character class that
-    /// is empty or not closed.
+    /// separator, and the resulting pattern would protect nothing.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let args = split_args(text.as_bytes()).ok_or("Unbalanced quotes in configuration line")?;
         if has_unescaped_comma(text) {
@@ -27,9 +26,6 @@ impl ProtectedPatterns {
                 "separate patterns with spaces, as in \"rq:* bull:*\"; to match a comma in a key, write \
                  [,]",
             );
-        }
-        if args.iter().any(|arg| has_malformed_class(arg)) {
-            return Err("a pattern has an unclosed [ or an empty []; to match a bracket in a key, write [[]");
         }
         let patterns = args.iter().map(|arg| Pattern::new(arg)).collect();
         Ok(Self { patterns, text: text.trim().to_owned() })
@@ -67,22 +63,6 @@ fn has_unescaped_comma(text: &str) -> bool {
         }
     }
     false
-}
-
-/// Whether a character class of `pattern` is empty or lacks its closing bracket.
-fn has_malformed_class(mut pattern: &[u8]) -> bool {
-    let mut is_in_class = false;
-    loop {
-        (pattern, is_in_class) = match (pattern, is_in_class) {
-            ([], _) => return is_in_class,
-            ([b'[', b']', ..], false) => return true,
-            ([b'[', b'^', rest @ ..] | [b'[', rest @ ..], false) => (rest, true),
-            ([b'\\', _, rest @ ..], _) => (rest, is_in_class),
-            ([b']', rest @ ..], true) => (rest, false),
-            // As in Redis, a range may end with a closing bracket.
-            ([_, b'-', _, rest @ ..], true) | ([_, rest @ ..], _) => (rest, is_in_class),
-        };
-    }
 }
 
 impl fmt::Display for ProtectedPatterns {
