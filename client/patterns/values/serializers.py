@@ -11,7 +11,6 @@ import datetime
 import decimal
 import json
 import pickle
-import re
 import uuid
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
@@ -119,10 +118,7 @@ class MsgpackSerializer:
             self._import_msgpack()
         assert self._pack is not None
         try:
-            data = self._pack(value, default=self._to_extension, strict_types=True)
-            if _SEARCH_BINARY_MARKER(data):
-                _reject_buffers(value)
-            return data
+            return self._pack(value, default=self._to_extension, strict_types=True)
         except SerializationError as exc:
             raise SerializationError(value, exc.reason) from None
         except (TypeError, ValueError, OverflowError, RecursionError) as exc:
@@ -153,21 +149,6 @@ class MsgpackSerializer:
         if code not in MSGPACK_EXTENSION_TYPES:
             raise ValueError(f"unknown MessagePack extension code {code}")
         return MSGPACK_EXTENSION_TYPES[code][2](self.loads(data))
-
-
-_SEARCH_BINARY_MARKER: Final = re.compile(rb"[\xc4-\xc6]").search
-"""Finds the type bytes of MessagePack's binary strings. A value without one needs no check for buffers."""
-
-
-def _reject_buffers(value: Any) -> None:
-    """Raise TypeError for the types that MessagePack accepts but reads back as bytes."""
-    if type(value) in (bytearray, memoryview):
-        raise TypeError(f"it contains {type(value).__name__}, which would be read back as bytes")
-    if type(value) in (dict, list):
-        items = value.values() if type(value) is dict else value
-        if not set(map(type, items)) <= _JSON_SCALAR_TYPES:
-            for item in items:
-                _reject_buffers(item)
 
 
 MSGPACK_EXTENSION_TYPES: Final[dict[int, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]]] = {

@@ -70,12 +70,6 @@ def test_json_rejects_lossy_values_and_reports_their_path(value: Any, reason: st
     assert caught.value.value is value
 
 
-@pytest.mark.parametrize("value", [bytearray(b"a"), {"a": [b"a", (memoryview(b"a"),)]}])
-def test_msgpack_rejects_buffers_that_it_would_read_back_as_bytes(value: Any) -> None:
-    with pytest.raises(SerializationError, match="read back as bytes"):
-        MSGPACK.dumps(value)
-
-
 @pytest.mark.parametrize(
     "value",
     [
