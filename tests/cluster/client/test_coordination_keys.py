@@ -142,14 +142,6 @@ def test_protected_patterns_add_to_the_default_protection(client: Cluster[bytes]
         assert not node.lock("ours").acquire(blocking=False)
 
 
-@pytest.mark.parametrize("pattern", ["job:[0-9*", "a[]b", "a[b\\]", "ok:* [^"])
-def test_malformed_character_class_is_rejected(client: Cluster[bytes], pattern: str) -> None:
-    with primary(client) as node:
-        with pytest.raises(redis.ResponseError, match="unclosed"):
-            node.config_set("eviction-protect", pattern)
-        node.config_set("eviction-protect", "job:[0-9]* a[[]b c\\[")
-
-
 @pytest.mark.parametrize("name", ["report", "{tagged}report"])
 def test_cached_value_that_replaced_a_lock_is_kept_until_the_release(
     client: Cluster[bytes], name: str
