@@ -28,7 +28,7 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.processes.lifeline import last_error_line
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
-DISK_MB = 256
+DISK_MB = 64
 COMMAND_TIMEOUT_S = 180
 PROTECTED_PREFIX = "kept:"
 """Keys with this prefix are exempt from eviction."""
