@@ -19,11 +19,13 @@ from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
 from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.supervisors import Supervisor
-from pycluster.chaos.topology import Topology
+from pycluster.chaos.topology import PortKind, Topology
 from pycluster.client import Cluster
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.supervisor.connections import control
+from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.processes.lifeline import last_error_line
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -97,6 +99,14 @@ class Deployment(ABC):
         self.topology = Topology(directories)
         self._addresses = addresses
         self._base_port = port
+        self._nodes = {
+            plan.node_id: (each, plan) for each in directories for plan in open_cluster(each.path)[1].nodes
+        }
+        self._seeds = [
+            (each.target.host, each.target.port)
+            for each in self.topology.endpoints()
+            if each.kind is PortKind.CLUSTER
+        ]
         self._first_primaries = {each.shard_id: each.primary_id for each in self.topology.cluster_map.shards}
 
     @abstractmethod
@@ -123,6 +133,10 @@ class Deployment(ABC):
             process.wait()
         return f"`{' '.join(args)}` failed: {last_error_line(process)}" if process.returncode else ""
 
+    def running_node(self, node_id: str) -> adoption.RunningNode | None:
+        """Return a node's process. Unlike `Topology.process`, this works without a supervisor."""
+        return adoption.running_node(*self._nodes[node_id])
+
     def address(self, port: Port) -> tuple[str, int]:
         """Return the address to which clients of ``port`` connect first."""
         return self._addresses[1 if port is Port.RELAY else 0], self._base_port + _PORT_OFFSETS.get(port, 0)
@@ -131,9 +145,7 @@ class Deployment(ABC):
         """Create a client for a port that uses the Redis protocol."""
         settings |= {"unix_sockets": port is Port.UNIX}
         if port in CLUSTER_PORTS:
-            members = self.topology.cluster_map.members_by_shard
-            shards = [each for each in self.topology.cluster_map.shards if not each.plain_port]
-            settings["seeds"] = [(m.host, m.port) for shard in shards for m in members[shard.shard_id]]
+            settings["seeds"] = self._seeds
         return Cluster(*self.address(port), decode_responses=True, **settings)
 
     def fail_back(self) -> str:

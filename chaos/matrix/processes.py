@@ -8,7 +8,6 @@ import psutil
 from pycluster.chaos.matrix.deployments import Deployment
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.opening import open_cluster
 
 
 def primary_ids(deployment: Deployment) -> list[str]:
@@ -32,14 +31,8 @@ def replica_ids(deployment: Deployment) -> list[str]:
     ]
 
 
-def running_node(deployment: Deployment, node_id: str) -> adoption.RunningNode | None:
-    """Return a node's process. Unlike `Topology.process`, this works without a supervisor."""
-    directory, config = open_cluster(deployment.topology.directory(node_id).path)
-    return adoption.running_node(directory, config.find_node(node_id))
-
-
 def _nodes(deployment: Deployment, node_ids: list[str]) -> list[ProcessIdentity | None]:
-    return [node.identity if (node := running_node(deployment, each)) else None for each in node_ids]
+    return [node.identity if (node := deployment.running_node(each)) else None for each in node_ids]
 
 
 def _fork_server(deployment: Deployment) -> ProcessIdentity | None:
@@ -71,7 +64,7 @@ def recovery_problems(deployment: Deployment) -> str:
     if missing := [kind for kind, find in PROCESSES.items() if None in find(deployment)]:
         return f"not running: {', '.join(missing)}"
     for shard in deployment.topology.cluster_map.shards:
-        node = running_node(deployment, shard.primary_id)
+        node = deployment.running_node(shard.primary_id)
         if node is None or node.run_id != shard.primary_run_id:
             return f"slots {shard.display_name} have no primary"
     return deployment.health_problems()

@@ -9,7 +9,6 @@ from pycluster.chaos.matrix.deployments import MultiHost
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.events.processes import crash
 from pycluster.chaos.matrix.ports import Port
-from pycluster.chaos.matrix.processes import running_node
 from pycluster.chaos.scenarios import keys_in_slot_ranges
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory import adoption
@@ -56,7 +55,7 @@ def lag_then_crash(stage: Stage, *, kinds: tuple[str, ...]) -> None:
         _delay_restart(stage)
         for _ in poll(FAILOVER_TIMEOUT_S):
             if all(
-                (node := running_node(stage.deployment, shard.primary_id))
+                (node := stage.deployment.running_node(shard.primary_id))
                 and node.run_id == shard.primary_run_id
                 for shard in cluster.cluster_map.shards
             ):
