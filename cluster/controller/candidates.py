@@ -190,7 +190,9 @@ def _was_up_to_date(
             and not rules.fsync_always
             and incarnations.was_up_to_date_at_last_report(incarnation, shard.primary)
         )
-    needed = end.offset if rules.fsync_always or end.is_persisted else end.up_to_date_offset
+    # The restarted primary needs all writes, because a replica that has not reported yet may have them.
+    needs_all = rules.fsync_always or end.is_persisted or incarnation.node_id == shard.primary_id
+    needed = end.offset if needs_all else end.up_to_date_offset
     return data.replication_id == end.replication_id and data.offset >= needed
 
 

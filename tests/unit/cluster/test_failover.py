@@ -344,3 +344,12 @@ def test_recently_written_file_without_a_version_does_not_outrank_the_primary_at
     restarted.start(1, run=2, replication_id="a", offset=50, keys_count=5, written_unix_ms=10**12)
     restarted.start(0, run=2, replication_id="b", offset=90, keys_count=9, written_unix_ms=1)
     assert restarted.shard().primary == incarnation_of(0, 2)
+
+
+def test_restarted_primary_that_lacks_writes_waits_for_the_offset_of_an_in_sync_replica() -> None:
+    world = served()
+    world.exit_node(0, offset=200, counted=150)
+    world.start(0, run=2, replication_id="a", offset=190, data_version=1)
+    world.advance(TIMEOUT_MS // 2)
+    report_fenced(world, 1, 200, data_version=1)
+    assert world.shard().primary == incarnation_of(1)
