@@ -122,16 +122,23 @@ class Deployment(ABC):
         """Describe the nodes that are not serving or not in sync, or return an empty string."""
 
     def run_command(self, *args: str) -> str:
-        """Run a pycluster command on the first host. Return its error, or an empty string on success."""
-        process = self.start_command(*args)
+        """Run a pycluster command on the first host. Return its error, or an empty string on success.
+
+        Raises:
+            SupervisorError: The command crashed or hung, which must not be mistaken for a refusal.
+        """
+        process, name = self.start_command(*args), f"`{' '.join(args)}`"
         try:
-            process.communicate(timeout=COMMAND_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            return f"`{' '.join(args)}` did not finish within {COMMAND_TIMEOUT_S} s"
+            errors = process.communicate(timeout=COMMAND_TIMEOUT_S)[1]
+        except subprocess.TimeoutExpired as exc:
+            raise SupervisorError(f"{name} did not finish within {COMMAND_TIMEOUT_S} s") from exc
         finally:
             process.kill()
             process.wait()
-        return f"`{' '.join(args)}` failed: {last_error_line(process)}" if process.returncode else ""
+        error = errors.strip().rpartition("\n")[2]
+        if process.returncode and not error.startswith("pycluster: "):
+            raise SupervisorError(f"{name} crashed with status {process.returncode}: {error}")
+        return f"{name} failed: {error.removeprefix('pycluster: ')}" if process.returncode else ""
 
     def running_node(self, node_id: str) -> adoption.RunningNode | None:
         """Return a node's process. Unlike `Topology.process`, this works without a supervisor."""
