@@ -21,7 +21,6 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import InputError, port_error
 from pycluster.supervisor.processes.process import kill_all
-from pycluster.supervisor.provisioning.ports import bind_errno
 
 log = logging.getLogger(__name__)
 
@@ -79,7 +78,7 @@ class PlainSockets:
             except UnresponsiveHolderError as exc:
                 unresponsive.append(exc)
         for holder in unresponsive:
-            if any(bind_errno(config.bind, port) == errno.EADDRINUSE for port in self._missing_ports(config)):
+            if any(_is_in_use(config.bind, port) for port in self._missing_ports(config)):
                 self._keep_missing(_fetch_from_unresponsive(holder, directory), config)
 
     def _keep_missing(self, fetched: list[socket.socket], config: ClusterConfig) -> None:
@@ -110,6 +109,14 @@ def _fetch_from_unresponsive(
         log.warning("killing the hung proxy, pid %d, to free its ports", process.pid)
         kill_all([process])
     return []
+
+
+def _is_in_use(bind: str, port: int) -> bool:
+    try:
+        _close(open_listeners(bind, port))
+    except OSError as exc:
+        return exc.errno == errno.EADDRINUSE
+    return False
 
 
 def _listen(bind: str, port: int) -> list[socket.socket]:
