@@ -11,7 +11,7 @@ from proxy import load
 from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from proxy.comparison import commands
 from support.tiers import RUN_ALL
-from support.waiting import attempts_until_timeout, wait_until
+from support.waiting import WAIT_TIMEOUT_S, attempts_until_timeout, wait_until
 
 from pycluster.client import key_slot
 from pycluster.supervisor.report.report import NodeReport
@@ -295,3 +295,15 @@ def test_scan_returns_every_key_across_failovers_and_resharding(cluster: Proxied
         assert not faults
         assert found == keys
         assert client.dbsize() == len(keys)
+
+
+def test_publish_that_no_replica_acknowledges_is_delivered_once(cluster: ProxiedCluster) -> None:
+    replica = cluster.wait_for_replica(cluster.plain_primary())
+    with connect(cluster.single_shard_port) as client, client.pubsub() as subscriber:
+        subscriber.subscribe("news")
+        assert subscriber.get_message(timeout=WAIT_TIMEOUT_S)["type"] == "subscribe"
+        with suspended(replica.pid):
+            assert client.publish("news", "first") == 0
+        client.publish("news", "last")
+        messages = [subscriber.get_message(timeout=WAIT_TIMEOUT_S)["data"] for _ in range(2)]
+    assert messages == [b"first", b"last"]

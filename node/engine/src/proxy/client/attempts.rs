@@ -95,15 +95,15 @@ impl Client {
         is_final: bool,
     ) {
         self.schedule.in_flight -= 1;
-        if may_have_run && self.batch.operations[index].kind == Kind::Publish {
-            return self.batch.complete(index, b":0\r\n");
-        }
         self.fail(backend, index, cause, may_have_run);
         self.batch.operations[index].is_expired |= is_final;
     }
 
-    /// Marks an operation for a retry.
+    /// Marks an operation for a retry, unless that could deliver a message twice.
     pub(super) fn fail(&mut self, backend: &mut Backend, index: usize, cause: &str, may_have_run: bool) {
+        if may_have_run && self.batch.operations[index].kind == Kind::Publish {
+            return self.batch.complete(index, b":0\r\n");
+        }
         let (now_us, timeout_us) = (backend.now_us(), backend.options.timeout_us);
         // Operations must not fail one window after another.
         self.schedule.reply_bytes.get_or_insert(0);
