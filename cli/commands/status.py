@@ -270,7 +270,9 @@ def _report_without_supervisor(host: HostState, *, hung_supervisor: ProcessIdent
         state = (SERVING if reply.state_ok else STARTING) if reply else SILENT if plan in plans else STOPPED
         processes[plan.node_id] = process_report(node.identity if node else None, state)
     bus_state = STOPPED
-    if host.bus is not None:
+    if host.bus is not None and host.bus.is_suspended():
+        bus_state = SILENT
+    elif host.bus is not None:
         # Only a witness is reported as cut off. On other hosts, the node states show a partition.
         bus_state = CUT_OFF if not config.nodes and lease_problem(host.directory) else SERVING
     report = build_report(

@@ -13,6 +13,7 @@ from support.programs import require_program
 from support.real_server import server
 
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.report.report import SILENT
 from pycluster.transfer.backup.target_state import fetch_target_state
 from pycluster.transfer.endpoints import connect_endpoint
 
@@ -125,9 +126,13 @@ def test_rolling_restart_beside_a_suspended_proxy_keeps_a_supervisor() -> None:
             assert client.ping()
 
 
-def test_suspended_supervisor_makes_top_report_a_degraded_cluster(cluster: ProxiedCluster) -> None:
+def test_suspended_supervisor_and_bus_are_reported(cluster: ProxiedCluster) -> None:
+    bus_pid = cluster.cli.status()["bus"]["pid"]
     assert "no supervisor" not in cluster.cli.succeed("top", "--once")
     with suspended(cluster.cli.supervisor.pid):
         output = cluster.cli.run("top", "--once").stdout
+        with suspended(bus_pid):
+            bus = cluster.cli.status()["bus"]
+    assert bus["state"] == SILENT
     assert " is degraded" in output
     assert "no supervisor is running" in output
