@@ -83,6 +83,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its maxmemory and is not evicting keys"
+      - alert: PyclusterCoordinationMemoryFull
+        expr: pycluster_coordination_used_bytes / (pycluster_coordination_max_bytes > 0) > 0.9
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "locks and rate limits on {{ $labels.instance }} use {{ $value | humanizePercentage }} of maxmemory-coordination"
       - alert: PyclusterManyFailovers
         expr: sum(increase(pycluster_failovers_total{reason!="handed over"}[15m])) > 3
         labels: {severity: warning}

@@ -20,6 +20,7 @@ from pycluster.supervisor.settings.memory import (
     cache_bytes,
 )
 from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.node_problems import COORDINATION_SETTING
 
 MEMORY_GROWTH_FACTOR = 1.5
 """The suggested memory limit for a full node, as a multiple of its current usage."""
@@ -36,7 +37,10 @@ def check_resources(cluster: CheckContext) -> Iterator[Finding]:
             remedy = _retry_write_remedy(config, plan, problem, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
         if problem := reply.problems.memory:
-            remedy = _raise_memory_limit_remedy(config, plan, reply, format_cmd)
+            if COORDINATION_SETTING in problem:
+                remedy = Remedy(f"shorten the periods of rate limits, or raise {COORDINATION_SETTING}")
+            else:
+                remedy = _raise_memory_limit_remedy(config, plan, reply, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
 
 

@@ -26,6 +26,12 @@ _STATUS_VALUES = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0"}
 _METRIC_BY_INFO_FIELD = {
     **{field: (f"redis_{name}", "gauge", f"The INFO field {field}") for field, name in GAUGES.items()},
     **{field: (f"redis_{name}", "counter", f"The INFO field {field}") for field, name in COUNTERS.items()},
+    "used_memory_coordination": (
+        "pycluster_coordination_used_bytes",
+        "gauge",
+        "Memory of the locks, rate limits and write-behind changes that are never evicted",
+    ),
+    "maxmemory_coordination": ("pycluster_coordination_max_bytes", "gauge", "The limit of that memory, or 0"),
 }
 _LIMIT_SETTINGS = ("io-threads", "maxclients", "maxmemory", "repl-backlog-size")
 _IDENTITY_FIELDS = (

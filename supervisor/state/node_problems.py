@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 _DB_FIELD_PATTERN = re.compile(r"db\d+")
+COORDINATION_SETTING = "maxmemory-coordination"
 FULL_MARGIN_BYTES = 1024 * 1024
 FULL_MARGIN_RATIO = 0.01
 """A full node may have up to this fraction of its limit free, as client buffers also count towards the
@@ -39,8 +40,8 @@ def find_problems(fields: Mapping[str, str]) -> NodeProblems:
 
 
 def _memory_problem(fields: Mapping[str, str]) -> str:
-    """Describe a primary that refuses writes because it is full and has no evictable keys; empty
-    otherwise.
+    """Describe a primary that refuses writes because it is full and has no evictable keys, or has
+    reached its limit for locks and rate limits; empty otherwise.
     """
     limit_bytes = int(fields.get("maxmemory", "0"))
     if not limit_bytes or fields.get("role") != "master":
@@ -65,8 +66,18 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
             else "the policy evicts only keys with an expiry, of which there are none"
         )
     if not is_full:
-        return ""
+        return _coordination_problem(fields)
     return f"refuses writes with OOM: maxmemory ({limit_bytes / 2**20:.1f} MiB) is reached and {reason}"
+
+
+def _coordination_problem(fields: Mapping[str, str]) -> str:
+    limit_bytes = int(fields.get("maxmemory_coordination", "0"))
+    if not limit_bytes or int(fields.get("used_memory_coordination", "0")) < limit_bytes:
+        return ""
+    return (
+        f"refuses new locks and rate limits with OOM: {COORDINATION_SETTING} ({limit_bytes / 2**20:.1f} MiB) "
+        "is reached"
+    )
 
 
 def memory_advice(fields: Mapping[str, str]) -> str:

@@ -152,6 +152,17 @@ def test_scrape_failure_alert_fires_only_for_pycluster_targets(tmp_path: Path) -
     check_rules(tmp_path, scenario(lost, "PyclusterScrapeFails"), scenario(unrelated))
 
 
+def test_coordination_alert_fires_only_near_a_limit(tmp_path: Path) -> None:
+    def usage(used: int, limit: int) -> dict[str, str]:
+        return {
+            'pycluster_coordination_used_bytes{instance="a"}': f"{used}x10",
+            'pycluster_coordination_max_bytes{instance="a"}': f"{limit}x10",
+        }
+
+    full = scenario(usage(95, 100), "PyclusterCoordinationMemoryFull")
+    check_rules(tmp_path, full, scenario(usage(50, 100)), scenario(usage(95, 0)))
+
+
 def test_memory_alert_fires_only_for_a_full_primary_that_cannot_evict(tmp_path: Path) -> None:
     def full(role: str, policy: str, evicted: str = "0x10") -> dict[str, str]:
         return {

@@ -16,8 +16,8 @@ pub fn limit_bytes(config: &Config) -> Option<u64> {
     if evicts(config) { config.maxmemory_coordination.limit_bytes(config.maxmemory) } else { None }
 }
 
-/// Checks the command `name` against the limit, if it writes a coordination key. Replacing a string is always
-/// allowed, so that existing locks and token buckets keep working.
+/// Checks the command `name` against the limit, if it writes a coordination key. Only a journal is refused
+/// once it exists, so that existing locks and rate limits keep working. A sliding window bounds its own length.
 ///
 /// # Errors
 /// An `OOM` error that names the setting.
@@ -31,13 +31,14 @@ pub fn check_write(
     if keys.is_replaying() || !is_coordination_write(name, args, keys.now_ms.saturating_mul(1_000)) {
         return Ok(());
     }
-    if name == "set" && keys.find_unexpired(&keys.hash_key(args.get(1))).is_some() {
+    let exists = keys.find_unexpired(&keys.hash_key(args.get(1))).is_some();
+    if exists && name == "set" {
         return Ok(());
     }
     let bytes: u64 = args.iter_from(1).map(|arg| arg.len() as u64).sum();
     keys.keyspace.measure_coordination_write(bytes + WRITE_OVERHEAD_BYTES, limit_bytes);
     let used_bytes = keys.keyspace.coordination_usage().bytes;
-    if used_bytes < limit_bytes {
+    if used_bytes < limit_bytes || (exists && name == "rpush") {
         return Ok(());
     }
     Err(CommandError::new(format!(

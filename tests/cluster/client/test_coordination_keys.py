@@ -221,9 +221,11 @@ def test_limit_refuses_new_keys_and_spares_existing_keys_and_the_cache(client: C
     client.mset({f"{{cached}}{number}": 1 for number in range(5_000)})
     lock, bucket = Lock(client, "held", ttl=600), TokenBucket(client, "api", rate=0.001, size=9)
     held, users = lock.acquire(), [f"{number:0200}" for number in range(2_000)]
+    window = SlidingWindow(client, "login", limit=3, period=600, outage="allow")
+    assert window.allow("ada")
     with pytest.raises(OutOfMemoryError, match="'maxmemory-coordination' allows 200000"):
         all(map(bucket.allow, users))
-    keys = client.keys("limit:*")
+    keys = client.keys("limit:api:*")
     assert 0.95 * limit_bytes < len(keys) * (client.memory_usage(keys[0]) or 0) < 1.25 * limit_bytes
     assert info(client, "maxmemory_coordination") == limit_bytes <= info(client, "used_memory_coordination")
     for refused in (
@@ -236,8 +238,9 @@ def test_limit_refuses_new_keys_and_spares_existing_keys_and_the_cache(client: C
             refused()
     lock.renew(held)
     assert bucket.allow(users[0]).remaining == 7
+    assert [bool(window.allow("ada")) for _ in range(3)] == [True, True, False]
     assert client.eval("return redis.call('SET', KEYS[1], 'value')", 1, "ordinary")
-    client.delete(*keys)
+    client.delete(*client.keys("limit:*"))
     wait_until(lambda: info(client, "coordination_keys") == 3, "the measurement of the held lock alone")
     assert bucket.allow(users[-1])
 

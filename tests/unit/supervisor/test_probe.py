@@ -92,6 +92,16 @@ def test_primary_with_only_protected_keys_is_reported_as_refusing_writes(
     assert problem.endswith("no evictable keys remain") is is_refusing
 
 
+@pytest.mark.parametrize(
+    ("used", "limit", "is_refusing"), [(99, 100, False), (100, 100, True), (100, 0, False)]
+)
+def test_primary_at_its_coordination_limit_is_reported(used: int, limit: int, is_refusing: bool) -> None:
+    memory = "used_memory:1000\r\nmaxmemory:20971520\r\nmaxmemory_policy:allkeys-lru\r\n"
+    memory += f"used_memory_coordination:{used}\r\nmaxmemory_coordination:{limit}\r\n"
+    problem = _probe(INFO, NODES, REPLICATION.replace("slave", "master") + memory).problems.memory
+    assert ("maxmemory-coordination" in problem) is is_refusing
+
+
 def test_stalled_replication_link_is_reported_after_five_seconds() -> None:
     lines = "master_link_problem:lost the primary: closed\r\nmaster_link_problem_since_seconds:%d\r\n"
     assert _probe(INFO, NODES, REPLICATION + lines % 4).problems.link == ""
