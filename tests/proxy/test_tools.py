@@ -1,7 +1,8 @@
-"""The commands that take an address, at every kind of port, and planned steps beside a suspended proxy."""
+"""The commands that take an address, at every kind of port, and restarts that involve the proxy."""
 
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -136,3 +137,11 @@ def test_suspended_supervisor_and_bus_are_reported(cluster: ProxiedCluster) -> N
     assert bus["state"] == SILENT
     assert " is degraded" in output
     assert "no supervisor is running" in output
+
+
+def test_wait_outlasts_the_restart_of_a_primary_without_replicas() -> None:
+    with proxied_cluster(nodes=1) as cluster, connect(cluster.port) as client, ThreadPoolExecutor(1) as pool:
+        restart = pool.submit(cluster.local.restart, cluster.primaries()[0].node_id)
+        while not restart.done():
+            assert client.wait(0, 0) == 0
+        restart.result()

@@ -157,6 +157,8 @@ impl Client {
                 b"UNBLOCKED" if operation.blocking().is_some() && !error.ends_with(b"CLIENT UNBLOCK") => {
                     false
                 }
+                // A restarted primary is a replica until the cluster map names it again.
+                b"ERR" if operation.blocking().is_some() && is_wait_on_replica(error) => false,
                 b"MOVED" | b"CLUSTERDOWN" if operation.is_barrier || operation.blocking().is_some() => false,
                 _ => return false,
             };
@@ -167,6 +169,12 @@ impl Client {
         self.schedule.has_failures = true;
         true
     }
+}
+
+fn is_wait_on_replica(error: &[u8]) -> bool {
+    [&b"ERR WAIT cannot be used with replica"[..], b"ERR WAITAOF cannot be used with replica"]
+        .iter()
+        .any(|start| error.starts_with(start))
 }
 
 impl Blocking {
