@@ -151,8 +151,7 @@ def chaos(
 
     \b
     Examples:
-      pycluster chaos --seconds 30 --proxy
-      pycluster chaos --faults kill-primary,stop --seed 7 --html run.html
+      pycluster chaos --proxy --faults kill-primary,stop --seed 7 --html run.html
       pycluster chaos --hosts 3 --scenario host_cut_off
       pycluster chaos --matrix --workloads queues,locks --events 'restart-*'
     """

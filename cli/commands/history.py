@@ -29,7 +29,7 @@ FOLLOW_INTERVAL_S = 0.2
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 @click.option("-f", "--follow", is_flag=True, help="Keep printing cluster events until Ctrl-C.")
 def history(*, path: Path, as_json: bool, follow: bool) -> None:
-    """Show past failovers with their cause, data loss, timing and waits.
+    """Show past failovers with their cause, data loss and waits.
 
     Lists every change of a shard's primary, and failed scheduled backups. With --json, failed backups appear
     only with --follow.

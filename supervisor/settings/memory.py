@@ -27,7 +27,7 @@ PER_PORT_SETTINGS = (
     "maxmemory-policy",
     "maxmemory-samples",
     "maxmemory-clients",
-    "maxmemory-coordination",
+    "coordination-memory-max",
     "eviction-protect",
     "item-size-max",
     "lfu-log-factor",

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 _DB_FIELD_PATTERN = re.compile(r"db\d+")
-COORDINATION_SETTING = "maxmemory-coordination"
+COORDINATION_SETTING = "coordination-memory-max"
 FULL_MARGIN_BYTES = 1024 * 1024
 FULL_MARGIN_RATIO = 0.01
 """A full node may have up to this fraction of its limit free, as client buffers also count towards the

@@ -368,7 +368,7 @@ def test_function_management_matches_valkey(any_pair: Pair, name: str) -> None:
     [
         *((keys, call) for keys in ([], ["{a}"]) for call in ("SCAN 0", "KEYS *", "DBSIZE", "RANDOMKEY")),
         *((keys, call) for keys in ([], ["{a}"]) for call in ("FLUSHDB", "FLUSHALL", "KEYS {b}*")),
-        *((["{a}"], call) for call in ("SCAN 0 MATCH {a}* MATCH *", "FT._LIST")),
+        (["{a}"], "SCAN 0 MATCH {a}* MATCH *"),
         *(([], f"DEL {key}") for key in "abc"),
     ],
 )

@@ -88,7 +88,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "locks and rate limits on {{ $labels.instance }} use {{ $value | humanizePercentage }} of maxmemory-coordination"
+          summary: "locks and rate limits on {{ $labels.instance }} use {{ $value | humanizePercentage }} of coordination-memory-max"
       - alert: PyclusterManyFailovers
         expr: sum(increase(pycluster_failovers_total{reason!="handed over"}[15m])) > 3
         labels: {severity: warning}

@@ -1,4 +1,4 @@
-//! Enforces `maxmemory-coordination`, the limit on the memory of the keys that are protected from eviction by
+//! Enforces `coordination-memory-max`, the limit on the memory of the keys that are protected from eviction by
 //! default. At the limit, writes that would add to these keys fail, so that the rest of the cache survives.
 
 use crate::command_table::CommandError;
@@ -43,7 +43,7 @@ pub fn check_write(
     }
     Err(CommandError::new(format!(
         "OOM locks, rate limits and write-behind changes are never evicted and use {used_bytes} bytes, but \
-         'maxmemory-coordination' allows {limit_bytes}; raise it or 'maxmemory'"
+         'coordination-memory-max' allows {limit_bytes}; raise it or 'maxmemory'"
     )))
 }
 

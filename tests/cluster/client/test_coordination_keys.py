@@ -1,4 +1,4 @@
-"""Eviction spares locks, rate limits and unwritten changes, up to `maxmemory-coordination`."""
+"""Eviction spares locks, rate limits and unwritten changes, up to `coordination-memory-max`."""
 
 import itertools
 import threading
@@ -32,7 +32,7 @@ POLICIES = [
 SETTINGS = {
     "maxmemory": "12mb",
     "maxmemory-policy": "allkeys-s3fifo",
-    "maxmemory-coordination": "50%",
+    "coordination-memory-max": "50%",
     "eviction-protect": "",
     "repl-backlog-size": "1mb",
 }
@@ -217,13 +217,13 @@ def test_value_cached_after_its_change_was_written_is_evictable(client: Cluster[
 
 def test_limit_refuses_new_keys_and_spares_existing_keys_and_the_cache(client: Cluster[bytes]) -> None:
     limit_bytes = 200_000
-    client.config_set("maxmemory-coordination", limit_bytes)
+    client.config_set("coordination-memory-max", limit_bytes)
     client.mset({f"{{cached}}{number}": 1 for number in range(5_000)})
     lock, bucket = Lock(client, "held", ttl=600), TokenBucket(client, "api", rate=0.001, size=9)
     held, users = lock.acquire(), [f"{number:0200}" for number in range(2_000)]
     window = SlidingWindow(client, "login", limit=3, period=600, outage="allow")
     assert window.allow("ada")
-    with pytest.raises(OutOfMemoryError, match="'maxmemory-coordination' allows 200000"):
+    with pytest.raises(OutOfMemoryError, match="'coordination-memory-max' allows 200000"):
         all(map(bucket.allow, users))
     keys = client.keys("limit:api:*")
     assert 0.95 * limit_bytes < len(keys) * (client.memory_usage(keys[0]) or 0) < 1.25 * limit_bytes
@@ -234,7 +234,7 @@ def test_limit_refuses_new_keys_and_spares_existing_keys_and_the_cache(client: C
         SlidingWindow(client, "new", limit=1, period=600).allow,
         lambda: WriteBehind(Cache(client), "rows", print, ttl=600).set("row", 1),
     ):
-        with pytest.raises(OutOfMemoryError, match="maxmemory-coordination"):
+        with pytest.raises(OutOfMemoryError, match="coordination-memory-max"):
             refused()
     lock.renew(held)
     assert bucket.allow(users[0]).remaining == 7

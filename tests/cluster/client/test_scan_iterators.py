@@ -73,7 +73,7 @@ def test_user_without_info_and_cluster_nodes_can_scan(
         admin.mset(dict.fromkeys(MEMBERS, 1))
         admin.execute_all("ACL", "SETUSER", "scanner", "reset", "on", ">secret", "~*", "+scan", *allowed)
         try:
-            with Cluster(*address, username="scanner", password="secret") as client:
+            with Cluster(*admin.primaries[0], username="scanner", password="secret") as client:
                 assert set(client.scan_iter("member:*", count=200)) == MEMBERS
         finally:
             admin.execute_all("ACL", "DELUSER", "scanner")

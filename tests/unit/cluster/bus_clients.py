@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
 import attrs
@@ -55,11 +55,11 @@ async def receive(frames: FrameStream) -> object:
 
 
 async def join(
-    spec: BusSpec, index: int, run: int = 1, port: int | None = None
+    spec: BusSpec, index: int, run: int = 1, port: int | None = None, **fields: Any
 ) -> tuple[FrameStream, ClusterView]:
-    """Connect and send a node's hello; return the connection and the view from the welcome."""
+    """Connect and send a node's hello with these `fields`; return the connection and the welcome's view."""
     frames = await connect(spec)
-    message = hello(index, run, NODE_PIDS[0])
+    message = attrs.evolve(hello(index, run, NODE_PIDS[0]), **fields)
     await frames.send(encode(message if port is None else attrs.evolve(message, port=port)))
     welcome = await receive(frames)
     assert isinstance(welcome, NodeWelcome)

@@ -1,19 +1,22 @@
 """Nodes of other shards are not woken while a shard recovers from the loss of its primary."""
 
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import attrs
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
-from unit.cluster.bus_clients import connect, join, next_of, next_view, receive, running_bus, status
+from unit.cluster.bus_clients import join, next_of, next_view, receive, running_bus, status
 from unit.cluster.plans import node_id, planned_view, run_id
 
 from pycluster.bus.runner import failover_priority
 from pycluster.bus.runner.failover_priority import CLIENT_RETRY_S, DELAY_MAX_S, FailoverPriority
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationState, ReplicationStateUpdate
-from pycluster.cluster.messages.local import NodeExited, TopologyUpdate, encode
+from pycluster.cluster.messages.local import TopologyUpdate, encode
 from pycluster.cluster.messages.published_view import changed_nodes
 from pycluster.cluster.messages.pubsub import SubscriptionsBegin
 from pycluster.cluster.view import Health, LinkState, Role
@@ -83,9 +86,18 @@ async def test_replica_failure_delays_no_updates(views: Views) -> None:
     assert views.delayed() == []
 
 
+@pytest.fixture
+def primary_process(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
+    """A dummy process whose standard input is a heartbeat page, from which the bus reads its final offset."""
+    (page := tmp_path / "heartbeat").write_bytes(bytes(64))
+    with page.open("rb") as file, subprocess.Popen(["sleep", "600"], stdin=file) as process:
+        yield process
+        process.kill()
+
+
 @pytest.mark.usefixtures("fake_node_process")
 async def test_bus_sends_nothing_to_other_shards_until_the_promotion(
-    spec: BusSpec, monkeypatch: pytest.MonkeyPatch
+    spec: BusSpec, primary_process: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(failover_priority, "DELAY_MAX_S", 60)
     received: list[object] = []
@@ -95,7 +107,8 @@ async def test_bus_sends_nothing_to_other_shards_until_the_promotion(
             received.append(await receive(frames))
 
     async with running_bus(spec), trio.open_nursery() as tasks:
-        primary, replica = [(await join(spec, index))[0] for index in (PRIMARY, REPLICA)]
+        primary, _ = await join(spec, PRIMARY, pid=primary_process.pid, heartbeat_page_fd=0)
+        replica, _ = await join(spec, REPLICA)
         state = ReplicationState(replication_id="r" * 40, upstream_run_id=run_id(PRIMARY))
         await primary.send(encode(ReplicationStateUpdate(data=attrs.evolve(state, upstream_run_id=None))))
         await replica.send(encode(ReplicationStateUpdate(data=state)))
@@ -104,10 +117,7 @@ async def test_bus_sends_nothing_to_other_shards_until_the_promotion(
         other, _ = await join(spec, OTHER_PRIMARY)
         tasks.start_soon(record, other)
 
-        supervisor = await connect(spec)
-        await supervisor.send(
-            encode(NodeExited(node_id=node_id(PRIMARY), run_id=run_id(PRIMARY), exit_status=-9))
-        )
+        primary_process.kill()
         fence = await next_of(replica, NodeDirective)
         await replica.send(encode(SubscriptionsBegin(link="replica.sock")))
         await status(spec)

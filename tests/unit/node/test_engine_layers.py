@@ -11,7 +11,7 @@ SOURCE = Path(__file__).parents[3] / "node" / "engine" / "src"
 # Bottom layer first. Modules of one layer may import each other.
 LAYERS = (
     # Utilities that are independent of the Redis data model.
-    "bits clock descriptors glob log_lines long_double memory scheduling slot text tls version",
+    "bits clock descriptors glob log_lines long_double memory scheduling slot tcp_liveness text tls version",
     "geo hyperloglog once resp sockets",
     "collections evict keyspace lua rdb search",
     "segmented",
@@ -28,7 +28,7 @@ LAYERS = (
     "aof migration search_coordinator snapshot",
     "export",
     # The server state that combines all of these.
-    "memory_limit server",
+    "coordination_limit memory_limit server",
     # Command implementations, and the extension types with their commands.
     "commands value_types",
     # The checks that a client's command passes before it is executed.
@@ -70,6 +70,7 @@ KEYSPACE_LAYERS = (
     "keys edit extension",
     # Operations on the entire keyspace.
     "expire_fields expire expire_local snapshot_walk defragment protection memcached_state indexing",
+    "coordination_meter",
 )
 KEYSPACE_ORDER = " ".join(KEYSPACE_LAYERS).split()
 # Copy-on-write is mutually recursive: the store passes removed entries and tables to the snapshot, which

@@ -99,7 +99,7 @@ def test_primary_at_its_coordination_limit_is_reported(used: int, limit: int, is
     memory = "used_memory:1000\r\nmaxmemory:20971520\r\nmaxmemory_policy:allkeys-lru\r\n"
     memory += f"used_memory_coordination:{used}\r\nmaxmemory_coordination:{limit}\r\n"
     problem = _probe(INFO, NODES, REPLICATION.replace("slave", "master") + memory).problems.memory
-    assert ("maxmemory-coordination" in problem) is is_refusing
+    assert ("coordination-memory-max" in problem) is is_refusing
 
 
 def test_stalled_replication_link_is_reported_after_five_seconds() -> None:

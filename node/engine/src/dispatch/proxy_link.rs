@@ -20,13 +20,11 @@ use crate::command_table::CommandError;
 use crate::commands::Outcome;
 use crate::commands::memcached::find;
 use crate::resp::memcached_binary::Header;
-use crate::resp::{Args, Mark, Protocol, Reply};
+use crate::resp::{Args, HALT_BYTE, Mark, Protocol, Reply};
 use crate::server::Core;
 
 /// The size of the largest request, and of the largest reply to a read, that a shared link carries.
 pub const SHARED_BYTES_MAX: usize = 256 << 10;
-/// The type byte of a rejection that closes the link.
-pub const HALT_BYTE: u8 = b'?';
 /// The reply that replaces a large reply. It does not close the link.
 pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
 

@@ -31,3 +31,6 @@ pub use protocol_error::ProtocolError;
 pub use push::Push;
 pub use reply::{DeferredLength, Protocol, Reply, SHARED_BYTES_MIN};
 pub use send_queue::{Mark, SendQueue};
+
+/// The type byte of a rejection that closes a proxy's link. It is not part of RESP.
+pub const HALT_BYTE: u8 = b'?';

@@ -10,9 +10,9 @@ use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::scan_cursor::{Fingerprint, KeyCursor, SINGLE_PAGE_LEN_MAX, TableCursor};
 use crate::commands::scan_options::ScanOptions;
-use crate::dispatch::proxy_link::HALT_BYTE;
 use crate::keyspace::KeyPosition;
 use crate::ownership::Topology;
+use crate::resp::HALT_BYTE;
 use crate::slot::SlotIndex;
 
 const LARGE_OPEN_SLOT_ERROR: CommandError = CommandError::from_static(

@@ -32,7 +32,7 @@ pub(super) fn reject_called_command(call: &Call<'_>, running: &mut RunningScript
 fn check(scope: ScriptScope, spec: &CommandSpec, args: Args<'_>) -> Result<(), CommandError> {
     let covers_keyspace = spec.key_specs.is_empty()
         && spec.flags.intersects(Flags::WRITE | Flags::READONLY)
-        && spec.categories().intersects(Category::KEYSPACE | Category::SEARCH);
+        && spec.categories().contains(Category::KEYSPACE);
     if covers_keyspace && listed_slot(spec, args).map(ScriptScope::Slot) != Some(scope) {
         return Err(CommandError::new(format!(
             "ERR '{}' in a script would reach only one shard of this proxy port. Send the command without a script, \

@@ -43,7 +43,7 @@ pub(super) const TABLE: &[Setting] = &[
     )
     .with_unit("bytes"),
     row(
-        "maxmemory-coordination",
+        "coordination-memory-max",
         Kind::Custom {
             get: |config| config.maxmemory_coordination.to_string(),
             set: |config, value| {

@@ -9,11 +9,12 @@ use rustix::io::Errno;
 
 use super::{Worker, enqueue};
 use crate::command_table::{CommandError, error_code};
-use crate::dispatch::proxy_link::{HALT_BYTE, LARGE_REPLY, SHARED_BYTES_MAX};
+use crate::dispatch::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX};
 use crate::proxy::backend::{Lane, Link, Pending};
 use crate::proxy::frames::{error_text, string};
 use crate::proxy::redis;
 use crate::proxy::table::Key;
+use crate::resp::HALT_BYTE;
 use crate::tls::Transport;
 
 /// The reason why a link is closed.
