@@ -28,9 +28,9 @@ from pycluster.cluster.coordinator import CoordinatorDuties
 from pycluster.cluster.map.changes import Change
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.constants import SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import (
-    SEQ_NUMBERS_PER_INCARNATION,
     Accept,
     AcceptDelta,
     Accepted,

@@ -22,19 +22,19 @@ from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.controller.view_builder import RecordCache, build_view
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
+from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR, SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
-from pycluster.cluster.messages.peers import SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.published_view import (
     PublishedView,
     changed_nodes,
     migration_participants,
     switchover_participants,
 )
-from pycluster.cluster.messages.requests import NOT_APPLIED_ERROR
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.files.final_positions import load_final_position
 from pycluster.files.heartbeat_page import HeartbeatPage
-from pycluster.files.history import HistoryFile, describe_failover, failover_record
+from pycluster.files.history import HistoryFile, failover_record
+from pycluster.files.history_text import describe_failover
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity

@@ -11,7 +11,8 @@ import attrs
 import click
 
 from pycluster.cli.options.common import directory_option
-from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord, describe_failover
+from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord
+from pycluster.files.history_text import describe_failover
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.diagnostics.history import collect_history

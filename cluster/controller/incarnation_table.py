@@ -5,8 +5,9 @@ from collections.abc import Iterable, Mapping
 import attrs
 
 from pycluster.cluster.map.cluster_map import HostId, Incarnation, MemberRecord, RunId, ShardRecord
+from pycluster.cluster.messages.constants import SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
-from pycluster.cluster.messages.peers import SEQ_NUMBERS_PER_INCARNATION, HostReport
+from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.replication_position import is_up_to_date
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId

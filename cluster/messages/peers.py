@@ -12,11 +12,6 @@ from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETT
 from pycluster.cluster.view import AnnouncedAddress, Health, LinkState, NodeId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
-SEQ_NUMBERS_PER_INCARNATION = 2**32
-"""The range of sequence numbers that each start of the bus reserves for its reports and views. The next start
-continues above this range, so the numbers themselves need not be persisted.
-"""
-
 MESSAGE_SET_REVISION = 1
 """The revision of the message set that this host supports. The first release has revision 0."""
 

@@ -14,9 +14,6 @@ from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
-NOT_APPLIED_ERROR = "the change is committed, but this host has not applied it yet"
-"""The start of a reply's `problem` if the request has succeeded in the cluster, but not on this host."""
-
 
 @message_class
 @wire_names(request_id="number")

@@ -11,7 +11,8 @@ from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
-from pycluster.cluster.messages.requests import NOT_APPLIED_ERROR, RequestDone
+from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR
+from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,
     ChangeSettingsRequest,

@@ -15,13 +15,13 @@ import hiredis
 import trio
 
 from pycluster.cluster.map.cluster_map import MemberRecord
+from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR
 from pycluster.cluster.messages.membership import (
     AddNodesRequest,
     MembershipReply,
     MoveReplica,
     RemoveNodesRequest,
 )
-from pycluster.cluster.messages.requests import NOT_APPLIED_ERROR
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus, query_bus_status
 from pycluster.supervisor.connections.probe import Target, execute

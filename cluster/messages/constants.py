@@ -1,0 +1,8 @@
+"""Values whose meaning the sender and the receiver of a message must agree on."""
+
+SEQ_NUMBERS_PER_INCARNATION = 2**32
+"""The range of sequence numbers that each start of the bus reserves for its reports and views. The next start
+continues above this range, so the numbers themselves need not be persisted.
+"""
+NOT_APPLIED_ERROR = "the change is committed, but this host has not applied it yet"
+"""The start of a reply's `problem` if the request has succeeded in the cluster, but not on this host."""
