@@ -120,7 +120,7 @@ class SimulatedHost:
         try:
             self.core.nodes.handle_hello(process.incarnation, 1, "", 0, unix_ms=0)
         except HelloRefusedError:
-            # The bus may not have the map that adds this node yet. A real node would be started again.
+            # The bus may not have the map that adds this node yet. A real node reconnects.
             self.world.timeline.after(50, partial(self.deliver_hello, process))
             return
         self.deliver_state(process)
