@@ -139,8 +139,8 @@ class Snapshotter:
     def _copy_all(self, jobs: Sequence[Callable[[], Snapshot]]) -> list[Snapshot]:
         """Run the jobs and return the snapshots of those that succeed."""
         pool = ThreadPoolExecutor(1 if self._writer.is_sequential else CONCURRENCY_MAX)
-        futures = [pool.submit(self._try_job, job) for job in jobs]
         try:
+            futures = [pool.submit(self._try_job, job) for job in jobs]
             self._watch(futures)
             return [snapshot for future in futures if (snapshot := future.result()) is not None]
         finally:
