@@ -12,6 +12,8 @@ LARGE_POP_REPLY = b"*2\r\n$4\r\njobs\r\n$%d\r\n%s\r\n" % (len(LARGE_VALUE), LARG
 def start_request(address: tuple[str, int], request: bytes) -> socket.socket:
     """Send `request` on a new connection, and wait until its reply begins to arrive."""
     connection = socket.create_connection(address, WAIT_TIMEOUT_S)
+    # An autotuned buffer could hold megabytes of the reply, after which the server may disconnect.
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
     connection.sendall(request)
     assert connection.recv(1, socket.MSG_PEEK)
     return connection
