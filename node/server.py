@@ -4,7 +4,7 @@ import gc
 import logging
 import select
 import signal
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 
 import trio
@@ -110,10 +110,20 @@ class Server:
         Returns whether all data that had to be saved was saved. Raises `EngineError`, for example if a file
         being loaded is corrupt.
         """
+        # The supervisor follows SHUTDOWN with SIGTERM, which must not kill the process while the engine
+        # delivers its last replies.
+        with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
+            # Signals that were blocked during startup are delivered now.
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+            await self._serve(on_started, signals)
+            log.info("stopped")
+        return self._shutdown.has_saved
+
+    async def _serve(self, on_started: Callable[[], None], signals: AsyncIterator[int]) -> None:
         try:
             async with trio.open_nursery() as tasks:
                 dispatcher = CommandDispatcher(self._engine, self._table, tasks)
-                await tasks.start(self._stop_on_signals)
+                tasks.start_soon(self._stop_on_signals, signals)
                 for task in self._background_tasks:
                     tasks.start_soon(task)
                 tasks.start_soon(self._run_engine, dispatcher.handle, tasks)
@@ -132,8 +142,6 @@ class Server:
         finally:
             self._engine.close()
             flush_engine_log()
-        log.info("stopped")
-        return self._shutdown.has_saved
 
     async def _run_engine(self, handle: Callable[[ControlRequest], None], tasks: trio.Nursery) -> None:
         if self._engine.is_loading:
@@ -197,20 +205,16 @@ class Server:
             for request in self._engine.turn(budget_us=TURN_BUDGET_US):
                 handle(request)
 
-    async def _stop_on_signals(self, *, task_status: trio.TaskStatus[None]) -> None:
-        with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
-            # Signals that were blocked during startup are delivered now.
-            signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
-            task_status.started()
-            async with trio.open_nursery() as shutdown_tasks:
-                is_interrupted, shutdown_lock = False, trio.Lock()
-                async for signum in signals:
-                    log.info("stopping on %s", signal.Signals(signum).name)
-                    if is_interrupted and signum == signal.SIGINT and self._exit_on_second_sigint:
-                        log.warning("received a second SIGINT: exiting immediately")
-                        self._shutdown.exit_now()
-                    is_interrupted = signum == signal.SIGINT
-                    shutdown_tasks.start_soon(self._shut_down_on_signal, signum, shutdown_lock)
+    async def _stop_on_signals(self, signals: AsyncIterator[int]) -> None:
+        async with trio.open_nursery() as shutdown_tasks:
+            is_interrupted, shutdown_lock = False, trio.Lock()
+            async for signum in signals:
+                log.info("stopping on %s", signal.Signals(signum).name)
+                if is_interrupted and signum == signal.SIGINT and self._exit_on_second_sigint:
+                    log.warning("received a second SIGINT: exiting immediately")
+                    self._shutdown.exit_now()
+                is_interrupted = signum == signal.SIGINT
+                shutdown_tasks.start_soon(self._shut_down_on_signal, signum, shutdown_lock)
 
     async def _shut_down_on_signal(self, signum: int, shutdown_lock: trio.Lock) -> None:
         setting = "shutdown-on-sigint" if signum == signal.SIGINT else "shutdown-on-sigterm"
