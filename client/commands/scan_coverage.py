@@ -78,7 +78,7 @@ class Ownership:
 
 @attrs.frozen
 class NodeState:
-    """What must not change during a pass. ``run_id`` is None if the server does not reveal it."""
+    """The state that must not change during a pass. ``run_id`` is None if the server hides it."""
 
     run_id: str | None
     ownership: Ownership

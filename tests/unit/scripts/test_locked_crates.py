@@ -1,4 +1,4 @@
-"""What the project states about its locked Rust dependencies: the minimum Rust version and their licences."""
+"""The stated minimum Rust version and the licence notices match the locked dependencies."""
 
 import importlib
 import re

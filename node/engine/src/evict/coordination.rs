@@ -20,7 +20,7 @@ const LOCK_OWNER_PREFIX: &[u8] = b"lock:";
 const PLAIN_LOCK_TOKEN_PREFIX: &[u8] = b"7079632d6c6f636b";
 /// The start of a cached value or a load lock: the magic byte and the format version.
 const ENVELOPE_PREFIX: &[u8] = b"\xfc\x01";
-/// What follows [`ENVELOPE_PREFIX`] in the load lock of a write-through save.
+/// The bytes after [`ENVELOPE_PREFIX`] in the load lock of a write-through save.
 const WRITER_LOCK_PREFIX: &[u8] = b"\0lw";
 /// The envelope flags of a write-behind value that has not reached the database yet.
 const UNWRITTEN_FLAGS: u8 = 8 | 32;
