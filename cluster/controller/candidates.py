@@ -220,13 +220,14 @@ def _incarnations_with_acked_writes(
         incarnation: reported[incarnation] for incarnation in shard.in_sync_set if incarnation in reported
     }
     if rules.fsync_always:
-        # Every write is fsynced before its reply, so a restarted node has lost nothing, and the old primary's
-        # files hold every write.
-        nodes = {incarnation.node_id for incarnation in shard.in_sync_set}
-        in_sync |= {
-            incarnation: data for incarnation, data in same_stream.items() if incarnation.node_id in nodes
+        # A primary replies only after its fsync, but a replica acknowledges a write before its own. The files
+        # of a restarted replica may therefore lack acknowledged writes. So may those of the old primary,
+        # unless they have reached the version that promoted it.
+        eligible |= {
+            incarnation
+            for incarnation, data in same_stream.items()
+            if incarnation.node_id == shard.primary_id and data.data_version >= shard.config_epoch
         }
-        eligible |= {incarnation for incarnation in same_stream if incarnation.node_id == shard.primary_id}
     if in_sync and len(in_sync) >= required_report_count(shard, rules):
         # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
         holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(in_sync), len(in_sync))

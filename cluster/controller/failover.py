@@ -193,15 +193,21 @@ class Failover:
         end_ms = wait_start_ms + rules.node_timeout_ms
         in_map = _primary_and_in_sync(shard)
         end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
-        # Each node that had the acknowledged writes has them on disk. (The other reason to wait for files is
-        # that the primary saved all its data on shutdown.)
+        # Each acknowledged write is in the files of the primary that replied to it. That can be an earlier
+        # primary, if the last one died right after its promotion.
         is_fsynced = end is not None and rules.ack_replicas > 0 and rules.fsync_always
         for member in members:
             node_id, report = member.node_id, incarnations.get(member.node_id)
             if report is not None and report.incarnation in candidates.reported:
                 continue
-            if incarnations.awaits_first_report(member.host_id) or (
-                rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations)
+            # These files are awaited however late their node starts.
+            has_required_files = (
+                is_fsynced and (node_id in in_map or not incarnations.is_host_down(member.host_id))
+            ) or (end is not None and end.is_persisted and node_id == end.incarnation.node_id)
+            if (
+                has_required_files
+                or incarnations.awaits_first_report(member.host_id)
+                or (rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations))
             ):
                 yield _AwaitedNode(node_id)
             elif report is not None:
@@ -213,14 +219,18 @@ class Failover:
                     yield _AwaitedNode(
                         node_id, began_ms + (REPLICA_KILL_GRACE_TIMEOUTS + 2) * rules.node_timeout_ms
                     )
-                elif began_ms <= end_ms:
+                elif began_ms <= end_ms or not self._has_restarted(report.incarnation):
                     yield _AwaitedNode(node_id, None if is_loading else began_ms + rules.node_timeout_ms)
-            elif node_id in in_map and (
-                is_fsynced or (end is not None and end.is_persisted and node_id == end.incarnation.node_id)
-            ):
-                yield _AwaitedNode(node_id)
             elif node_id in in_map or not incarnations.is_host_down(member.host_id):
                 yield _AwaitedNode(node_id, end_ms)
+
+    def _has_restarted(self, incarnation: Incarnation) -> bool:
+        """Whether this failover has already waited for another incarnation of the same node. A node that
+        keeps crashing while it loads must not delay the failover forever.
+        """
+        return any(
+            seen.node_id == incarnation.node_id and seen != incarnation for seen in self._first_seen_ms
+        )
 
 
 def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations: IncarnationTable) -> bool:

@@ -115,11 +115,14 @@ def deleted_keys_stay_deleted(seed: int) -> None:
 
 
 def primary_and_acking_replica_die_together(seed: int) -> None:
-    """The primary and the replica that acknowledged a write are killed together; both have it on disk."""
+    """The primary and the replica that acknowledged a write are killed together. Only the primary has the
+    write on disk, and it takes longer to load its files.
+    """
     world = start_cluster(seed, replicas=2, ack_replicas=1, fsync_always=True)
     primary, fast, slow = _first_shard_processes(world, replica_count=2)
     slow.is_slow = True
     world.advance(600)
+    world.load_ms[primary.incarnation.node_id] = 500
     for process in (primary, fast):
         world.kill(process.incarnation)
     _wait_for_new_primary(world, primary)

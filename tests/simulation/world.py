@@ -189,6 +189,15 @@ class World:
                 shard_id, tuple(process.log), process.replication_id, now_ms, process.data_version
             )
 
+    def _save_fsynced_writes(self, process: SimulatedNode) -> None:
+        """Save what `appendfsync always` has put on disk. A replica acknowledges a write before its fsync, so
+        its files lack the last one.
+        """
+        self.save_files(process)
+        files = self.files.get(process.incarnation.node_id)
+        if files is not None and process.upstream_run_id is not None:
+            self.files[process.incarnation.node_id] = attrs.evolve(files, log=files.log[:-1])
+
     def start_node(self, node_id: NodeId) -> SimulatedNode:
         """Start a new incarnation of a node from its files."""
         self._incarnation_count += 1
@@ -218,7 +227,7 @@ class World:
         if process is None or not process.is_alive:
             return
         if self.rules.fsync_always and not process.is_loading:
-            self.save_files(process)
+            self._save_fsynced_writes(process)
         process.is_alive = process.is_primary = False
         del self._live[process.host_id][incarnation]
         host = self.hosts[process.host_id]

@@ -113,6 +113,27 @@ def test_failover_waits_for_a_cleanly_stopped_primary_if_replicas_lag() -> None:
         assert world.shard().primary == expected_primary
 
 
+def test_failover_waits_for_a_cleanly_stopped_primary_that_starts_late() -> None:
+    world = served()
+    world.host.nodes.handle_clean_shutdown(incarnation_of(0), CleanShutdown(offset=200, is_persisted=True))
+    world.exit_node(0, offset=200, counted=100)
+    report_fenced(world, 1, 199)
+    world.advance(LONG_MS)
+    world.start(0, run=2, replication_id="a", offset=200, data_version=1)
+    assert world.shard().primary == incarnation_of(0, 2)
+
+
+def test_failover_waits_for_the_loading_primary_if_all_nodes_start_late() -> None:
+    world = served()
+    world.exit_node(0, offset=200, counted=200)
+    world.exit_node(1, offset=100, counted=100)
+    world.advance(LONG_MS)
+    world.host.nodes.handle_hello(incarnation_of(0, 2), 1, "", 7000, unix_ms=0)
+    world.start(1, run=2, replication_id="a", offset=100, data_version=1)
+    world.report_state(0, run=2, replication_id="a", offset=190, data_version=1)
+    assert world.shard().primary == incarnation_of(0, 2)
+
+
 def after_clean_shutdown_in_acknowledged_mode(replica_offset: int) -> HostHarness:
     world = served(ack_replicas=1)
     world.report_state(0, replication_id="a", offset=200, data_version=1)
@@ -241,16 +262,43 @@ def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> No
 
 
 def test_acknowledged_mode_waits_for_a_dead_node_holding_acked_writes() -> None:
-    """Both killed nodes have the writes on disk and restart quickly."""
+    """The replica acknowledged writes before its fsync, so only the primary's files have them all."""
     world = served(3, ack_replicas=1, fsync_always=True)
     world.exit_node(0, offset=200, counted=200)
     world.exit_node(1, offset=200, counted=200)
     report_fenced(world, 2, 150)
     world.advance(LONG_MS)
     assert world.shard().primary == incarnation_of(0)
-    world.start(1, run=2, replication_id="a", offset=190, data_version=1)
-    assert world.shard().primary == incarnation_of(1, 2)
+    version = world.shard().entry_version
+    world.start(1, run=2, replication_id="a", offset=190, data_version=version)
+    world.advance(LONG_MS)
+    assert world.shard().primary == incarnation_of(0)
+    world.start(0, run=2, replication_id="a", offset=195, data_version=version)
+    assert world.shard().primary == incarnation_of(0, 2)
     assert world.shard().in_sync_set == ()
+
+
+def test_acknowledged_mode_waits_for_the_earlier_primary_if_its_successor_dies_before_an_fsync() -> None:
+    world = served(ack_replicas=1, fsync_always=True)
+    version = world.shard().entry_version
+    world.exit_node(0, offset=200, counted=200)
+    report_fenced(world, 1, 200)
+    assert world.shard().primary == incarnation_of(1)
+    world.exit_node(1, offset=200, counted=200)
+    world.start(1, run=2, replication_id="a", offset=190, data_version=version)
+    world.advance(LONG_MS)
+    assert world.shard().primary == incarnation_of(1)
+    world.start(0, run=2, replication_id="a", offset=200, data_version=version)
+    assert world.shard().primary == incarnation_of(0, 2)
+
+
+def test_acknowledged_mode_promotes_the_fsynced_primary_without_waiting_for_dead_replicas() -> None:
+    world = served(3, ack_replicas=1, fsync_always=True)
+    version = world.shard().entry_version
+    for index in (1, 2, 0):
+        world.exit_node(index, offset=200, counted=200)
+    world.start(0, run=2, replication_id="a", offset=195, data_version=version)
+    assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_acknowledged_mode_promotes_a_caught_up_replica_immediately() -> None:
