@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import attrs
 
-_FIELD_COUNT, _FIELD_BYTES, _NAMES_OFFSET = 4, 8, 64
+_FIELD_COUNT, _FIELD_BYTES, _NAMES_OFFSET = 5, 8, 64
 
 
 @attrs.frozen(kw_only=True)
@@ -15,16 +15,23 @@ class HeartbeatSample:
 
     Attributes:
         loop_counter: A counter that advances with the node's event loop. It is odd while the node is working.
-        command: The command being executed; empty if none.
+        command: The last command that started in this iteration of the event loop; empty if none.
         replication_offset: The node's replication offset, in bytes.
         up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier, which a replica must have reached to be up
             to date. 0 if the node runs an earlier release that does not report it.
+        is_command_finished: Whether `command` has finished. False if the node does not report it.
     """
 
     loop_counter: int
     command: str
     replication_offset: int
     up_to_date_offset: int = 0
+    is_command_finished: bool = False
+
+    @property
+    def running_command(self) -> str:
+        """The command being executed; empty if none."""
+        return "" if self.is_command_finished else self.command
 
     @property
     def is_idle(self) -> bool:
@@ -45,7 +52,7 @@ class HeartbeatPage:
     def read(self) -> HeartbeatSample:
         """Read the current heartbeat."""
         data = os.pread(self._file, _FIELD_COUNT * _FIELD_BYTES, 0)
-        loop_counter, command, replication_offset, up_to_date_offset = (
+        loop_counter, command, replication_offset, up_to_date_offset, is_command_finished = (
             int.from_bytes(data[start : start + _FIELD_BYTES], sys.byteorder)
             for start in range(0, _FIELD_COUNT * _FIELD_BYTES, _FIELD_BYTES)
         )
@@ -55,6 +62,7 @@ class HeartbeatPage:
             command=name,
             replication_offset=replication_offset,
             up_to_date_offset=up_to_date_offset,
+            is_command_finished=bool(is_command_finished),
         )
 
     def close(self) -> None:

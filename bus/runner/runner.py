@@ -264,10 +264,8 @@ class HostRunner:
             await watched.process.wait_for_exit()
             heartbeat = watched.read_heartbeat()
             self._exits[incarnation.node_id] = ProcessExit(incarnation, heartbeat, watched.is_hung)
-            if heartbeat is not None and heartbeat.command:
-                log.warning(
-                    "%s exited while executing %s", self._display_name(incarnation), heartbeat.command.upper()
-                )
+            if heartbeat is not None and (command := heartbeat.running_command):
+                log.warning("%s exited while executing %s", self._display_name(incarnation), command.upper())
             with self.handling_process_events(incarnation.node_id):
                 pass
         finally:
@@ -291,7 +289,7 @@ class HostRunner:
             cluster_map,
             unix_ms=unix_ms,
             reason=primary_change_reason(change, end, cluster_map),
-            command="" if end is None or end.heartbeat is None else end.heartbeat.command,
+            command="" if end is None or end.heartbeat is None else end.heartbeat.running_command,
             counted_ms=committed_ms,
         )
         log.log(
