@@ -55,6 +55,7 @@ class MemoryUsage:
     """A primary's memory usage in bytes. `limit` is 0 if there is none.
 
     `backlog` is the current size of the replication backlog, which grows with writes up to `backlog_max`.
+    `coordination` is the part of `data` in locks, rate limits and unwritten changes, which are never evicted.
     """
 
     used: int
@@ -64,6 +65,7 @@ class MemoryUsage:
     evicts_only_expiring: bool = False
     backlog: int = 0
     backlog_max: int = 0
+    coordination: int = 0
 
 
 def query_memory(shard: Shard) -> MemoryUsage:
@@ -77,6 +79,8 @@ def query_memory(shard: Shard) -> MemoryUsage:
         evicts_only_expiring=fields["maxmemory_policy"].startswith("volatile"),
         backlog=int(fields["mem_replication_backlog"]),
         backlog_max=int(fields["repl_backlog_size"]) if fields["repl_backlog_active"] == "1" else 0,
+        # Nodes of earlier releases lack this field.
+        coordination=int(fields.get("used_memory_coordination", 0)),
     )
 
 

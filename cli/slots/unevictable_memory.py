@@ -1,8 +1,8 @@
 """Estimates the non-evictable memory that a node needs to receive migrated slots.
 
-No policy can free the replication backlog, protected keys, keys without an expiry under a `volatile` policy,
-or keys that are still being imported. A migration that exceeds the limit with such memory alone would empty
-the cache and then fail.
+No policy can free the replication backlog, protected keys, coordination keys, keys without an expiry under a
+`volatile` policy, or keys that are still being imported. A migration that exceeds the limit with such memory
+alone would empty the cache and then fail.
 """
 
 from collections import Counter
@@ -57,10 +57,11 @@ def required_memory(
 
     def sizes(shard: Shard, slots: Sequence[SlotRange]) -> tuple[int, int]:
         """Return the size of these slots in bytes, and the part that the target would never evict."""
-        size = memory[shard.shard_id].data * key_count(slots, keys) // max(key_count(shard.slots, keys), 1)
-        return size, round(
-            size * _unevictable_fraction(shard, slots, keys, is_unevictable)
-        ) if is_unevictable else 0
+        usage, share = memory[shard.shard_id], key_count(slots, keys) / max(key_count(shard.slots, keys), 1)
+        size = round(usage.data * share)
+        fraction = _unevictable_fraction(shard, slots, keys, is_unevictable) if is_unevictable else 0
+        # Only the engine recognises coordination keys, and it reports their total for the whole node.
+        return size, min(round(size * fraction + usage.coordination * share), size)
 
     incoming = [sizes(by_id[each.source], each.slots) for each in batches if each.target == target.shard_id]
     outgoing = [sizes(target, each.slots) for each in batches if each.source == target.shard_id]
@@ -73,8 +74,8 @@ def required_memory(
 
 
 def _unevictable_predicate(shard: Shard, memory: MemoryUsage) -> Callable[[str, bool], bool] | None:
-    """Return a predicate `(name, expires)` for the keys that a primary never evicts, or None if it can evict
-    any key.
+    """Return a predicate `(name, expires)` for the keys that a primary never evicts, or None if its settings
+    protect no key.
     """
     [reply] = query_primary(shard, [("CONFIG", "GET", PROTECT_SETTING)])
     patterns = [

@@ -3,6 +3,7 @@
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import run_command
+from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -32,5 +33,17 @@ def test_move_slots_is_refused_up_front_if_the_target_cannot_free_memory() -> No
         client.config_set("maxmemory-policy", "volatile-lru", target_nodes=target)
         assert_refused()
         client.config_set("maxmemory-policy", "allkeys-lru", target_nodes=target)
+        # These lists have the format of a sliding window, which is protected by default.
+        client.config_set("coordination-memory-max", "0", target_nodes=target)
+        for number in range(550):
+            client.delete(f"{{a}}job:{number}")
+            client.rpush(f"{{a}}limit:{number}", "x" * 10_000)
+            client.expire(f"{{a}}limit:{number}", 3_600)
+        node = target.redis_connection
+        wait_until(lambda: node.info("memory")["coordination_keys"] == 550, "the measurement")
+        assert_refused()
+        for number in range(550):
+            client.set(f"{{a}}limit:{number}", "x" * 10_000)
+        wait_until(lambda: node.info("memory")["coordination_keys"] == 0, "the measurement")
         done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
         assert (done.returncode, "will evict about" in done.stderr) == (0, True), done.stderr
