@@ -89,7 +89,7 @@ class FreshnessVerifier:
                 ) from exc
             if info_map.get("role") == "master":
                 return address
-            primary = _resolve_reported_address(
+            primary = resolve_reported_address(
                 address, info_map.get("master_host", ""), int(info_map.get("master_port", 0))
             )
             if info_map.get("master_link_status") != "up":
@@ -112,9 +112,9 @@ class FreshnessVerifier:
             replicas = [replica for _offset, replica in online_replicas(info_map, address)]
             if info_map.get("cluster_enabled") == "1":
                 view = SlotOwnership.parse(node.call("CLUSTER", "NODES"), address)
-                self._check_slots(address, view, needs_majority=not _is_pycluster_node(info_map))
+                self._check_slots(address, view, needs_majority=not is_pycluster_node(info_map))
                 replicas += [peer.address for peer in view.replicas if peer.address is not None]
-            elif _is_pycluster_node(info_map):
+            elif is_pycluster_node(info_map):
                 replicas += _plain_port_replicas(node)
         self._check_not_promoted(address, position, replicas)
         return position
@@ -129,7 +129,7 @@ class FreshnessVerifier:
         with self._connect(primary) as node:
             if (
                 copied.offset
-                and _is_pycluster_node(node.info())
+                and is_pycluster_node(node.info())
                 and _get_setting(node, "consistency") == "acknowledged"
             ):
                 _wait_for_replica_acks(node, copied, int(_get_setting(node, "ack-replicas")))
@@ -208,7 +208,7 @@ def online_replicas(info_map: Mapping[str, str], primary: Address) -> Iterator[t
         if fields.get("state") == "online" and fields.get("ip") and int(fields.get("port", 0)):
             yield (
                 int(fields.get("offset", 0)),
-                _resolve_reported_address(primary, fields["ip"], int(fields["port"])),
+                resolve_reported_address(primary, fields["ip"], int(fields["port"])),
             )
 
 
@@ -240,7 +240,7 @@ class _Node:
         return parse_info_fields(self.call("INFO"))
 
 
-def _is_pycluster_node(info_map: Mapping[str, str]) -> bool:
+def is_pycluster_node(info_map: Mapping[str, str]) -> bool:
     """True for a node of a pycluster cluster, with slots or behind a plain port."""
     return "pycluster_version" in info_map and (
         info_map.get("cluster_enabled") == "1" or "node_id" in info_map
@@ -248,7 +248,7 @@ def _is_pycluster_node(info_map: Mapping[str, str]) -> bool:
 
 
 def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
-    if is_proxy(info_map) or _is_pycluster_node(info_map):
+    if is_proxy(info_map) or is_pycluster_node(info_map):
         # A proxy queries every primary. Without a lease the reply is NOQUORUM, even from a node with slots,
         # which otherwise has no SENTINEL.
         node.call("SENTINEL", "CKQUORUM", "any")
@@ -266,7 +266,7 @@ def _plain_port_replicas(node: _Node) -> list[Address]:
     """Return the replicas in the cluster map. `INFO` omits a replica once it has been promoted."""
     replicas = map(reply_to_dict, node.call("SENTINEL", "REPLICAS", "any") or ())
     return [
-        _resolve_reported_address(node.address, each["ip"], int(each["port"]))
+        resolve_reported_address(node.address, each["ip"], int(each["port"]))
         for each in replicas
         if "o_down" not in each["flags"]
     ]
@@ -293,7 +293,7 @@ def _get_setting(node: _Node, name: str) -> str:
     return str(reply_to_dict(node.call("CONFIG", "GET", name)).get(name, ""))
 
 
-def _resolve_reported_address(node: Address, host: str, port: int) -> Address:
+def resolve_reported_address(node: Address, host: str, port: int) -> Address:
     """Translate an address that `node` reports: its loopback address means the host of `node`."""
     return Address(node.host if _is_loopback(host) and not _is_loopback(node.host) else host, port)
 

@@ -23,6 +23,7 @@ from pycluster.transfer.replies import decode
 from pycluster.transfer.search.copier import MISSING_INDEX_HINT, IndexCopier
 from pycluster.transfer.search.definitions import read_definitions
 from pycluster.transfer.search.steps import run_blocking
+from pycluster.transfer.sentinels import check_sentinels
 from pycluster.transfer.unsupported_keys import check_key_types
 from pycluster.transfer.wording import join_counted
 
@@ -68,6 +69,11 @@ class Server:
         except ClusterError as exc:
             raise TransferError(f"{self.host}:{self.port} is not responding: {exc}") from exc
 
+    def check_sentinels(self) -> str:
+        """Run `check_sentinels` on this server, and return its warning. Raises `TransferError`."""
+        with self.client() as client:
+            return check_sentinels(client.options, Address(self.host, self.port))
+
     @contextmanager
     def client(self) -> Iterator[Cluster[bytes]]:
         """Yield a client whose replies are bytes. Its errors are raised as `TransferError`."""
@@ -108,6 +114,8 @@ def import_into_plain_port(
         TransferError: the import is not possible or failed. The source is unchanged.
     """
     primary_node = _preflight(source, target, replace=plan.replace)
+    if warning := source.check_sentinels():
+        report(f"warning: {warning}")
     with _temporary_replication(source, primary_node):
         _wait_for_sync(primary_node, report)
         if plan.follow is not None:

@@ -28,6 +28,7 @@ from pycluster.transfer.replies import as_target_error
 from pycluster.transfer.search.copier import BACKFILL_POLL_INTERVAL_S, MISSING_INDEX_HINT, IndexCopier
 from pycluster.transfer.search.definitions import read_definitions
 from pycluster.transfer.search.steps import run_async
+from pycluster.transfer.sentinels import check_sentinels
 from pycluster.transfer.sink import Sink
 from pycluster.transfer.source import Batch, Source
 from pycluster.transfer.translation.command_catalog import CommandCatalog
@@ -120,6 +121,10 @@ class Import:
             ClusterError: the source is not responding.
         """
         self._preflight = await run_preflight(self._source, self._target, replace=self._plan.replace)
+        if warning := await trio.to_thread.run_sync(
+            check_sentinels, self._source.options, self._preflight.primaries[0], abandon_on_cancel=True
+        ):
+            self._progress.report(f"warning: {warning}")
         self._table = await Sink(self._target, self._catalog).command_table()
         plan, engine = self._plan, None
         if plan.tls:

@@ -52,7 +52,12 @@ TIMEOUT_S = 10.0
     type=click.Path(dir_okay=False),
     help="Read the password for --from from this file.  [default: $REDISCLI_AUTH]",
 )
-def backup(*, place: str, path: Path, source: str | None, password_file: str | None) -> None:
+@click.option(
+    "--require-sentinel", is_flag=True, help="Fail unless a Sentinel confirms the primary of --from."
+)
+def backup(
+    *, place: str, path: Path, source: str | None, password_file: str | None, require_sentinel: bool
+) -> None:
     """Back up a running cluster.
 
     Clients are served throughout. FOLDER is created, and appears under that name only when the backup is
@@ -72,6 +77,8 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
 
     started_ms = clock.monotonic_ms()
     reject_url(place, "--from")
+    if require_sentinel and source is None:
+        raise InputError("--require-sentinel needs --from")
     if place == STDOUT_ARG and sys.stdout.isatty():
         raise InputError("cannot write a backup to a terminal: redirect standard output to a file or pipe")
     try:
@@ -84,7 +91,12 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with StreamWriter(1) if place == STDOUT_ARG else DirectoryWriter(Path(place)) as writer:
             manifest = _write_backup(
-                endpoints, cluster_fields, port_fields, writer, endpoint_name(endpoints[0]) if source else ""
+                endpoints,
+                cluster_fields,
+                port_fields,
+                writer,
+                endpoint_name(endpoints[0]) if source else "",
+                require_sentinel,
             )
             size_bytes = writer.bytes_count
     except UsageError as exc:
@@ -138,6 +150,7 @@ def _write_backup(
     port_fields: Mapping[int, Mapping[str, Any]],
     writer: "BackupWriter",
     source: str,
+    requires_sentinel: bool,
 ) -> "Manifest":
     """Write the backup and return its manifest."""
     from pycluster.transfer.backup.manifest import Manifest
@@ -161,7 +174,7 @@ def _write_backup(
             # The RDB size is not known in advance, so the data's memory usage serves as the estimate.
             progress.show(done_bytes >> 20, max(done_bytes, total_bytes) >> 20, "MiB, estimated")
 
-        snapshotter = Snapshotter(writer, show_progress)
+        snapshotter = Snapshotter(writer, show_progress, requires_sentinel=requires_sentinel)
         data = tuple(
             attrs.evolve(snapshotter.take_snapshots(client, port), **port_fields.get(port, {}))
             for port, client in clients.items()

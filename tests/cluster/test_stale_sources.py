@@ -3,7 +3,9 @@
 import os
 import re
 import signal
+import subprocess
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -15,6 +17,7 @@ import trio
 from support.command_line import CommandLine
 from support.forked_commands import run_command
 from support.ports import free_port
+from support.processes import running
 from support.programs import require_program
 from support.real_server import server
 from support.shell_blocks import CHECKOUT
@@ -24,7 +27,7 @@ from pycluster.client import Address, AsyncCluster, Cluster
 from pycluster.client.options import ClientOptions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.testing.local_cluster import LocalCluster
-from pycluster.transfer import freshness
+from pycluster.transfer import freshness, sentinels
 from pycluster.transfer.backup import snapshotter, sources
 from pycluster.transfer.backup.manifest import Manifest
 from pycluster.transfer.backup.writer import DirectoryWriter
@@ -32,6 +35,7 @@ from pycluster.transfer.errors import SourceError, StaleDataError
 from pycluster.transfer.freshness import FreshnessVerifier, Position
 from pycluster.transfer.progress import PlainProgress
 from pycluster.transfer.run import Import, ImportPlan
+from pycluster.transfer.sentinels import HELLO_CHANNEL, check_sentinels
 
 Start = Callable[..., Any]
 
@@ -53,8 +57,8 @@ def start(tmp_path: Path) -> Iterator[Start]:
 def cluster() -> Iterator[LocalCluster]:
     """One shard in acknowledged mode, whose replica can be stopped without being replaced."""
     settings = {"consistency": "acknowledged", "cluster-node-timeout": "60000"}
-    with LocalCluster(nodes=2, replicas=1, settings=settings) as running:
-        yield running
+    with LocalCluster(nodes=2, replicas=1, settings=settings) as local:
+        yield local
 
 
 @contextmanager
@@ -131,6 +135,34 @@ def test_backup_refuses_a_fenced_or_replaced_primary(start: Start, tmp_path: Pat
     primary.config_set("min-replicas-to-write", 1)
     wait_until(lambda: not primary.info()["min_slaves_good_slaves"], "the loss of the replica")
     assert_refused(address_of(primary), tmp_path / "fenced", "min-replicas-to-write")
+
+
+def test_sentinel_must_confirm_a_standalone_primary(start: Start, tmp_path: Path) -> None:
+    primary, other, port = start(), start(), free_port()
+    source, config = address_of(primary), tmp_path / "sentinel.conf"
+    arguments = ["backup", str(tmp_path / "backup"), "--from", f"redis://{source}", "--require-sentinel"]
+    done = run_command(arguments, timeout_s=60)
+    assert (done.returncode, "no Sentinel is connected" in done.stderr) == (1, True)
+    config.write_text(
+        f"bind 127.0.0.1\nport {port}\nsentinel monitor main 127.0.0.1 {address_of(other).port} 1\n"
+    )
+    command = [require_program("redis-server"), str(config), "--sentinel"]
+    with running(command, stdout=subprocess.DEVNULL), ExitStack() as stack:
+        wait_until(lambda: other.pubsub_numsub(HELLO_CHANNEL)[0][1] == 1, "the Sentinel's subscription")
+        assert check_sentinels(ClientOptions(), address_of(other), is_required=True) == ""
+        # A replaced primary keeps the connection of a Sentinel, which is silent in a partition.
+        subscription = stack.enter_context(primary.pubsub())
+        subscription.subscribe(HELLO_CHANNEL)
+        wait_until(lambda: primary.pubsub_numsub(HELLO_CHANNEL)[0][1] == 1, "the subscription")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(sentinels, "HELLO_TIMEOUT_MS", 1)
+            assert_refused(source, tmp_path / "partitioned", "only 0 of its 1 Sentinels")
+        # After the partition, the Sentinel's messages arrive before it reconfigures the old primary.
+        refusal = stack.enter_context(ThreadPoolExecutor(1)).submit(check_sentinels, ClientOptions(), source)
+        hello = f"127.0.0.1,{port},{'a' * 40},1,main,127.0.0.1,{address_of(other).port},1"
+        wait_until(lambda: primary.publish(HELLO_CHANNEL, hello) > 0 and refusal.done(), "the check")
+        with pytest.raises(StaleDataError, match=f"reports that {address_of(other)} is the primary"):
+            refusal.result()
 
 
 def test_redis_cluster_primary_must_be_confirmed_by_a_majority(start: Start, tmp_path: Path) -> None:

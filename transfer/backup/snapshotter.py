@@ -26,8 +26,9 @@ from pycluster.transfer.backup.sources import (
 )
 from pycluster.transfer.backup.writer import BackupWriter
 from pycluster.transfer.errors import SourceError, StaleDataError
-from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
+from pycluster.transfer.freshness import FreshnessVerifier, Position, is_pycluster_node, verify
 from pycluster.transfer.proxy_ports import reject_proxy_source
+from pycluster.transfer.sentinels import check_sentinels
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, format_slot_bitmap
 
 T = TypeVar("T")
@@ -53,12 +54,20 @@ class Snapshotter:
     Args:
         writer: the backup's destination.
         on_progress: called with the bytes copied and the estimated total.
+        requires_sentinel: whether a Sentinel must confirm the source's primary.
 
     Attributes:
         warnings: Messages that do not make the backup fail.
     """
 
-    def __init__(self, writer: BackupWriter, on_progress: Callable[[int, int], None]) -> None:
+    def __init__(
+        self,
+        writer: BackupWriter,
+        on_progress: Callable[[int, int], None],
+        *,
+        requires_sentinel: bool = False,
+    ) -> None:
+        self._requires_sentinel = requires_sentinel
         self._writer = writer
         self._on_progress = on_progress
         self._links: list[SnapshotLink] = []
@@ -85,6 +94,8 @@ class Snapshotter:
         reject_proxy_source(fields)
         has_slots = fields.get("cluster_enabled") == "1"
         verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
+        if self._requires_sentinel or not (has_slots or is_pycluster_node(fields)):
+            self._check_sentinels(client)
         missing, parts, no_progress_ms = ALL_SLOTS, list[Part](), 0
         for attempt in range(ROUNDS_MAX):
             started_ms, copied_bytes = clock.monotonic_ms(), self.copied_bytes
@@ -104,6 +115,11 @@ class Snapshotter:
         raise self._last_error or SourceError(
             f"slots {format_slot_bitmap(missing)} have no owner, or keep migrating"
         )
+
+    def _check_sentinels(self, client: Cluster[bytes]) -> None:
+        primary = verify(client.options, lambda verifier: verifier.primary_of(client.primaries[0]))
+        if warning := check_sentinels(client.options, primary, is_required=self._requires_sentinel):
+            self.warnings.append(warning)
 
     def _run_round(self, origin: BackupSource, missing: int) -> tuple[list[Part], int]:
         """Try once to copy the `missing` slots. Return the files written and the slots that they fully
