@@ -16,19 +16,15 @@ from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
+from pycluster.supervisor.processes.hang_detection import CHECK_INTERVAL_MS, HangDetector, StarvationMeter
 
 log = logging.getLogger(__name__)
 
 A = TypeVar("A")
 
-CHECK_INTERVAL_MS = 500
-"""Interval between health checks of the bus, and the timeout of each check."""
 SUSPENDED_MS_MAX = 1_000
 UNRESPONSIVE_MS_MAX = 5_000
-STARTING_MS_MAX = 30_000
-"""Time limits for the bus to be suspended, to be unresponsive, or to send its first reply. Time during which
-the bus is starved of CPU is excluded.
-"""
+"""Time limits for the bus to be suspended or unresponsive."""
 RECONNECT_DELAY_S = 0.02
 RETRY_DELAY_S = 0.1
 ATTEMPTS_MAX = 5
@@ -38,55 +34,13 @@ class BusUnresponsiveError(Exception):
     """The bus did not reply."""
 
 
-class BusHangDetector:
-    """Tracks how long one bus process has been unresponsive. No I/O."""
-
-    def __init__(self, *, now_ms: int) -> None:
-        self._last_check_ms = now_ms
-        self._stopped_ms = 0
-        self._unresponsive_ms = 0
-        self._unresponsive_ms_max = STARTING_MS_MAX
-
-    def check(self, *, is_responsive: bool, is_stopped: bool, now_ms: int, starved_ms: int = 0) -> str:
-        """Record a health check. Return the reason to kill the process, or an empty string.
-
-        `starved_ms` is how long the bus or this process has been starved of CPU since the last check.
-        """
-        # A late check means that this process was suspended, so the gap is not counted against the bus.
-        elapsed_ms = min(now_ms - self._last_check_ms, 2 * CHECK_INTERVAL_MS)
-        self._last_check_ms = now_ms
-        if is_responsive:
-            self._unresponsive_ms, self._unresponsive_ms_max = 0, UNRESPONSIVE_MS_MAX
-        else:
-            self._unresponsive_ms += max(elapsed_ms - starved_ms, 0)
-        self._stopped_ms = self._stopped_ms + elapsed_ms if is_stopped else 0
-        if self._stopped_ms >= SUSPENDED_MS_MAX:
-            return "is suspended"
-        return "is not responding" if self._unresponsive_ms >= self._unresponsive_ms_max else ""
-
-
-class StarvationMeter:
-    """Measures how long a process could not run because of CPU contention or slow disk I/O."""
-
-    def __init__(self, identity: ProcessIdentity, *, now_ms: int) -> None:
-        self._identity = identity
-        self._last_check_ms = now_ms
-        self._times_ms = identity.sched_times_ms()
-
-    def measure(self, *, now_ms: int) -> int:
-        """Return the milliseconds of starvation since the last call."""
-        elapsed_ms, self._last_check_ms = now_ms - self._last_check_ms, now_ms
-        before, self._times_ms = self._times_ms, self._identity.sched_times_ms()
-        # The kernel adds run-queue wait time only once the process is scheduled.
-        got_no_cpu = self._times_ms == before != (0, 0) and self._identity.is_runnable()
-        if got_no_cpu or self._identity.is_in_disk_wait():
-            return elapsed_ms
-        return self._times_ms[1] - before[1]
-
-
 async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
     """Monitor this bus process. If it hangs, kill it and return."""
-    detector = BusHangDetector(now_ms=clock.monotonic_ms())
+    detector = HangDetector(
+        suspended_ms_max=SUSPENDED_MS_MAX,
+        unresponsive_ms_max=UNRESPONSIVE_MS_MAX,
+        now_ms=clock.monotonic_ms(),
+    )
     # Monitor this process too: if it is starved, it reads a timely reply too late.
     watched = (identity, ProcessIdentity.from_pid(os.getpid()))
     meters = [StarvationMeter(each, now_ms=clock.monotonic_ms()) for each in watched if each is not None]

@@ -1,5 +1,6 @@
-"""Blocking requests to this host's proxy process."""
+"""Requests to this host's proxy process."""
 
+import errno
 import os
 import socket
 from collections.abc import Mapping, Sequence
@@ -34,6 +35,23 @@ def query_proxy_stats(directory: ClusterDirectory) -> dict[int, dict[str, int]]:
     except NoAnswerError:
         return {}
     return {int(port): stats for port, stats in reply["ports"].items()}
+
+
+async def is_proxy_hung(directory: ClusterDirectory, timeout_s: float) -> bool:
+    """Return whether the proxy listens on its control socket, but does not reply within `timeout_s`."""
+    # Imported lazily: the CLI imports this module and does not need trio.
+    import trio
+
+    with trio.move_on_after(timeout_s):
+        try:
+            async with await trio.open_unix_socket(directory.path / CONTROL_SOCKET_NAME) as stream:
+                await stream.send_all(encode_frame({"t": "Stats"}))
+                await stream.receive_some(RECEIVE_BYTES)
+        except (OSError, trio.BrokenResourceError) as exc:
+            # EAGAIN means a full backlog. Other errors occur at startup, at exit or in a moved directory.
+            return isinstance(exc, OSError) and exc.errno == errno.EAGAIN
+        return False
+    return True
 
 
 def _request(

@@ -3,11 +3,13 @@
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import trio
 
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.release import VERSION
@@ -17,6 +19,7 @@ from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.backoff import Backoff
 from pycluster.supervisor.processes.forker import Forker
+from pycluster.supervisor.processes.helper_watchdog import watch_helper
 from pycluster.supervisor.processes.process import describe_exit_status, stop_all
 
 log = logging.getLogger(__name__)
@@ -98,11 +101,22 @@ class HelperManager(ABC):
         """
         return ()
 
+    async def _is_responsive(self, identity: ProcessIdentity) -> bool:
+        """Probe the process for the watchdog. By default, only a suspended process counts as hung."""
+        return not identity.is_suspended()
+
+    async def _run_watchdog(self, identity: ProcessIdentity) -> None:
+        settings = {} if self._config is None else self._config.settings
+        timeout_ms = spec_fields_from_settings(settings)["node_timeout_ms"]
+        await watch_helper(
+            self._name, identity, partial(self._is_responsive, identity), timeout_ms=timeout_ms
+        )
+
     async def _terminate(self, identity: ProcessIdentity) -> None:
         await trio.to_thread.run_sync(stop_all, [identity])
 
     async def _watch(self, identity: ProcessIdentity, changed: trio.Event) -> None:
-        """Wait until the process exits or the config changes."""
+        """Wait until the process exits or the config changes. Meanwhile, run the watchdog."""
         async with trio.open_nursery() as tasks:
 
             async def cancel_on_change() -> None:
@@ -110,6 +124,7 @@ class HelperManager(ABC):
                 tasks.cancel_scope.cancel()
 
             tasks.start_soon(cancel_on_change)
+            tasks.start_soon(self._run_watchdog, identity)
             await identity.wait_for_exit()
             self.identity = None
             status = describe_exit_status(await self._forker.exit_status(identity.pid))

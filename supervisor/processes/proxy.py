@@ -2,7 +2,9 @@
 
 import logging
 import os
+import resource
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Any
 
 import trio
@@ -12,12 +14,13 @@ from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.member_login import secrets_of
-from pycluster.supervisor.connections.proxy_control import configure_proxy
+from pycluster.supervisor.connections.proxy_control import configure_proxy, is_proxy_hung
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.errors import NoAnswerError, StartError
 from pycluster.supervisor.processes.forker import Forker
+from pycluster.supervisor.processes.hang_detection import CHECK_INTERVAL_MS
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 
@@ -28,6 +31,7 @@ CONNECT_DELAY_MAX_S = 0.02
 """The longest delay between attempts to reach a starting proxy, whose clients are waiting."""
 REJECTED_DELAY_S = 1.0
 APPLY_TIMEOUT_S = 30.0
+SPARE_DESCRIPTORS_MIN = 64
 
 
 class ProxyManager(HelperManager):
@@ -106,6 +110,12 @@ class ProxyManager(HelperManager):
             tasks.cancel_scope.cancel()
         self._wake_waiters()
 
+    async def _is_responsive(self, identity: ProcessIdentity) -> bool:
+        if not await is_proxy_hung(self._directory, CHECK_INTERVAL_MS / 1_000):
+            return True
+        # Such a proxy cannot accept the probe, but still serves its clients.
+        return await trio.to_thread.run_sync(_is_out_of_descriptors, identity.pid)
+
     async def _terminate(self, identity: ProcessIdentity) -> None:
         await super()._terminate(identity)
         self._wake_waiters()
@@ -153,3 +163,12 @@ def proxy_config(config: ClusterConfig) -> ProxyConfig:
         secret=secrets_of(config.secret)[0],
         local_nodes=tuple(plan.node_id for plan in config.nodes),
     )
+
+
+def _is_out_of_descriptors(pid: int) -> bool:
+    try:
+        limit, _hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+        return limit - sum(1 for _ in Path(f"/proc/{pid}/fd").iterdir()) < SPARE_DESCRIPTORS_MIN
+    except OSError as exc:
+        log.debug("cannot count the proxy's file descriptors: %s", exc)
+        return False

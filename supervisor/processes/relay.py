@@ -1,6 +1,7 @@
 """Supervises this host's relay, which proxies plain ports whose primaries are on other hosts."""
 
 import contextlib
+import signal
 import socket
 from collections.abc import Sequence
 from pathlib import Path
@@ -46,10 +47,14 @@ class RelayManager(HelperManager):
         """Drain the relay, which delivers the replies to commands that have run, then stop it. New clients
         wait for the next relay.
         """
-        # A relay that does not receive the request is stopped anyway.
-        with contextlib.suppress(OSError), trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
-            await control.sendto(b"leave\n", str(self._directory.path / CONTROL_SOCKET_NAME))
+        identity.send_signal(signal.SIGCONT)
+        # A relay that does not receive the request, for example because its queue is full, is stopped anyway.
         with trio.move_on_after(DRAIN_TIMEOUT_S):
+            with (
+                contextlib.suppress(OSError),
+                trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control,
+            ):
+                await control.sendto(b"leave\n", str(self._directory.path / CONTROL_SOCKET_NAME))
             await identity.wait_for_exit()
         await super()._terminate(identity)
 

@@ -21,6 +21,7 @@ from pycluster.supervisor.processes.process import kill_all
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 TIMEOUT_S = 60
+NO_WATCHDOG = ("--cluster-node-timeout", "240000")
 
 
 class Connection:
@@ -164,9 +165,23 @@ def test_restarts_under_load_refuse_no_connection_and_lose_no_reply(command_line
     assert replies == list(range(1, len(replies) + 1))
 
 
+def test_suspended_helpers_are_resumed_and_keep_their_clients(command_line: CommandLine) -> None:
+    port = start(command_line, "--metrics-port", str(find_free_port_range(1)))
+    proxy, metrics_file = proxy_of(command_line), command_line.directory.metrics_pid_file
+    wait_until(lambda: adoption.lock_holder(metrics_file) is not None, "the metrics process")
+    metrics = adoption.lock_holder(metrics_file)
+    assert metrics is not None
+    with Connection(port) as client:
+        assert client.request("INCR counter") == ":1"
+        assert proxy.send_signal(signal.SIGSTOP)
+        assert metrics.send_signal(signal.SIGSTOP)
+        assert client.request("INCR counter") == ":2"
+    wait_until(metrics.is_running, "the metrics process to resume")
+
+
 def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:
     metrics_port = find_free_port_range(1)
-    port = start(command_line, "--metrics-port", str(metrics_port), "--proxy-workers", "2")
+    port = start(command_line, "--metrics-port", str(metrics_port), "--proxy-workers", "2", *NO_WATCHDOG)
     proxy = proxy_of(command_line)
 
     def has_metric(line: str) -> bool:

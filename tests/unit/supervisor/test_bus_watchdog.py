@@ -1,4 +1,4 @@
-"""A hung bus is restarted, but not a CPU-starved bus or one whose supervisor was suspended."""
+"""A hung bus or helper is restarted, but not a CPU-starved one or one whose supervisor was suspended."""
 
 import signal
 import subprocess
@@ -18,21 +18,28 @@ from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import bus_watchdog
 from pycluster.supervisor.connections.bus_watchdog import (
-    CHECK_INTERVAL_MS,
-    STARTING_MS_MAX,
     SUSPENDED_MS_MAX,
     UNRESPONSIVE_MS_MAX,
-    BusHangDetector,
     BusUnresponsiveError,
-    StarvationMeter,
     query_bus,
     watch_bus,
 )
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.processes import hang_detection, helper_watchdog
+from pycluster.supervisor.processes.hang_detection import (
+    CHECK_INTERVAL_MS,
+    STARTING_MS_MAX,
+    HangDetector,
+    StarvationMeter,
+)
 
 
-def _first_problem(detector: BusHangDetector, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
+def _bus_detector() -> HangDetector:
+    return HangDetector(suspended_ms_max=SUSPENDED_MS_MAX, unresponsive_ms_max=UNRESPONSIVE_MS_MAX, now_ms=0)
+
+
+def _first_problem(detector: HangDetector, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
     """Return how many ms it takes to declare an unresponsive bus hung, and the reason."""
     now_ms = begin_ms
     while True:
@@ -42,26 +49,26 @@ def _first_problem(detector: BusHangDetector, *, is_stopped: bool, begin_ms: int
 
 
 def test_unresponsive_or_stopped_bus_is_declared_hung_after_its_timeout() -> None:
-    detector = BusHangDetector(now_ms=0)
+    detector = _bus_detector()
     assert _first_problem(detector, is_stopped=False, begin_ms=0) == (STARTING_MS_MAX, "is not responding")
-    detector = BusHangDetector(now_ms=0)
+    detector = _bus_detector()
     assert detector.check(is_responsive=True, is_stopped=False, now_ms=10) == ""
     assert _first_problem(detector, is_stopped=False, begin_ms=10) == (
         UNRESPONSIVE_MS_MAX,
         "is not responding",
     )
-    detector = BusHangDetector(now_ms=0)
+    detector = _bus_detector()
     assert _first_problem(detector, is_stopped=True, begin_ms=0) == (SUSPENDED_MS_MAX, "is suspended")
 
 
 def test_supervisor_suspension_does_not_count_as_bus_hang() -> None:
-    detector = BusHangDetector(now_ms=0)
+    detector = _bus_detector()
     assert detector.check(is_responsive=True, is_stopped=False, now_ms=CHECK_INTERVAL_MS) == ""
     assert detector.check(is_responsive=False, is_stopped=False, now_ms=3_600_000) == ""
 
 
 def test_cpu_starved_bus_is_not_declared_hung() -> None:
-    detector = BusHangDetector(now_ms=0)
+    detector = _bus_detector()
     for now_ms in range(CHECK_INTERVAL_MS, 10 * STARTING_MS_MAX, CHECK_INTERVAL_MS):
         assert (
             detector.check(is_responsive=False, is_stopped=False, now_ms=now_ms, starved_ms=CHECK_INTERVAL_MS)
@@ -168,6 +175,23 @@ async def test_a_stopped_bus_is_killed(
     with trio.fail_after(WAIT_TIMEOUT_S):
         await watch_bus(identity, tmp_path / "bus.sock")
     assert stopped.wait() == -signal.SIGKILL
+
+
+async def test_unresponsive_helper_is_killed(
+    sleeping: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(helper_watchdog, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(helper_watchdog, "UNRESPONSIVE_MS_MIN", 10)
+    monkeypatch.setattr(hang_detection, "STARTING_MS_MAX", 10)
+    identity = ProcessIdentity.from_pid(sleeping.pid)
+    assert identity is not None
+
+    async def probe() -> bool:
+        return False
+
+    with trio.fail_after(WAIT_TIMEOUT_S):
+        await helper_watchdog.watch_helper("proxy", identity, probe, timeout_ms=10)
+    assert sleeping.wait() == -signal.SIGKILL
 
 
 async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> None:

@@ -1,0 +1,61 @@
+"""The watchdog of the proxy, the relay and the metrics process."""
+
+import logging
+import signal
+from collections.abc import Awaitable, Callable
+
+import trio
+
+from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.processes.hang_detection import (
+    CHECK_INTERVAL_MS,
+    HangDetector,
+    StarvationMeter,
+)
+
+log = logging.getLogger(__name__)
+
+UNRESPONSIVE_MS_MIN = 10_000
+"""A running process is not killed sooner than this, because a kill disconnects its clients."""
+
+
+async def watch_helper(
+    name: str, identity: ProcessIdentity, probe: Callable[[], Awaitable[bool]], *, timeout_ms: int
+) -> None:
+    """Monitor a process. If it hangs, kill it and return.
+
+    A process that is suspended for `timeout_ms` is resumed first, because it may hold the replies to commands
+    that have run. `probe` returns whether the process is responsive.
+    """
+    meters = [
+        StarvationMeter(each, now_ms=clock.monotonic_ms()) for each in (identity, ProcessIdentity.current())
+    ]
+
+    def new_detector() -> HangDetector:
+        return HangDetector(
+            suspended_ms_max=timeout_ms,
+            unresponsive_ms_max=max(timeout_ms, UNRESPONSIVE_MS_MIN),
+            now_ms=clock.monotonic_ms(),
+        )
+
+    detector, is_resuming = new_detector(), False
+    while True:
+        next_check = trio.current_time() + CHECK_INTERVAL_MS / 1_000
+        is_responsive = await probe()
+        is_stopped, now_ms = identity.is_suspended(), clock.monotonic_ms()
+        is_resuming &= is_stopped
+        starved_ms = sum(each.measure(now_ms=now_ms) for each in meters)
+        problem = detector.check(
+            is_responsive=is_responsive, is_stopped=is_stopped, now_ms=now_ms, starved_ms=starved_ms
+        )
+        if problem and is_stopped and not is_resuming:
+            log.warning("the %s is suspended; resuming pid %d", name, identity.pid)
+            identity.send_signal(signal.SIGCONT)
+            # A debugger can keep the process stopped.
+            detector, is_resuming = new_detector(), identity.is_suspended()
+        elif problem:
+            log.warning("the %s %s; killing pid %d", name, problem, identity.pid)
+            identity.send_signal(signal.SIGKILL)
+            return
+        await trio.sleep_until(next_check)
