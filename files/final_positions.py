@@ -2,6 +2,9 @@
 
 A node also reports this position to the bus. The file covers the case that the bus is not running, or exits
 before the failover. The next bus would otherwise assume a crash, and could promote a lagging replica.
+
+After a full stop, the nodes are compared by their files instead. The position is then saved under another
+name, and only shows the history whether the next start lost writes.
 """
 
 import json
@@ -18,9 +21,9 @@ log = logging.getLogger(__name__)
 FINAL_POSITIONS_DIRECTORY_NAME = "final-positions"
 
 
-def save_final_position(directory: Path, position: FinalPosition) -> None:
+def save_final_position(directory: Path, position: FinalPosition, *, is_full_stop: bool = False) -> None:
     """Replace a node's file in the cluster directory. A failure is logged."""
-    path = _path(directory, position.incarnation.node_id)
+    path = _path(directory, position.incarnation.node_id, is_full_stop)
     try:
         path.parent.mkdir(mode=0o700, exist_ok=True)
         replace_file(path, json.dumps(to_plain(position)).encode())
@@ -28,9 +31,11 @@ def save_final_position(directory: Path, position: FinalPosition) -> None:
         log.warning("cannot save the final replication position: %s", exc)
 
 
-def load_final_position(directory: Path, node_id: NodeId) -> FinalPosition | None:
+def load_final_position(
+    directory: Path, node_id: NodeId, *, is_full_stop: bool = False
+) -> FinalPosition | None:
     """Read a node's file. Return None if it is missing or unreadable."""
-    path = _path(directory, node_id)
+    path = _path(directory, node_id, is_full_stop)
     try:
         return from_plain(FinalPosition, json.loads(path.read_bytes()), "position")
     except FileNotFoundError:
@@ -40,5 +45,6 @@ def load_final_position(directory: Path, node_id: NodeId) -> FinalPosition | Non
         return None
 
 
-def _path(directory: Path, node_id: NodeId) -> Path:
-    return directory / FINAL_POSITIONS_DIRECTORY_NAME / f"{node_id}.json"
+def _path(directory: Path, node_id: NodeId, is_full_stop: bool) -> Path:
+    suffix = ".stopped.json" if is_full_stop else ".json"
+    return directory / FINAL_POSITIONS_DIRECTORY_NAME / f"{node_id}{suffix}"

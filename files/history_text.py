@@ -10,7 +10,7 @@ def describe_failover(failover: FailoverRecord) -> str:
     outcome = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
     if before and failover.lost_bytes is not None:
         outcome += f", {failover.lost_bytes} B lost"
-    elif before and failover.reason != "started":
+    elif failover.is_loss_unknown:
         outcome += ", loss unknown"
     steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
     if failover.first_write_ms is not None:

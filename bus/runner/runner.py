@@ -33,8 +33,9 @@ from pycluster.cluster.messages.published_view import (
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.files.final_positions import load_final_position
 from pycluster.files.heartbeat_page import HeartbeatPage
-from pycluster.files.history import HistoryFile, failover_record
+from pycluster.files.history import FailoverRecord, HistoryFile, failover_record
 from pycluster.files.history_text import describe_failover
+from pycluster.files.pending_history import PendingHistory
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -88,7 +89,8 @@ class HostRunner:
         self._state_file = state_file
         self._node_timeout_ms = node_timeout_ms
         self._send_directive = send_directive
-        self._history = history
+        self._history = PendingHistory(history)
+        self._history.recover()
         self._pending_records: set[trio.Event] = set()
         self._hangs = HangLog(history.path.parent)
         self._processes: dict[Incarnation, WatchedProcess] = {}
@@ -139,7 +141,7 @@ class HostRunner:
         self._publish_view()
         for change in self.host.take_primary_changes():
             self._pending_records.add(recorded := trio.Event())
-            self._tasks.start_soon(self._record_primary_change, change, recorded)
+            self._tasks.start_soon(self._finish_record, self._begin_record(change), change, recorded)
         self._timer_wakeup.set()
         self._event_processed.set()
         self._event_processed = trio.Event()
@@ -277,8 +279,8 @@ class HostRunner:
         for recorded in tuple(self._pending_records):
             await recorded.wait()
 
-    async def _record_primary_change(self, change: PrimaryChange, recorded: trio.Event) -> None:
-        """Record a change of primary in the history, with the time of its first write if one occurs soon."""
+    def _begin_record(self, change: PrimaryChange) -> FailoverRecord:
+        """Store and log the record of a change of primary, before any node learns of the change."""
         committed_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
         cluster_map = self.host.cluster_map
         end = self._exits.get(change.old_primary.node_id) if change.old_primary is not None else None
@@ -291,18 +293,38 @@ class HostRunner:
             reason=primary_change_reason(change, end, cluster_map),
             command="" if end is None or end.heartbeat is None else end.heartbeat.running_command,
             counted_ms=committed_ms,
+            lost_bytes=self._lost_bytes(change),
         )
+        self._history.begin(record)
         log.log(
-            logging.WARNING if record.lost_bytes else logging.INFO,
+            logging.WARNING if record.may_have_lost_writes else logging.INFO,
             "new primary of %s",
             describe_failover(record),
         )
+        return record
+
+    def _lost_bytes(self, change: PrimaryChange) -> int | None:
+        """Return the loss of a change, or None if it is unknown. The controller does not know it after a full
+        stop.
+        """
+        if change.lost_bytes is not None or change.old_primary is None:
+            return change.lost_bytes
+        end = load_final_position(self._state_file.path.parent, change.old_primary.node_id, is_full_stop=True)
+        offset = change.offsets.get(change.new_primary.node_id)
+        if end is None or end.incarnation != change.old_primary or offset is None:
+            return None
+        return max(end.offset - offset, 0)
+
+    async def _finish_record(
+        self, record: FailoverRecord, change: PrimaryChange, recorded: trio.Event
+    ) -> None:
+        """Add a record to the history, with the time of the first write if one occurs soon."""
         try:
             record = attrs.evolve(record, first_write_ms=await self._first_write_ms(change))
         finally:
             # Record the change even if the bus exits meanwhile: adding a plain port restarts the bus
             # immediately.
-            self._history.append(record)
+            self._history.finish(record)
             self._pending_records.remove(recorded)
             recorded.set()
 

@@ -150,6 +150,7 @@ def cluster_report(host: HostState) -> ClusterReport:
         elsewhere=known[len(report.nodes) :],
         waits=unavailable_shards(bus),
         replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
+        missing_history=history.missing,
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
         hosts_away=fenced_hosts(host) if config.bus_port else (),
@@ -217,7 +218,8 @@ def status_text(
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
-    problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes]
+    problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes or node.unknown_losses]
+    problems += [f"lost writes may be unreported, because {each}" for each in report.missing_history]
     problems += [report.backup_problem] if report.backup_problem else []
     problems += mixed_version_notes(report.versions)
     problems += notes

@@ -99,6 +99,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "about {{ $value | humanize1024 }}B of writes were lost in a failover"
+      - alert: PyclusterLossUnknown
+        expr: increase(pycluster_unknown_losses_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a failover may have lost writes, and the amount is unknown"
       - alert: PyclusterDiskFails
         expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
         for: 1m

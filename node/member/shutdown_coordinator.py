@@ -213,8 +213,7 @@ class ShutdownCoordinator:
 
         The node can no longer be promoted afterwards.
         """
-        # After a full stop, all nodes are compared by their files instead.
-        if is_persisted and not self.is_cluster_stopping:
+        if is_persisted:
             _, replication_id, *_ = self._engine.replication()["place"]
             position = FinalPosition(
                 incarnation=self._incarnation,
@@ -223,5 +222,5 @@ class ShutdownCoordinator:
                 up_to_date_offset=offset,
                 is_persisted=True,
             )
-            save_final_position(self._directory, position)
+            save_final_position(self._directory, position, is_full_stop=self.is_cluster_stopping)
         await self._link.leave(CleanShutdown(offset=offset, is_persisted=is_persisted))

@@ -69,12 +69,13 @@ def failover_event(failover: FailoverRecord) -> ClusterEvent:
     before, after = failover.before_at or failover.before, failover.after_at or failover.after
     reason = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
     lost = f", {failover.lost_bytes} B lost" if failover.lost_bytes else ""
+    lost += ", loss unknown" if failover.is_loss_unknown else ""
     is_first = before is None or failover.reason == "started"
     return ClusterEvent(
         unix_ms=failover.unix_ms,
         kind="primary",
         text=f"{after} became primary of {failover.slots}",
-        reason="started" if is_first else f"{before} {reason}{lost}",
+        reason=f"started{lost}" if is_first else f"{before} {reason}{lost}",
         failover=failover,
     )
 

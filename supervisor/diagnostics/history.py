@@ -7,13 +7,21 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
+from pycluster.files.history import (
+    HISTORY_FILE_NAME,
+    FailoverRecord,
+    HistoryFile,
+    parse_failover_records,
+    read_history,
+)
+from pycluster.files.pending_history import PendingHistory
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import HostRecord
@@ -48,7 +56,11 @@ def collect_history(
     """
     if waits_for_pending:
         _wait_for_local_records(directory)
-    own = read_history(directory.path / HISTORY_FILE_NAME, bytes_max=bytes_max)
+    path = directory.path / HISTORY_FILE_NAME
+    # The next bus adds these records to the history, and may do so before the history is read.
+    unfinished = [] if running_bus(directory) else PendingHistory(HistoryFile(path)).unfinished()
+    own = read_history(path, bytes_max=bytes_max)
+    own += [each for each in unfinished if each not in own]
     if not has_other_hosts(directory):
         return FailoverHistory(failovers=tuple(own))
 
@@ -152,7 +164,7 @@ def with_history(nodes: Sequence[NodeReport], failovers: Iterable[FailoverRecord
         last_promotion[after] = named
         # Lost writes belong to the shard, so they carry over to each new primary.
         losses[after] = [] if before is None else losses.pop(before, [])
-        if before is not None and each.lost_bytes and each.unix_ms >= since_unix_ms:
+        if each.may_have_lost_writes and each.unix_ms >= since_unix_ms:
             losses[after].append(named)
         if before is not None and each.command:
             last_crash[before] = named
@@ -183,7 +195,12 @@ def _with_history(
         )
         if losses:
             lost_bytes = sum(each.lost_bytes or 0 for each in losses)
-            node = attrs.evolve(node, lost_bytes=lost_bytes, lost_unix_ms=losses[-1].unix_ms)
+            node = attrs.evolve(
+                node,
+                lost_bytes=lost_bytes,
+                unknown_losses=sum(each.is_loss_unknown for each in losses),
+                lost_unix_ms=losses[-1].unix_ms,
+            )
     if crash is not None:
         node = attrs.evolve(node, died_in=crash.command.upper(), died_unix_ms=crash.unix_ms)
     return node
@@ -208,9 +225,14 @@ def describe_crash(node: NodeReport) -> str:
 
 def describe_loss(node: NodeReport) -> str:
     """Describe the writes that a primary's shard has recently lost."""
+    known = f"is missing {node.lost_bytes} B of writes that were lost in failovers"
+    unknown = (
+        f"may be missing writes after {pluralize(node.unknown_losses, 'failover')} whose loss is unknown"
+    )
+    losses = [text for text, amount in ((known, node.lost_bytes), (unknown, node.unknown_losses)) if amount]
     return (
-        f"{node.name} is missing {node.lost_bytes} B of writes that were lost in failovers, most "
-        f"recently at {_format_time(node.lost_unix_ms)}; run `history` for details"
+        f"{node.name} {', and '.join(losses)}, most recently at {_format_time(node.lost_unix_ms)}; "
+        "run `history` for details"
     )
 
 

@@ -36,6 +36,7 @@ class FailoverCounters:
         factory=lambda: Counter(dict.fromkeys(FAILOVER_REASONS, 0)), init=False
     )
     _lost_bytes: int = attrs.field(default=0, init=False)
+    _unknown_losses: int = attrs.field(default=0, init=False)
     _last_unix_ms: int = attrs.field(default=0, init=False)
 
     @classmethod
@@ -58,15 +59,20 @@ class FailoverCounters:
             cluster.with_labels(reason=reason).counter(name, help_text, count)
         name = "pycluster_lost_bytes_total"
         cluster.counter(name, "Bytes of replication stream lost in failovers", self._lost_bytes)
+        name = "pycluster_unknown_losses_total"
+        cluster.counter(
+            name, "Failovers that may have lost an unknown amount of writes", self._unknown_losses
+        )
         help_text = "Unix time of the last primary change performed by this host"
         cluster.gauge("pycluster_last_failover_timestamp_seconds", help_text, self._last_unix_ms / 1_000)
 
     def _count_failovers(self, records: list[FailoverRecord]) -> None:
         for each in records:
+            self._lost_bytes += each.lost_bytes or 0
+            self._unknown_losses += each.is_loss_unknown
             if each.before is None or each.reason == "started":
                 continue
             self._counts[each.reason] += 1
-            self._lost_bytes += each.lost_bytes or 0
             self._last_unix_ms = max(self._last_unix_ms, each.unix_ms)
 
 

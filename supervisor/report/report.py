@@ -70,7 +70,8 @@ class NodeReport:
         leads_since_unix_ms: When the node became primary.
         leads_because: Why the node became primary.
         lost_bytes: The writes that a primary's shard lost in failovers during the last day.
-        lost_unix_ms: The time of the latest such loss.
+        unknown_losses: The shard's failovers during the last day whose loss is unknown.
+        lost_unix_ms: The time of the latest known or unknown loss.
         died_in: The command that the node was executing when it last crashed.
         died_unix_ms: The time of that crash.
         plain_port: The plain port of the node's shard; 0 for a shard with slots.
@@ -104,6 +105,7 @@ class NodeReport:
     leads_since_unix_ms: int | None = None
     leads_because: str = ""
     lost_bytes: int = 0
+    unknown_losses: int = 0
     lost_unix_ms: int | None = None
     died_in: str = ""
     died_unix_ms: int | None = None
@@ -173,6 +175,7 @@ class ClusterReport:
             another cluster.
         replication_stalls: Describes shards that accept writes although running replicas do not receive those
             writes.
+        missing_history: A message for each voter whose failover records could not be queried.
     """
 
     cluster_id: str
@@ -191,6 +194,7 @@ class ClusterReport:
     memcached_ports: tuple[MemcachedPort, ...] = ()
     unix_sockets: str = ""
     replication_stalls: tuple[str, ...] = ()
+    missing_history: tuple[str, ...] = ()
     proxy_ports: tuple[ProxyPort, ...] = ()
     proxy: ProcessReport | None = None
     proxy_stats: Mapping[str, Mapping[str, int]] = attrs.field(factory=dict)

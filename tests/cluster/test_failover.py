@@ -20,6 +20,7 @@ from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, read_hist
 from pycluster.supervisor.connections.bus_watchdog import query_bus_status
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.processes.process import kill_all
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 
@@ -108,6 +109,42 @@ def test_failover_works_without_a_supervisor(
     assert client.set(keys[0], "value")
     command_line.succeed("up", "--detach")
     assert client.get(keys[0]) == "value"
+
+
+def test_failover_record_survives_a_crash_of_the_bus(
+    port: int, client: Cluster[str], command_line: CommandLine
+) -> None:
+    key, victim = keys_of(port, client)[0], command_line.pids()[str(port)]
+    bus = adoption.running_bus(command_line.directory)
+    assert bus is not None
+    command_line.kill_supervisor()
+    os.kill(victim, signal.SIGKILL)
+    # Only read, so that the bus is still waiting for the first write.
+    wait_until(lambda: client.get(key) is None and client.primary_of(key).port != port, "the failover")
+    kill_all([bus])
+    assert command_line.succeed("history").count(f"  {port} -> ") == 1
+    command_line.succeed("up", "--detach")
+    assert command_line.succeed("history").count(f"  {port} -> ") == 1
+
+
+def test_status_reports_an_unknown_loss_after_a_crash_but_not_after_down(
+    up: Up, command_line: CommandLine
+) -> None:
+    up(nodes=1, replicas=0)
+    command_line.succeed("cli", "SET", "key", "value")
+    command_line.succeed("down")
+    command_line.succeed("up", "--detach")
+    assert "started, 0 B lost" in command_line.succeed("history")
+    assert "missing" not in command_line.succeed("status")
+    bus = adoption.running_bus(command_line.directory)
+    assert bus is not None
+    nodes = adoption.running_nodes(command_line.directory, command_line.config)
+    command_line.kill_supervisor()
+    kill_all([bus])
+    kill_all([each.identity for each in nodes.values()])
+    command_line.succeed("up", "--detach")
+    assert "started, loss unknown" in command_line.succeed("history")
+    assert "may be missing writes after 1 failover" in command_line.succeed("status")
 
 
 def test_hung_primary_is_killed_and_replaced(

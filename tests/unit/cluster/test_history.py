@@ -19,6 +19,7 @@ from pycluster.files.history import (
     read_history,
     read_recent_history_lines,
 )
+from pycluster.files.pending_history import PendingHistory
 
 OBSERVED: dict[str, Any] = {
     "unix_ms": 0,
@@ -123,6 +124,21 @@ def test_single_host_omits_the_fields_for_several_hosts(tmp_path):
     HistoryFile(tmp_path / HISTORY_FILE_NAME).append(failover_record(*fail_over(), **OBSERVED))
     fields = json.loads((tmp_path / HISTORY_FILE_NAME).read_text())
     assert not fields.keys() & {"before_id", "after_id", "before_at", "after_at"}
+
+
+def test_next_bus_adds_each_unfinished_record_once(tmp_path):
+    first = failover_record(*fail_over(), **OBSERVED)
+    second, finished = attrs.evolve(first, slots="5461-10922"), attrs.evolve(first, first_write_ms=12)
+    file = HistoryFile(tmp_path / HISTORY_FILE_NAME)
+    crashed = PendingHistory(file)
+    crashed.begin(first)
+    crashed.begin(second)
+    crashed.finish(finished)
+    assert PendingHistory(file).unfinished() == [second]
+    for _ in range(2):
+        PendingHistory(file).recover()
+        assert read_history(file.path) == [finished, second]
+    assert list(tmp_path.iterdir()) == [file.path]
 
 
 def test_truncated_last_record_is_skipped(tmp_path):

@@ -61,6 +61,14 @@ def test_lost_writes_are_reported_for_a_day_despite_later_switchover() -> None:
     assert "lost" not in _text(STARTED, switchover)
 
 
+def test_failover_with_an_unknown_loss_is_reported() -> None:
+    unknown = attrs.evolve(STARTED, unix_ms=clock.unix_ms(), reason="not heard", before="7001", after="7000")
+    assert "7000 may be missing writes after 1 failover whose loss is unknown" in _text(STARTED, unknown)
+    known = attrs.evolve(unknown, reason="exited", before="7000", lost_bytes=7)
+    assert "7000 is missing 7 B of writes that were lost in failovers, and may be" in _text(unknown, known)
+    assert "missing" not in _text(attrs.evolve(STARTED, unix_ms=unknown.unix_ms, after="7000"))
+
+
 def test_cross_host_failover_names_old_primary_by_address() -> None:
     primary = attrs.evolve(PRIMARY, node_id="e" * 40)
     failover = attrs.evolve(
