@@ -14,9 +14,9 @@ from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.connections.hang_detection import CHECK_INTERVAL_MS, HangDetector, StarvationMeter
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
-from pycluster.supervisor.processes.hang_detection import CHECK_INTERVAL_MS, HangDetector, StarvationMeter
 
 log = logging.getLogger(__name__)
 

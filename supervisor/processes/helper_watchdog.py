@@ -8,7 +8,7 @@ import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.processes.hang_detection import (
+from pycluster.supervisor.connections.hang_detection import (
     CHECK_INTERVAL_MS,
     HangDetector,
     StarvationMeter,

@@ -16,7 +16,7 @@ from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import bus_watchdog
+from pycluster.supervisor.connections import bus_watchdog, hang_detection
 from pycluster.supervisor.connections.bus_watchdog import (
     SUSPENDED_MS_MAX,
     UNRESPONSIVE_MS_MAX,
@@ -24,15 +24,15 @@ from pycluster.supervisor.connections.bus_watchdog import (
     query_bus,
     watch_bus,
 )
-from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
-from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.processes import hang_detection, helper_watchdog
-from pycluster.supervisor.processes.hang_detection import (
+from pycluster.supervisor.connections.hang_detection import (
     CHECK_INTERVAL_MS,
     STARTING_MS_MAX,
     HangDetector,
     StarvationMeter,
 )
+from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.processes import helper_watchdog
 
 
 def _bus_detector() -> HangDetector:
