@@ -71,16 +71,6 @@ class FailoverRecord:
     before_at: str = attrs.field(default="", metadata={LATER: True})
     after_at: str = attrs.field(default="", metadata={LATER: True})
 
-    @property
-    def is_loss_unknown(self) -> bool:
-        """Whether it is unknown how many of an old primary's writes the new primary lacks."""
-        return self.before is not None and self.lost_bytes is None
-
-    @property
-    def may_have_lost_writes(self) -> bool:
-        """Whether writes were lost, or the loss is unknown."""
-        return bool(self.lost_bytes) or self.is_loss_unknown
-
 
 def failover_record(
     change: PrimaryChange, cluster_map: ClusterMap, *, counted_ms: int, **observed: object

@@ -1,6 +1,7 @@
 """Formats the records of `history.jsonl` for people."""
 
 from pycluster.files.history import FailoverRecord
+from pycluster.files.history_loss import is_loss_unknown
 
 
 def describe_failover(failover: FailoverRecord) -> str:
@@ -10,7 +11,7 @@ def describe_failover(failover: FailoverRecord) -> str:
     outcome = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
     if before and failover.lost_bytes is not None:
         outcome += f", {failover.lost_bytes} B lost"
-    elif failover.is_loss_unknown:
+    elif is_loss_unknown(failover):
         outcome += ", loss unknown"
     steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
     if failover.first_write_ms is not None:

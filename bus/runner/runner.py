@@ -34,6 +34,7 @@ from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, Shar
 from pycluster.files.final_positions import load_final_position
 from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.files.history import FailoverRecord, HistoryFile, failover_record
+from pycluster.files.history_loss import may_have_lost_writes
 from pycluster.files.history_text import describe_failover
 from pycluster.files.pending_history import PendingHistory
 from pycluster.files.state_file import StateFile
@@ -297,7 +298,7 @@ class HostRunner:
         )
         self._history.begin(record)
         log.log(
-            logging.WARNING if record.may_have_lost_writes else logging.INFO,
+            logging.WARNING if may_have_lost_writes(record) else logging.INFO,
             "new primary of %s",
             describe_failover(record),
         )

@@ -8,6 +8,7 @@ import attrs
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.slots import from_bitset, to_bitset
 from pycluster.files.history import FailoverRecord
+from pycluster.files.history_loss import is_loss_unknown
 from pycluster.files.restarts import KILLED, RESUMED, SPARED, HangRecord, RestartRecord
 
 
@@ -69,7 +70,7 @@ def failover_event(failover: FailoverRecord) -> ClusterEvent:
     before, after = failover.before_at or failover.before, failover.after_at or failover.after
     reason = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
     lost = f", {failover.lost_bytes} B lost" if failover.lost_bytes else ""
-    lost += ", loss unknown" if failover.is_loss_unknown else ""
+    lost += ", loss unknown" if is_loss_unknown(failover) else ""
     is_first = before is None or failover.reason == "started"
     return ClusterEvent(
         unix_ms=failover.unix_ms,

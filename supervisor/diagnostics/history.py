@@ -14,6 +14,7 @@ from pycluster.files.history import (
     parse_failover_records,
     read_history,
 )
+from pycluster.files.history_loss import is_loss_unknown, may_have_lost_writes
 from pycluster.files.pending_history import PendingHistory
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.adoption import running_bus
@@ -164,7 +165,7 @@ def with_history(nodes: Sequence[NodeReport], failovers: Iterable[FailoverRecord
         last_promotion[after] = named
         # Lost writes belong to the shard, so they carry over to each new primary.
         losses[after] = [] if before is None else losses.pop(before, [])
-        if each.may_have_lost_writes and each.unix_ms >= since_unix_ms:
+        if may_have_lost_writes(each) and each.unix_ms >= since_unix_ms:
             losses[after].append(named)
         if before is not None and each.command:
             last_crash[before] = named
@@ -198,7 +199,7 @@ def _with_history(
             node = attrs.evolve(
                 node,
                 lost_bytes=lost_bytes,
-                unknown_losses=sum(each.is_loss_unknown for each in losses),
+                unknown_losses=sum(is_loss_unknown(each) for each in losses),
                 lost_unix_ms=losses[-1].unix_ms,
             )
     if crash is not None:

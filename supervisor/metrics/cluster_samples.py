@@ -7,6 +7,7 @@ import attrs
 
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
+from pycluster.files.history_loss import is_loss_unknown
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.bus_state import lease_error
@@ -69,7 +70,7 @@ class FailoverCounters:
     def _count_failovers(self, records: list[FailoverRecord]) -> None:
         for each in records:
             self._lost_bytes += each.lost_bytes or 0
-            self._unknown_losses += each.is_loss_unknown
+            self._unknown_losses += is_loss_unknown(each)
             if each.before is None or each.reason == "started":
                 continue
             self._counts[each.reason] += 1

@@ -1,0 +1,17 @@
+"""Classifies the data loss of a failover record.
+
+These are not methods of the record, because a metrics process of release 0.4.0 may use them with its own
+`FailoverRecord`.
+"""
+
+from pycluster.files.history import FailoverRecord
+
+
+def is_loss_unknown(failover: FailoverRecord) -> bool:
+    """Return whether it is unknown how many of an old primary's writes the new primary lacks."""
+    return failover.before is not None and failover.lost_bytes is None
+
+
+def may_have_lost_writes(failover: FailoverRecord) -> bool:
+    """Return whether writes were lost, or the loss is unknown."""
+    return bool(failover.lost_bytes) or is_loss_unknown(failover)
