@@ -90,10 +90,8 @@ def test_pubsub_conversation_matches_valkey(pair: Pair, name: str, resp: int) ->
 
 
 @pytest.mark.parametrize("prefix", ["", "P", "S"])
-@pytest.mark.parametrize("is_transaction", [False, True])
-def test_publish_does_not_overtake_an_unconfirmed_subscription(
-    pair: Pair, prefix: str, is_transaction: bool
-) -> None:
+@pytest.mark.parametrize("form", ["command", "transaction", "script"])
+def test_publish_does_not_overtake_an_unconfirmed_subscription(pair: Pair, prefix: str, form: str) -> None:
     subscribe, publish = f"{prefix}SUBSCRIBE", "SPUBLISH" if prefix == "S" else "PUBLISH"
     with pair.subject.connect() as publisher:
         for number in range(30):
@@ -106,12 +104,21 @@ def test_publish_does_not_overtake_an_unconfirmed_subscription(
                     for channel in ("other", f"channel{number}"):
                         subscriber.send_raw(encode([subscribe.encode(), channel.encode()]))
                 line = f"{publish} channel{number} hello"
-                reply = publisher.exchange(
-                    commands(*(["MULTI", line, "EXEC"] if is_transaction else [line]))
-                )[-1]
+                if form == "script":
+                    keys = f"{int(prefix == 'S')} channel{number}"
+                    line = f"EVAL return(redis.call('{publish}','channel{number}','hello')) {keys}"
+                lines = ["MULTI", line, "EXEC"] if form == "transaction" else [line]
+                reply = publisher.exchange(commands(*lines))[-1]
                 assert reply.raw.endswith(b":2\r\n")
                 for subscriber in subscribers:
                     assert [frame.items[-1].text for frame in subscriber.frames(3)] == [b"1", b"2", b"hello"]
+
+
+def test_channel_name_that_cannot_reach_the_other_nodes_is_refused(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as wire:
+        reply = wire.call(b"SUBSCRIBE", b"short", b"x" * ((12 << 20) + 1))
+        assert reply.raw.startswith(b"-ERR a channel name or pattern in a cluster can have at most")
+        assert wire.call(b"PING").raw == b"+PONG\r\n"
 
 
 def test_message_that_arrives_before_the_confirmation_follows_it(cluster: ProxiedCluster) -> None:

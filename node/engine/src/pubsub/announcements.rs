@@ -14,8 +14,8 @@ use crate::links::{NameTable, SEGMENT_COUNT, name_hasher};
 const NAMES_PER_BATCH: usize = 1_000;
 /// A batch is closed once its names reach this total size.
 const BATCH_BYTES: usize = 64 << 10;
-/// Longer names do not fit into a bus frame and are not announced.
-const NAME_BYTES_MAX: usize = 12 << 20;
+/// Longer names do not fit into a bus frame, so a node with slots refuses to subscribe to them.
+pub const NAME_BYTES_MAX: usize = 12 << 20;
 /// Maximum number of queued changes. Beyond it, the full list is announced again instead.
 const CHANGES_MAX: usize = 1_000_000;
 
@@ -89,7 +89,7 @@ impl Announcements {
 
     /// Records that a name gained its first local subscriber or lost its last one.
     pub fn record_change(&mut self, topic: SubscriptionKind, name: &[u8], subscribed: bool) {
-        if !self.is_cluster || name.len() > NAME_BYTES_MAX {
+        if !self.is_cluster {
             return;
         }
         let hash = self.hasher.hash(name);

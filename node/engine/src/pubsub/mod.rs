@@ -2,7 +2,7 @@
 
 mod announcements;
 
-pub use announcements::{AnnouncementBatch, Announcements, TopicChanges};
+pub use announcements::{AnnouncementBatch, Announcements, NAME_BYTES_MAX, TopicChanges};
 
 use std::sync::Arc;
 

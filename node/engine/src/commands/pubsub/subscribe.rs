@@ -5,18 +5,17 @@ use crate::clients::{SessionFlags, SubscriptionKind};
 use crate::command_table::{CommandError, Flags, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
+use crate::pubsub::NAME_BYTES_MAX;
 use crate::resp::Push;
 
 /// SUBSCRIBE channel [channel ...]
 fn subscribe(call: &mut Call<'_>) -> CommandResult {
-    subscribe_to(call, SubscriptionKind::Channel);
-    Ok(())
+    subscribe_to(call, SubscriptionKind::Channel)
 }
 
 /// PSUBSCRIBE pattern [pattern ...]
 fn psubscribe(call: &mut Call<'_>) -> CommandResult {
-    subscribe_to(call, SubscriptionKind::Pattern);
-    Ok(())
+    subscribe_to(call, SubscriptionKind::Pattern)
 }
 
 /// SSUBSCRIBE shardchannel [shardchannel ...]
@@ -24,17 +23,22 @@ fn ssubscribe(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
         return Err(CommandError::from_static("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     }
-    subscribe_to(call, SubscriptionKind::Shard);
-    Ok(())
+    subscribe_to(call, SubscriptionKind::Shard)
 }
 
-fn subscribe_to(call: &mut Call<'_>, topic: SubscriptionKind) {
+fn subscribe_to(call: &mut Call<'_>, topic: SubscriptionKind) -> CommandResult {
+    if call.server.identity.cluster && call.args.iter_from(1).any(|name| name.len() > NAME_BYTES_MAX) {
+        return Err(CommandError::new(format!(
+            "ERR a channel name or pattern in a cluster can have at most {NAME_BYTES_MAX} bytes"
+        )));
+    }
     let from_bytes = call.reply.queue.len();
     for name in call.args.iter_from(1) {
         call.server.pubsub.subscribe(call.session, topic, name);
         send_confirmation(call, topic.confirmation_types().0, topic, Some(name));
     }
     call.server.defer_subscribe_reply(call.session, from_bytes);
+    Ok(())
 }
 
 /// UNSUBSCRIBE [channel ...]

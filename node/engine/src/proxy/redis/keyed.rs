@@ -155,23 +155,27 @@ pub(super) fn operation_for(backend: &Backend, placement: Placement, kind: Kind)
     }
 }
 
-/// Remembers the script of an EVAL, or makes an EVALSHA load its script first.
+/// Remembers the script of an EVAL, or makes an EVALSHA load its script first. Like PUBLISH, a script that may
+/// publish waits for the subscriptions that other clients have already sent.
 pub(super) fn track_script(backend: &Backend, spec: &CommandSpec, args: Args<'_>, operation: &mut Operation) {
-    remember_script(backend, spec, args);
-    if spec.name.starts_with("evalsha")
-        && let Ok(mut digest) = Digest::try_from(args.get(1))
-    {
-        digest.make_ascii_lowercase();
-        operation.details_mut().scripts.push(digest);
+    match spec.name {
+        "eval" | "eval_ro" => operation.needs_round |= lock(&backend.shared.scripts).insert(args.get(1)),
+        "evalsha" | "evalsha_ro" => {
+            if let Ok(mut digest) = Digest::try_from(args.get(1)) {
+                digest.make_ascii_lowercase();
+                operation.needs_round |= lock(&backend.shared.scripts).may_publish(&digest);
+                operation.details_mut().scripts.push(digest);
+            }
+        }
+        "fcall" | "fcall_ro" => operation.needs_round = true,
+        _ => remember_script(backend, spec, args),
     }
 }
 
-/// Adds the script that a command contains, if any, to the cache.
+/// Adds the script of a SCRIPT LOAD to the cache.
 pub(super) fn remember_script(backend: &Backend, spec: &CommandSpec, args: Args<'_>) {
-    match spec.name {
-        "eval" | "eval_ro" => lock(&backend.shared.scripts).insert(args.get(1)),
-        "script|load" => lock(&backend.shared.scripts).insert(args.get(2)),
-        _ => {}
+    if spec.name == "script|load" {
+        lock(&backend.shared.scripts).insert(args.get(2));
     }
 }
 
