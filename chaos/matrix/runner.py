@@ -1,6 +1,6 @@
 """Runs the selected cells, one event at a time."""
 
-from collections.abc import Generator, Sequence
+from collections.abc import Generator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -16,7 +16,6 @@ from pycluster.chaos.matrix.workloads import WORKLOADS
 from pycluster.chaos.matrix.workloads.base import Circumstances
 from pycluster.chaos.timeline import RECOVERY_TIMEOUT_S, RecoveryTimeoutError
 from pycluster.client import ClusterError
-from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.errors import StartError, SupervisorError
 
@@ -92,17 +91,12 @@ def _run_event(event: Event, stage: Stage) -> bool:
 def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
     """Cause the event, and require progress from the promoted replicas and then from the old primaries."""
     deployment = stage.deployment
-    before = _plain_shard(deployment.topology.cluster_map.shards)
     event.act(stage)
     _wait_for_recovery(deployment)
-    after = _plain_shard(deployment.topology.cluster_map.shards)
     stage.load.require_progress(Status.VIOLATED, "no recovery")
     if _fail_back(deployment):
         stage.load.require_progress(Status.VIOLATED, "no recovery from the switchover back")
-    known = {before.primary_run_id, *(each.run_id for each in before.in_sync_set)}
-    return Circumstances(
-        is_planned=event.is_planned, plain_primary_reloaded=after.primary_run_id not in known
-    )
+    return Circumstances(is_planned=event.is_planned)
 
 
 def _fail_back(deployment: Deployment) -> bool:
@@ -121,7 +115,3 @@ def _wait_for_recovery(deployment: Deployment) -> None:
         if not (problems := recovery_problems(deployment)):
             return
     raise RecoveryTimeoutError(f"the cluster is not healthy after {RECOVERY_TIMEOUT_S:.0f} s: {problems}")
-
-
-def _plain_shard(shards: Sequence[ShardRecord]) -> ShardRecord:
-    return next(shard for shard in shards if shard.plain_port)

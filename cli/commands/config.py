@@ -48,7 +48,8 @@ def config(
     `get` shows the settings that match a pattern, and any nodes whose value differs.
 
     `set` applies a change to all nodes of all hosts or to none; offline nodes apply it when they return.
-    `unset` removes the cluster-wide value, so that each host reverts to the value given to its `up`.
+    `unset` removes the cluster-wide value, and any set with CONFIG SET at a plain port or a proxy port, so
+    that each host reverts to the value given to its `up`.
 
     \b
     Examples:
@@ -109,6 +110,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         validate_cluster_settings,
     )
     from pycluster.supervisor.provisioning.data_loss import predict_impact
+    from pycluster.supervisor.settings.port_entries import entries_for_settings, names_of_settings
     from pycluster.supervisor.settings.settings import merge_partial_settings, normalize_units
 
     directory, config = open_running_cluster(path)
@@ -118,11 +120,13 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
     def build_change(common: "ClusterSettings") -> "ChangeSettings":
         entries = (each for each in common.entries if not each.name.startswith(USER_SETTING_PREFIX))
         before.update({each.name: each.value for each in entries})
-        if missing := [name for name in names if name not in before]:
-            hint = f"; the cluster-wide settings are {join_truncated([*before])}" if before else ""
+        known = names_of_settings(before)
+        if missing := [name for name in names if name not in known]:
+            hint = f"; the cluster-wide settings are {join_truncated(sorted(known))}" if known else ""
             raise InputError(f"cannot unset {join_with_and(missing)}: not set cluster-wide{hint}")
         given.update(merge_partial_settings(config.with_cluster_wide_settings(common).settings, given))
-        return ChangeSettings(since=common.version, given=given, taken_back=tuple(names))
+        taken_back = (*(name for name in names if name in before), *entries_for_settings(before, names))
+        return ChangeSettings(since=common.version, given=given, taken_back=taken_back)
 
     if "maxmemory" in (*given, *names):
         cluster_map = load_cluster_map(directory)

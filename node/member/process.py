@@ -18,6 +18,7 @@ from pycluster.node.commands.config import ConfigCommands
 from pycluster.node.commands.meet import MeetCommand, send_supervisor_request
 from pycluster.node.commands.members import MemberCommands
 from pycluster.node.commands.migration import MigrationCommands
+from pycluster.node.commands.port_changes import PortChangeCommands
 from pycluster.node.commands.replication import ReplicationCommands
 from pycluster.node.commands.sentinel import SentinelCommands, client_independent_address, master_names
 from pycluster.node.commands.server_import import ImportCapableLink
@@ -182,6 +183,7 @@ async def serve_member(
     acl_table, replication_table = AclFileCommands(engine).table(), ReplicationCommands(None).table()
     meet_table = MeetCommand(spec.bus_socket.parent).table()
     table = {**cluster_table, **meet_table, **config_table, **acl_table, **replication_table}
+    table |= PortChangeCommands(engine, spec.bus_socket.parent, spec.plain_port).table()
     if spec.plain_port:
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"

@@ -19,6 +19,7 @@ class Source(StrEnum):
     CACHE = "cache"
     MEMCACHED = "memcached"
     PORT = "port"
+    CLIENT = "client"
     NODE = "node"
     SAVED = "node.conf"
     RUNTIME = "runtime"

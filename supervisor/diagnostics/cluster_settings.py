@@ -16,6 +16,7 @@ from pycluster.runtime.user_lines import (
 from pycluster.supervisor.connections.exchange import Query
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.settings.port_entries import is_port_entry
 from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES
 from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.sample import locate_node
@@ -49,7 +50,7 @@ def query_settings(
     common = {
         each.name: _normalize(each.name, each.value)
         for each in cluster_map.settings.entries
-        if not each.name.startswith(USER_SETTING_PREFIX)
+        if not (each.name.startswith(USER_SETTING_PREFIX) or is_port_entry(each.name))
     }
     found = sorted({name for answer in answers.values() for name in answer})
     return [_summarize(name, answers, common) for name in found], unreachable

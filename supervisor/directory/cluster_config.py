@@ -17,6 +17,7 @@ from pycluster.runtime.reporting.logs import LogFormat
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.port_entries import entries_for_settings
 from pycluster.supervisor.settings.resolver import resolve_host
 from pycluster.supervisor.settings.settings import (
     STOP_WRITES_SETTING,
@@ -384,7 +385,8 @@ class ClusterConfig:
 
     def with_cluster_wide_change(self, given: Mapping[str, str], unset: Collection[str] = ()) -> Self:
         """Preview a change of the cluster-wide settings that is not committed yet."""
-        remaining = {name: each for name, each in self.common.items() if name not in unset}
+        removed = {*unset, *entries_for_settings(self.common, {*given, *unset})}
+        remaining = {name: each for name, each in self.common.items() if name not in removed}
         new = {name: ClusterWideValue(value=value, version=0) for name, value in given.items()}
         return attrs.evolve(self, common=remaining | new)
 

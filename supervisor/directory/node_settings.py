@@ -13,6 +13,7 @@ from pycluster.supervisor.settings.memory import (
     cache_bytes,
     parse_size,
 )
+from pycluster.supervisor.settings.port_entries import port_entries
 from pycluster.supervisor.settings.resolver import resolve_shard
 
 _MIB = 1 << 20
@@ -20,13 +21,16 @@ _MIB = 1 << 20
 
 def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
     """Return the settings of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
-    return resolve_shard(
+    configured = resolve_shard(
         config.resolved,
         cache_share=maxmemory_share(config) if config.cache else "",
         is_plain=bool(plain_port),
         is_memcached_only=plain_port in config.memcached_only_ports,
         overrides=config.port_settings.get(plain_port, {}),
     )
+    entries = (each for each in port_entries(config.common) if each.port == plain_port)
+    changed_by_clients = {each.setting: config.common[each.name].value for each in entries}
+    return configured.overridden(Source.CLIENT, changed_by_clients)
 
 
 def effective_settings(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
+import attrs
 import trio
 
 from pycluster.bus.runner.runner import NOT_COMMITTED_ERROR
@@ -24,6 +25,7 @@ from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, 
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
+from pycluster.supervisor.settings.port_entries import entries_for_settings
 from pycluster.supervisor.wording import group_by_problem, join_with_and
 
 ATTEMPTS_MAX = 5
@@ -60,6 +62,9 @@ def change_cluster_settings(
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         cluster_map = load_cluster_map(directory)
         change = build_change(cluster_map.settings)
+        # A cluster-wide value replaces those that clients have set at ports.
+        replaced = entries_for_settings((each.name for each in cluster_map.settings.entries), change.given)
+        change = attrs.evolve(change, taken_back=tuple(dict.fromkeys((*change.taken_back, *replaced))))
         _check_utf8(change)
         try:
             return trio.run(_commit_change, directory, cluster_map, change)

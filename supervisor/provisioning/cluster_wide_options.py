@@ -27,6 +27,8 @@ from pycluster.supervisor.provisioning.cluster_wide_change import (
 )
 from pycluster.supervisor.provisioning.joining import UNIFORM_SETTINGS
 from pycluster.supervisor.provisioning.settings_validation import cluster_wide_restriction
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
 from pycluster.supervisor.settings.settings import merge_partial_settings
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.settings.users import default_user_rules, login_rule
@@ -79,6 +81,39 @@ def apply_to_all_hosts(
         *(f"{name} was {'updated' if rules else 'deleted'} on all hosts" for name, rules in users.items()),
         *pending_notes,
     ]
+
+
+def reset_port_entries(
+    directory: ClusterDirectory, config: ClusterConfig, up_options: UpOptions
+) -> list[str]:
+    """Remove the settings that clients have changed at ports, if `up` changes them too or their port no
+    longer exists. Returns messages for the user. Blocks, and raises `SupervisorError`.
+    """
+    if not port_entries(config.common):
+        return []
+    open_ports = {0, *(shard.plain_port for shard in load_cluster_map(directory).shards)}
+
+    def is_obsolete(entry: PortEntry) -> bool:
+        port, name = entry
+        if port not in open_ports:
+            return port in (*up_options.plain_ports, *(each.port for each in up_options.memcached_ports))
+        if name in up_options.port_settings.get(port, {}):
+            return up_options.port_settings[port][name] != config.port_settings.get(port, {}).get(name)
+        if name == "maxmemory" and up_options.cache not in (None, config.cache):
+            return True
+        return name in up_options.settings and up_options.settings[name] != config.settings.get(name)
+
+    obsolete = {each.name: each for each in port_entries(config.common) if is_obsolete(each)}
+    if not obsolete:
+        return []
+
+    def build_change(common: ClusterSettings) -> ChangeSettings:
+        names = tuple(each.name for each in common.entries if each.name in obsolete)
+        return ChangeSettings(since=common.version, taken_back=names)
+
+    pending_notes = change_cluster_settings(directory, build_change)
+    resets = (f"discarded CONFIG SET {each.setting} of {each.scope}" for each in obsolete.values())
+    return [*resets, *pending_notes]
 
 
 def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts: bool) -> dict[str, str]:

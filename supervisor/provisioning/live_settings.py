@@ -15,6 +15,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.settings.port_entries import names_at_port
 from pycluster.supervisor.settings.settings import setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.settings.users import default_user_rules
@@ -128,6 +129,7 @@ def changed_settings(
 ) -> dict[str, str]:
     """Return the settings of one node that differ between the two configs or are in `dropped`."""
     old, new = (member_settings(effective_settings(config, plan)) for config in (before, after))
+    dropped = names_at_port(dropped, plan.plain_port)
     if users_in_setting_names(dropped):
         dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}
     for name in {*old, *dropped} - new.keys():

@@ -17,11 +17,13 @@ from pycluster.supervisor.directory.node_settings import (
     effective_settings,
     eviction_policy,
     maxmemory_bytes,
+    shard_settings,
 )
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.provisioning.machine import memory_warnings
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING, check_node_limit
+from pycluster.supervisor.settings.port_entries import is_port_entry, names_of_settings, port_entries
 from pycluster.supervisor.settings.settings import (
     MAXCLIENTS_DEFAULT,
     SECRET_SETTING_NAMES,
@@ -45,6 +47,10 @@ PER_HOST_PREFIXES = (
     "availability-zone",
 )
 """Name prefixes of the settings that are specific to one host."""
+FAILOVER_SETTINGS = frozenset(
+    {"consistency", "ack-replicas", "cluster-migration-barrier", "cluster-allow-replica-migration"}
+)
+"""Settings that each bus applies to all shards, so that a port cannot have its own value."""
 _CLUSTER_MANAGED_SETTINGS = {
     "dir": "each node has its own folder inside the cluster directory",
     "port": "a cluster keeps the ports that it was created with",
@@ -61,7 +67,7 @@ def check_change(
 
     Raises `SupervisorError` if this host would be unable to store them.
     """
-    settings = {name: value for name, value in given.items() if not name.startswith(USER_SETTING_PREFIX)}
+    settings = {name: value for name, value in given.items() if _is_setting(name)}
     check_names(settings.keys())
     for name in settings:
         if problem := cluster_wide_restriction(name):
@@ -71,7 +77,8 @@ def check_change(
         check_no_acl_file(config.settings)
     after = config.with_cluster_wide_change(given, unset)
     check_combination(after.settings)
-    if POLICY_SETTING not in given:
+    _check_port_entries(directory, after, given)
+    if POLICY_SETTING not in names_of_settings([*given, *filter(is_port_entry, unset)]):
         check_no_new_eviction(config, after)
     if bus_startup_settings(after) != bus_startup_settings(config):
         options = " ".join(f"--{name} {value}" for name, value in given.items()) or "--NAME VALUE"
@@ -79,15 +86,43 @@ def check_change(
             f"{', '.join([*given, *unset])}: each host's bus also uses this setting and only "
             f"reads it at startup; run `up {options}` on one host after another"
         )
-    if notes := [note for note in memory_warnings(after) if note not in memory_warnings(config)]:
+    names = [each for each in (*given, *unset) if _is_setting(each)]
+    # Like Redis, a port accepts any memory limit.
+    if names and (notes := [note for note in memory_warnings(after) if note not in memory_warnings(config)]):
         raise InputError("; ".join(notes))
     if "maxmemory" in (*given, *unset):
         _check_maxmemory(after, given.get("maxmemory"))
-    names = [each for each in (*given, *unset) if not each.startswith(USER_SETTING_PREFIX)]
     check_nodes(directory, after, names)
     # Skip the check for user changes: a full disk must not prevent revoking access.
     if names:
         directory.check_writable(after)
+
+
+def _is_setting(name: str) -> bool:
+    """Return whether a name in the cluster map is that of a setting for all nodes."""
+    return not (name.startswith(USER_SETTING_PREFIX) or is_port_entry(name))
+
+
+def _check_port_entries(directory: ClusterDirectory, after: ClusterConfig, given: Mapping[str, str]) -> None:
+    """Raise `InputError` if the nodes behind a port cannot keep the settings that a client has given them."""
+    from pycluster.node.setting_facts import facts_by_name
+
+    entries = port_entries(given)
+    for _port, name in entries:
+        if name not in facts_by_name():
+            raise InputError(f"{name}: this version does not support the setting")
+        if name in FAILOVER_SETTINGS:
+            raise InputError(
+                f"{name}: each host's bus also uses it; run `pycluster up --{name} VALUE` on each host"
+            )
+        if problem := cluster_wide_restriction(name):
+            raise InputError(f"{name}: {problem}")
+    for port in {each.port for each in entries}:
+        check_combination(shard_settings(after, port).values)
+        names = [each.setting for each in entries if each.port == port and each.setting != "maxmemory"]
+        check_nodes(
+            directory, after, names, only=[plan for plan in after.active_nodes if plan.plain_port == port]
+        )
 
 
 def _check_maxmemory(after: ClusterConfig, maxmemory: str | None) -> None:

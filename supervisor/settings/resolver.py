@@ -13,6 +13,7 @@ from pycluster.supervisor.settings.memory import (
     NOEVICTION,
     POLICY_SETTING,
 )
+from pycluster.supervisor.settings.port_entries import is_port_entry
 from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
 
 
@@ -34,7 +35,7 @@ def resolve_host(
     for name, value in cluster_wide.items():
         if name.startswith(USER_SETTING_PREFIX):
             rules[name.removeprefix(USER_SETTING_PREFIX)] = value
-        else:
+        elif not is_port_entry(name):
             layer[name] = value
     if rules:
         layer[USERS] = with_rules(given.get(USERS, ""), rules)

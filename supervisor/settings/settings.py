@@ -121,10 +121,11 @@ def _hash_line_passwords(line: str) -> str:
         return line
     if not any(rule.startswith((">", "<")) for rule in rules) or "\n" in "".join([name, *rules]):
         return line
-    return user_line([name, *map(_hash_password_rule, rules)])
+    return user_line([name, *map(hash_password_rule, rules)])
 
 
-def _hash_password_rule(rule: str) -> str:
+def hash_password_rule(rule: str) -> str:
+    """Convert a rule that adds or removes a password to its hashed form. Other rules are unchanged."""
     sign = {">": "#", "<": "!"}.get(rule[:1])
     if sign is None:
         return rule

@@ -23,6 +23,7 @@ from pycluster.supervisor.provisioning.eviction_policies import describe_policie
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.connection_help import Credentials
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
+from pycluster.supervisor.settings.port_entries import port_entries
 from pycluster.supervisor.settings.settings import describe_changes, setting_default
 from pycluster.supervisor.settings.tls_settings import client_files
 from pycluster.supervisor.state.collector import probe_nodes
@@ -114,16 +115,24 @@ def describe_overridden_options(
     given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
     cluster_values = {name: config.common[name].value for name in given if name in config.common}
     named = {user_name(line) for line in each_line(up_options.settings.get(USERS, ""))}
-    return [
+    kept_at_ports = [
+        f"{each.setting} of {each.scope} keeps its value from CONFIG SET; remove that override with "
+        f"`{program_name()} config unset {each.setting}`"
+        for each in port_entries(config.common)
+        if each.setting in given or each.setting in up_options.port_settings.get(each.port, {})
+    ]
+    kept_settings = [
         f"{name} remains {value}, because it is set cluster-wide; remove that override with "
         f"`{program_name()} config unset {name}`"
         for name, value in cluster_values.items()
         if value != given[name]
-    ] + [
+    ]
+    kept_users = [
         f"user {name} is unchanged, because it is defined cluster-wide; change it with `{program_name()} "
         f"acl set {name}`"
         for name in sorted(named & users_in_setting_names(unchanged))
     ]
+    return [*kept_at_ports, *kept_settings, *kept_users]
 
 
 def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:

@@ -159,7 +159,7 @@ def _claim_existing(
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
     is_start = adoption.running_supervisor(directory) is None
     common = before.common
-    if allow_running and up_options.settings and not is_start:
+    if allow_running and not is_start:
         before = apply_cluster_wide_options(directory, before, up_options)
     up_options = _without_overridden_password(before, up_options)
     override_notes = describe_overridden_options(before, up_options, common)

@@ -13,6 +13,7 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.live_settings import drop_node_overrides
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.port_entries import port_entries
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.startup.change_messages import (
     already_running_message,
@@ -94,11 +95,14 @@ def apply_cluster_wide_options(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
     """Apply the cluster-wide options to all hosts of a running cluster, and return the updated config."""
-    if not (before.common or has_other_hosts(directory)):
+    if not (before.common or has_other_hosts(directory)) or not (
+        up_options.settings or port_entries(before.common)
+    ):
         return before
-    from pycluster.supervisor.provisioning.cluster_wide_options import apply_to_all_hosts
+    from pycluster.supervisor.provisioning.cluster_wide_options import apply_to_all_hosts, reset_port_entries
 
     wait_for_supervisor(directory)
+    print_notes(reset_port_entries(directory, before, up_options))
     print_notes(apply_to_all_hosts(directory, before, up_options.settings))
     return directory.load_config() or before
 

@@ -50,6 +50,7 @@ from pycluster.supervisor.supervision.cluster_meet import meet
 from pycluster.supervisor.supervision.display import Display
 from pycluster.supervisor.supervision.join_password import current_join_password
 from pycluster.supervisor.supervision.membership import Membership
+from pycluster.supervisor.supervision.port_changes import PortChanges
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.supervision.reporter import ClusterReporter
 from pycluster.supervisor.supervision.restarts import NodeRestarter
@@ -101,6 +102,7 @@ class SupervisorRun:
         self._secrets = SecretRotation(self._tree, self._change_lock)
         self._settings_retrier = SettingsRetrier(self._tree, self._restarter.restart_each, self._change_lock)
         self._settings_sync = SettingsSync(self._tree, self._settings_retrier, self._change_lock)
+        self._port_changes = PortChanges(self._tree, self._settings_sync)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
         self._stopped = trio.Event()
         self._problems: list[str] = []
@@ -281,6 +283,9 @@ class SupervisorRun:
             case "AwaitSettings":
                 problem, settings_rejected = await self._settings_sync.wait_applied(request["since"])
                 return {"t": "Done", "problem": problem, "is_refused": settings_rejected}
+            case "SetPortSettings" | "SetUser" | "DeleteUsers":
+                await self._port_changes.handle(request)
+                return {"t": "Done"}
             case "ScheduleBackups":
                 wanted = BackupOptions(request["folder"], request["every"], request["keep"])
                 self._backups.set_schedule(wanted.applied_to(self._directory))

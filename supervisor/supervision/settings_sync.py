@@ -22,6 +22,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.provisioning.initial_persistence import start_initial_files
 from pycluster.supervisor.provisioning.live_settings import apply_to_running_nodes, drop_node_overrides
+from pycluster.supervisor.settings.port_entries import names_at_port, port_entries
 from pycluster.supervisor.settings.settings import describe_changes
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
@@ -56,6 +57,11 @@ class SettingsSync:
         self._settings_rejected = False
         self._applied = trio.Event()
 
+    @property
+    def version(self) -> int:
+        """The version of the settings that were applied last, or -1."""
+        return self._version
+
     async def run(self) -> None:
         """Subscribe to settings changes from the bus until cancelled, reconnecting when it restarts."""
         while True:
@@ -66,14 +72,18 @@ class SettingsSync:
                 log.debug("waiting for settings updates from the bus: %s", exc)
             await trio.sleep(RECONNECT_DELAY_S)
 
+    async def wait_for_version(self, version: int) -> None:
+        """Wait until settings of at least this version have been applied."""
+        while self._version < version:
+            await self._applied.wait()
+
     async def wait_applied(self, since: int) -> tuple[str, bool]:
         """Wait up to `APPLY_TIMEOUT_S` for the nodes to apply settings newer than version `since`.
 
         Returns the problems as text, if any, and whether nodes rejected the settings.
         """
         with trio.move_on_after(APPLY_TIMEOUT_S):
-            while self._version <= since:
-                await self._applied.wait()
+            await self.wait_for_version(since + 1)
             return "; ".join(self._problems), self._settings_rejected
         return "; ".join(
             self._problems
@@ -119,6 +129,9 @@ class SettingsSync:
         }
         for line in describe_changes(before.settings, after.settings):
             log.info("cluster-wide change: %s", line)
+        for entry in port_entries(sorted(names)):
+            action = "set by a client" if entry.name in after.common else "reset"
+            log.info("cluster-wide change: %s of %s was %s", entry.setting, entry.scope, action)
         # Processes that start in the meantime get the new settings. The file is written last, so that the
         # next supervisor redoes the change if this one exits early.
         self._tree.apply_config(after)
@@ -145,7 +158,9 @@ class SettingsSync:
         from pycluster.node.kept_settings import follow_users
 
         settings = [name for name in names if not name.startswith(USER_SETTING_PREFIX)]
-        drop_node_overrides(self._directory, after, lambda _plan: dict.fromkeys(settings, ""))
+        drop_node_overrides(
+            self._directory, after, lambda plan: dict.fromkeys(names_at_port(settings, plan.plain_port), "")
+        )
         rules = {
             user: after.common[USER_SETTING_PREFIX + user].value
             if USER_SETTING_PREFIX + user in after.common

@@ -1,4 +1,4 @@
-"""CONFIG SET on a plain port also applies to the port's replicas."""
+"""Settings and users that clients change at a plain port last."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 import redis
 from differential.server import oracle_binary
-from support.command_line import COMMAND_TIMEOUT_S
-from support.forked_commands import run_command
+from support.command_line import CommandLine
 from support.real_server import server
 from support.waiting import wait_until
 
@@ -45,39 +44,94 @@ def setting(port: int, name: str) -> str | None:
     return None
 
 
-def test_cluster_wide_config_set_replaces_a_per_port_value(cluster: LocalCluster, plain: Any) -> None:
-    primary, replica = node_ports(plain)
-    plain.config_set("maxmemory-samples", 9)
-    wait_until(lambda: setting(replica, "maxmemory-samples") == "9", "the replicated setting")
-    command = ["config", "set", "maxmemory-samples", "7", "--dir", str(cluster.directory)]
-    assert run_command(command, timeout_s=COMMAND_TIMEOUT_S).returncode == 0
-    wait_until(lambda: setting(primary, "maxmemory-samples") == "7", "the cluster-wide setting")
-    plain.config_set("hz", 11)
-    wait_until(lambda: setting(replica, "hz") == "11", "a later change")
-    wait_until(
-        lambda: setting(replica, "maxmemory-samples") == "7", "the cluster-wide setting on the replica"
-    )
+def test_command_line_replaces_a_value_set_at_the_port(cluster: LocalCluster, plain: Any) -> None:
+    name, cli = "maxmemory-samples", CommandLine(cluster.directory)
+    ports = node_ports(plain)
+    for command, expected in (
+        (("config", "unset", name), "5"),
+        (("up", "--detach", f"--{name}", "6"), "6"),
+        (("config", "set", name, "7"), "7"),
+    ):
+        plain.config_set(name, 9)
+        assert [setting(port, name) for port in ports] == ["9", "9"]
+        cli.succeed(*command)
+        assert [setting(port, name) for port in ports] == [expected, expected]
 
 
-def test_only_shard_settings_changed_via_the_plain_port_are_replicated(plain: Any) -> None:
+def test_change_applies_only_to_the_nodes_of_the_port(cluster: LocalCluster, plain: Any) -> None:
     primary, replica = node_ports(plain)
     with redis.Redis(port=primary) as node:
         node.config_set("lfu-log-factor", 3)
-    plain.config_set("availability-zone", "a", "replica-priority", 5, "primaryauth", "secret", "hz", 12)
-    wait_until(lambda: setting(replica, "hz") == "12", "the replicated setting")
-    names = ("lfu-log-factor", "availability-zone", "replica-priority", "primaryauth")
-    assert [setting(replica, name) for name in names] == ["10", "", "100", ""]
+    plain.config_set("primaryauth", "secret")
+    plain.config_set("hz", 12, "slave-priority", 5)
+    names = ("lfu-log-factor", "primaryauth", "hz", "replica-priority")
+    assert [setting(replica, name) for name in names] == ["10", "", "12", "5"]
+    assert {setting(node.port, "hz") for node in cluster.status().nodes if not node.plain_port} == {"10"}
+    plain.config_set("primaryauth", "")
 
 
-def test_setting_survives_failovers_and_restarts(cluster: LocalCluster, plain: Any) -> None:
-    name = "notify-keyspace-events"
+def test_repeated_change_replaces_a_value_set_at_the_node(plain: Any) -> None:
+    primary, _replica = node_ports(plain)
+    plain.config_set("lfu-decay-time", 2)
+    with redis.Redis(port=primary) as node:
+        node.config_set("lfu-decay-time", 3)
+    plain.config_set("lfu-decay-time", 2)
+    assert setting(primary, "lfu-decay-time") == "2"
+
+
+def test_transaction_sees_its_own_change(plain: Any) -> None:
+    _primary, replica = node_ports(plain)
+    transaction = plain.pipeline().config_set("acllog-max-len", 9).config_get("acllog-max-len")
+    assert transaction.execute() == [True, {"acllog-max-len": "9"}]
+    assert setting(replica, "acllog-max-len") == "9"
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("CONFIG SET timeout 5 ack-replicas 2", "up --ack-replicas VALUE"),
+        ("CONFIG SET timeout 5 availability-zone a", "up --availability-zone VALUE"),
+        ("CONFIG SET timeout 5 hz many", "possibly related to argument 'hz'"),
+        ("ACL SETUSER eve on nonsense", "Error in ACL SETUSER modifier 'nonsense'"),
+    ],
+)
+def test_refused_change_has_no_effect(plain: Any, line: str, error: str) -> None:
+    with pytest.raises(redis.ResponseError, match=error):
+        plain.execute_command(*line.split())
+    assert (plain.config_get("timeout"), plain.acl_getuser("eve")) == ({"timeout": "0"}, None)
+
+
+def test_settings_and_users_survive_failovers_and_restarts(cluster: LocalCluster, plain: Any) -> None:
+    settings = {"notify-keyspace-events": "gxE", "save": "77 1", "appendonly": "no"}
     primary, replica = node_ports(plain)
-    plain.config_set(name, "Egx")
-    wait_until(lambda: setting(replica, name) == "gxE", "the replicated setting")
+    CommandLine(cluster.directory).succeed("acl", "set", "deleted", "on", "nopass")
+    plain.config_set(*(arg for pair in settings.items() for arg in pair), "consistency", "eventual")
+    plain.execute_command("ACL", "SETUSER", "ada", "on", ">ada-password", "~ada:*")
+    plain.execute_command("ACL", "SETUSER", "ada", "+get")
+    assert [plain.acl_deluser("deleted", "nobody") for _ in range(2)] == [1, 0]
+    users = plain.acl_list()
+    assert [line.split()[1] for line in users] == ["ada", "default"]
     cluster.restart(primary)
-    wait_until(lambda: setting(primary, name) == "gxE", "the setting on the restarted node")
     assert node_ports(plain) == (replica, primary)
-    assert plain.config_get(name) == {name: "gxE"}
+    for port in (primary, replica):
+        with redis.Redis(port=port, decode_responses=True) as node:
+            assert (node.config_get(*settings), node.acl_list()) == (settings, users)
+
+
+def test_requirepass_protects_all_nodes_and_is_not_logged(cluster: LocalCluster, plain: Any) -> None:
+    ports, password = node_ports(plain), "a new password"
+    plain.config_set("requirepass", password)
+    try:
+        for port in ports:
+            with redis.Redis(port=port) as node, pytest.raises(redis.AuthenticationError):
+                node.ping()
+            with redis.Redis(port=port, password=password) as node:
+                assert node.ping()
+    finally:
+        plain.config_set("requirepass", "")
+    logs = [path.read_text() for path in cluster.directory.rglob("*.log")]
+    assert logs
+    assert not any(password in text for text in logs)
 
 
 def test_valkey_replica_is_unaffected(plain: Any, tmp_path: Path) -> None:

@@ -490,14 +490,10 @@ def test_hello_and_client_info_describe_the_client_connection(cluster: ProxiedCl
         assert (info["name"], info["db"]) == ("web", 3)
 
 
-@pytest.mark.parametrize(
-    "line",
-    ["CONFIG SET hz 11 REQUIREPASS secret", "CONFIG SET save 1"],
-)
-def test_change_that_a_restarted_node_would_lose_is_refused(any_pair: Pair, line: str) -> None:
+@pytest.mark.parametrize("name", ["consistency acknowledged", "availability-zone a"])
+def test_setting_that_a_port_cannot_keep_is_refused(any_pair: Pair, name: str) -> None:
     with any_pair.subject.connect() as wire:
-        alone, _, queued, _, hz = raw_replies(wire, line, "MULTI", line, "EXEC", "CONFIG GET hz")
-    assert alone == queued
-    assert alone.startswith(b"-ERR ")
-    assert b"use `pycluster " in alone
+        refusal, hz = raw_replies(wire, f"CONFIG SET hz 11 {name}", "CONFIG GET hz")
+    assert refusal.startswith(b"-ERR CONFIG SET failed")
+    assert f"up --{name.split()[0]} VALUE".encode() in refusal
     assert hz == encode([b"hz", b"10"])

@@ -242,16 +242,25 @@ def test_publish_after_a_change_of_primaries_waits_for_restored_subscriptions(
 
 
 @pytest.mark.parametrize("is_sharded", [True, False])
-def test_config_set_outlives_the_nodes_that_received_it(cluster: ProxiedCluster, is_sharded: bool) -> None:
+def test_settings_and_users_outlive_the_nodes_that_received_them(
+    cluster: ProxiedCluster, is_sharded: bool
+) -> None:
     def primary() -> NodeReport:
         return cluster.primary_of("k") if is_sharded else cluster.plain_primary()
 
     with connect(cluster.port if is_sharded else cluster.single_shard_port) as client:
         client.config_set("slowlog-max-len", 77)
+        for name in ("kept", "deleted"):
+            client.execute_command("ACL", "SETUSER", name, "reset", "on", ">first", ">second")
+        client.execute_command("ACL", "SETUSER", "kept", "<first", "(~a +get)")
+        assert client.acl_deluser("deleted", "nobody") == 1
     for _ in range(2):
         cluster.kill(primary())
     with connect(primary().port) as node:
         assert node.config_get("slowlog-max-len") == {"slowlog-max-len": "77"}
+        assert node.acl_users() == ["default", "kept"]
+        user = node.acl_getuser("kept")
+        assert (len(user["passwords"]), len(user["selectors"])) == (1, 1)
 
 
 def test_commands_for_all_keys_are_exact_while_slots_migrate(cluster: ProxiedCluster) -> None:

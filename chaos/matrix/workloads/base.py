@@ -28,8 +28,6 @@ class Circumstances:
     """The facts about an event that decide which trade-offs apply."""
 
     is_planned: bool
-    plain_primary_reloaded: bool
-    """Whether the plain port's primary has restarted without a failover."""
 
 
 class Workload(ABC):

@@ -1,6 +1,6 @@
-"""``CONFIG SET`` at the ports of a plain port's shard, where it must survive failovers."""
+"""Settings and users that a client changes at a plain port or a proxy port, which must survive all events."""
 
-from pycluster.chaos.matrix.invariants import Register
+from pycluster.chaos.matrix.invariants import Register, ViolationError
 from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, Workload
 
@@ -9,26 +9,33 @@ _SETTINGS = {
     Port.PLAIN: "slowlog-max-len",
     Port.RELAY: "acllog-max-len",
     Port.PLAIN_PROXY: "slowlog-log-slower-than",
+    Port.PROXY: "slowlog-max-len",
 }
 
 
 class Settings(Workload):
-    """A setting that an application changes once, at its start."""
+    """A setting, a new user and a deleted user that an application changes once, at its start."""
 
     ports = frozenset(_SETTINGS)
 
     def prepare(self) -> None:
         self._client, self._name = self.connect(protocol=2), _SETTINGS[self.port]
-        self._setting, self._seen = Register(self._name), set[str]()
+        self._setting = Register(self._name)
         value = str(self.rng.randrange(100_000, 1_000_000))
         with self._setting.writing(value):
             self._client.execute("CONFIG", "SET", self._name, value)
+        self._kept, self._deleted = f"kept-{self.port}-{value}", f"deleted-{self.port}-{value}"
+        for user in (self._kept, self._deleted):
+            self._client.execute("ACL", "SETUSER", user, "off")
+        self._client.execute("ACL", "DELUSER", self._deleted)
 
     def step(self) -> None:
-        self._seen.add(self._client.execute("CONFIG", "GET", self._name)[1])
+        self._setting.check(self._client.execute("CONFIG", "GET", self._name)[1])
+        users = self._client.execute("ACL", "USERS")
+        if self._kept not in users:
+            raise ViolationError(f"user {self._kept} is missing")
+        if self._deleted in users:
+            raise ViolationError(f"user {self._deleted} exists again")
 
     def verify(self, circumstances: Circumstances) -> None:
-        # As in Redis, the change is kept in memory only.
-        if not circumstances.plain_primary_reloaded:
-            for value in self._seen:
-                self._setting.check(value)
+        self.step()

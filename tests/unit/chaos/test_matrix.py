@@ -52,7 +52,7 @@ def result_of(errors: dict[str, Exception], before_wait: Callable[[str], None] =
         before_wait("after")
         load.require_progress(Status.VIOLATED, "no recovery")
         before_wait("verify")
-        load.verify(Circumstances(is_planned=False, plain_primary_reloaded=False))
+        load.verify(Circumstances(is_planned=False))
     return run.result
 
 

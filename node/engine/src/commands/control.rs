@@ -1,8 +1,8 @@
 //! Commands that are forwarded to Python.
 
 use super::call::{Call, CommandResult};
-use crate::clients::{ControlRequest, WaitReason};
-use crate::command_table::{Flags, Group};
+use crate::clients::{ControlRequest, SessionFlags, WaitReason};
+use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::Command;
 
 /// Forwards the command to Python as a control request. The connection waits for the reply.
@@ -10,7 +10,31 @@ use crate::commands::Command;
 /// # Errors
 /// Too many control requests are already pending.
 pub(super) fn forward_to_python(call: &mut Call<'_>) -> CommandResult {
-    let mut argv = call.args.to_vec();
+    let argv = call.args.to_vec();
+    push_request(call, argv)
+}
+
+/// Returns whether the client is connected to a plain port or a proxy port, which outlives this node.
+pub(super) fn is_port_client(call: &Call<'_>) -> bool {
+    let flags = call.session.flags;
+    call.server.ownership.is_member
+        && flags.intersects(SessionFlags::PLAIN_PORT | SessionFlags::PROXY_LINK)
+        && !flags.contains(SessionFlags::INTERNAL)
+}
+
+/// Has Python commit a validated change of settings or users to the cluster map, and reply once the nodes have
+/// applied it. `change` replaces the arguments after the subcommand; `node/commands/port_changes.py` describes it.
+///
+/// Returns whether the caller must also apply the change at once, for the following commands of a transaction.
+///
+/// # Errors
+/// Too many control requests are already pending.
+pub(super) fn commit_port_change(call: &mut Call<'_>, change: Vec<Vec<u8>>) -> Result<bool, CommandError> {
+    push_request(call, [vec![Vec::new(); 2], change].concat())?;
+    Ok(call.session.flags.contains(SessionFlags::IN_EXEC))
+}
+
+fn push_request(call: &mut Call<'_>, mut argv: Vec<Vec<u8>>) -> CommandResult {
     // Restore the original name, because Python does not know about `rename-command`.
     for (arg, name) in argv.iter_mut().zip(call.spec.name.split('|')) {
         *arg = name.to_ascii_uppercase().into_bytes();

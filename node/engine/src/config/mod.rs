@@ -400,7 +400,12 @@ impl Config {
 /// Looks up a setting that the replicas of a plain port inherit from their primary; see
 /// [`Setting::is_replicated`].
 pub fn find_replicated_setting(name: &[u8]) -> Option<&'static Setting> {
-    find(name).map(|(row, _)| row).filter(|row| row.is_replicated())
+    find_setting(name).filter(|row| row.is_replicated())
+}
+
+/// Looks up a setting by name or alias.
+pub fn find_setting(name: &[u8]) -> Option<&'static Setting> {
+    find(name).map(|(row, _)| row)
 }
 
 /// Looks up a setting by name or alias, and also returns the name that matched.

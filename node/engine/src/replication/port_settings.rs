@@ -1,4 +1,5 @@
-//! Settings that clients have changed through a plain port. The primary replicates these settings.
+//! Setting overrides that the primary replicates: memcached's `cache_memlimit`, and CONFIG SET at the ports of
+//! a primary of release 0.4.0 or earlier. This release commits CONFIG SET to the cluster map instead.
 //!
 //! The primary sends the complete set after each change and whenever a replica connects, so a replica that
 //! was disconnected or restarted catches up. The set is sent as the argument of a `PING`, which every other

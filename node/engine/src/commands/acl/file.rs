@@ -2,7 +2,7 @@
 
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::control::forward_to_python;
+use crate::commands::control::{forward_to_python, is_port_client};
 
 /// ACL LOAD and ACL SAVE. Both are forwarded to Python, which does the file I/O.
 pub(super) fn load_or_save(call: &mut Call<'_>) -> CommandResult {
@@ -11,6 +11,13 @@ pub(super) fn load_or_save(call: &mut Call<'_>) -> CommandResult {
             "ERR This instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
              command and then issue a CONFIG REWRITE (assuming you have a configuration file set) in order to store \
              users in the configuration.",
+        ));
+    }
+    let has_replicas = call.server.replication.replicas(&call.server.clients).next().is_some();
+    if call.spec.name == "acl|load" && is_port_client(call) && has_replicas {
+        return Err(CommandError::from_static(
+            "ERR ACL LOAD at a plain port would not reach the replicas, so a failover would undo it; send it to \
+             each node's own port",
         ));
     }
     forward_to_python(call)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::acl::{DEFAULT_USER, Selector, User, format_user, superuser};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
+use crate::commands::control::{commit_port_change, is_port_client};
 use crate::resp::Reply;
 
 /// ACL SETUSER username [rule ...]
@@ -12,9 +13,24 @@ pub(super) fn setuser(call: &mut Call<'_>) -> CommandResult {
     let rules: Vec<&[u8]> = call.args.iter_from(3).collect();
     let user = call.server.access.users.build_user(call.args.get(2), &rules, call.server.acl_rule_context());
     let user = user.map_err(|error| CommandError::new([b"ERR ", error.as_slice()].concat()))?;
+    if !is_port_client(call) {
+        call.reply.ok();
+    } else if !commit_user(call, &user)? {
+        return Ok(());
+    }
     call.server.access.put_user(&mut call.server.clients, Some(call.session), user);
-    call.reply.ok();
     Ok(())
+}
+
+/// Commits the ACL SETUSER that results in `user`. Returns whether the caller must also apply it at once.
+fn commit_user(call: &mut Call<'_>, user: &User) -> Result<bool, CommandError> {
+    let users = &call.server.access.users;
+    let before = users.build_user(user.name(), &[], call.server.acl_rule_context());
+    let before = before.map_err(|error| CommandError::new([b"ERR ", error.as_slice()].concat()))?;
+    let exists = if users.get(user.name()).is_some() { b"1" } else { b"0" };
+    let mut change = vec![user.name().to_vec(), exists.to_vec(), format_user(&before), format_user(user)];
+    change.extend(call.args.iter_from(3).map(<[u8]>::to_vec));
+    commit_port_change(call, change)
 }
 
 /// ACL DELUSER username [username ...]
@@ -22,13 +38,27 @@ pub(super) fn deluser(call: &mut Call<'_>) -> CommandResult {
     if call.args.iter_from(2).any(|name| name == DEFAULT_USER) {
         return Err(CommandError::from_static("ERR The 'default' user cannot be removed"));
     }
+    let is_committed = is_port_client(call);
+    if is_committed && !commit_deletion(call)? {
+        return Ok(());
+    }
     let deleted = call
         .args
         .iter_from(2)
         .filter(|name| call.server.access.delete_user(&mut call.server.clients, call.session, name))
         .count();
-    call.reply.integer(deleted as i64);
+    if !is_committed {
+        call.reply.integer(deleted as i64);
+    }
     Ok(())
+}
+
+/// Commits an ACL DELUSER. Returns whether the caller must also apply it at once.
+fn commit_deletion(call: &mut Call<'_>) -> Result<bool, CommandError> {
+    let users = &call.server.access.users;
+    let exists = |name: &[u8]| if users.get(name).is_some() { b"1" } else { b"0" };
+    let change = call.args.iter_from(2).flat_map(|name| [name.to_vec(), exists(name).to_vec()]).collect();
+    commit_port_change(call, change)
 }
 
 /// ACL GETUSER username

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::port_settings;
+use crate::clients::SessionFlags;
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::control::forward_to_python;
+use crate::commands::control::{commit_port_change, forward_to_python, is_port_client};
 use crate::commands::{Command, help};
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, Setting, find_setting};
 use crate::descriptors::raise_descriptor_limit;
+use crate::log_lines;
 
 /// CONFIG GET pattern [pattern ...]
 fn get(call: &mut Call<'_>) -> CommandResult {
@@ -35,12 +37,41 @@ fn set(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::SYNTAX);
     }
     let pairs = (2..call.args.len()).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
-    change_for_client(call, pairs.collect())?;
+    let pairs: Vec<_> = pairs.collect();
+    if is_port_client(call) && set_at_port(call, &pairs)? {
+        return Ok(());
+    }
+    change_for_client(call, pairs)?;
     call.reply.ok();
     Ok(())
 }
 
-/// Changes settings at a client's request. A change made through a plain port is replicated.
+/// Validates the settings and commits them for all nodes of the port. Returns false if they concern only this
+/// node.
+fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])]) -> Result<bool, CommandError> {
+    let mut changed = call.server.config.clone();
+    changed.set_all(pairs.iter().copied()).map_err(to_command_error)?;
+    check_descriptor_limit(&changed, call.server.config.maxclients).map_err(to_command_error)?;
+    // An immutable setting has been accepted only with its current value.
+    let rows: Vec<&Setting> =
+        pairs.iter().filter_map(|(name, _)| find_setting(name)).filter(|row| row.is_mutable()).collect();
+    let is_plain = call.session.flags.contains(SessionFlags::PLAIN_PORT);
+    if rows.iter().all(|row| is_plain && row.is_process_state()) {
+        return Ok(false);
+    }
+    let change = rows.iter().flat_map(|row| [row.name.as_bytes().to_vec(), row.get_bytes(&changed)]);
+    // Python sends the reply, which reports any failure to apply the settings.
+    if commit_port_change(call, change.collect())? && apply_settings(call, pairs.to_vec()).is_err() {
+        log_lines::add("a transaction's CONFIG SET takes effect only once it is committed");
+    }
+    Ok(true)
+}
+
+fn to_command_error(error: ConfigError) -> CommandError {
+    CommandError::new([b"ERR ".as_slice(), &error.message()].concat())
+}
+
+/// Changes this node's settings at a client's request. A memcached client's change is replicated.
 pub(in crate::commands) fn change_for_client(
     call: &mut Call<'_>,
     pairs: Vec<(&[u8], &[u8])>,
@@ -53,8 +84,6 @@ pub(in crate::commands) fn change_for_client(
 
 /// Changes settings and applies them, all or nothing.
 pub(super) fn apply_settings(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
-    let to_command_error =
-        |error: ConfigError| CommandError::new([b"ERR ".as_slice(), &error.message()].concat());
     let before = call.server.config.clone();
     call.server.change_settings(pairs).map_err(to_command_error)?;
     if let Err(error) = check_descriptor_limit(&call.server.config, before.maxclients) {

@@ -1,5 +1,4 @@
-//! Replication of CONFIG SET at a plain port or a proxy port: recording changes on the primary, and applying
-//! them on replicas.
+//! Replicated setting overrides: recording changes on the primary, and applying them on replicas.
 //!
 //! [`PortSettings`](crate::replication::PortSettings) describes the protocol.
 

@@ -142,7 +142,13 @@ impl Setting {
         !self.immutable && !self.protected && !self.unlisted
     }
 
-    /// Returns whether CONFIG SET at a plain port also changes the setting on the port's replicas.
+    /// Returns whether the setting is meant to end with the process: a debugging setting, or the credentials for
+    /// an import with REPLICAOF, which a failover ends too.
+    pub fn is_process_state(&self) -> bool {
+        self.hidden || matches!(self.name, "primaryauth" | "primaryuser")
+    }
+
+    /// Returns whether a primary may pass the setting to its replicas in the replication stream.
     pub fn is_replicated(&self) -> bool {
         let is_node_local = NODE_LOCAL_SETTINGS.contains(&self.name)
             || NODE_LOCAL_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix));

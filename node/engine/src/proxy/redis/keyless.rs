@@ -8,7 +8,6 @@ use super::merge::{self, Merge};
 use super::{Completion, blocking, pubsub, search, session, transaction, unsupported};
 use crate::command_table::{CommandError, CommandSpec, Flags, Group};
 use crate::commands::parse_cursor;
-use crate::config::settings;
 use crate::proxy::backend::{Backend, Lane, ScriptCache};
 use crate::proxy::client::{Client, Kind, Operation};
 use crate::proxy::frames::error_text;
@@ -99,21 +98,9 @@ pub(super) fn covers_all_shards(spec: &CommandSpec) -> bool {
     spec.tips.iter().any(|tip| matches!(*tip, "request_policy:all_shards" | "request_policy:all_nodes"))
 }
 
-/// Refuses a CONFIG SET that the nodes would accept, but that a failover would silently undo.
-pub(super) fn check_lasting(spec: &CommandSpec, args: Args<'_>) -> Result<(), CommandError> {
-    if spec.name != "config|set" {
-        return Ok(());
-    }
-    let is_named =
-        |name: &str| args.iter_from(2).step_by(2).any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()));
-    let mut local = settings().filter(|row| row.is_mutable() && row.has_effect() && !row.is_replicated());
-    local.find(|row| row.names().any(is_named)).map_or(Ok(()), |row| {
-        Err(CommandError::new(format!(
-            "ERR CONFIG SET {} is not supported at a proxy port, because a restarted node would lose the \
-             change; use `pycluster config set`",
-            row.name
-        )))
-    })
+/// Returns whether a node replies to a command only after it has committed a change to the cluster map.
+pub(super) fn awaits_commit(spec: &CommandSpec) -> bool {
+    matches!(spec.name, "config|set" | "acl|setuser" | "acl|deluser")
 }
 
 pub(super) fn complete_script_flush(client: &mut Client, backend: &mut Backend, operations: Range<usize>) {
@@ -133,7 +120,6 @@ fn push_by_policy(
     if !covers_all_shards(spec) {
         return Err(unsupported(spec.name));
     }
-    check_lasting(spec, args)?;
     let is_special = spec.tips.contains(&"response_policy:special");
     if is_special && backend.options.is_sharded {
         return Err(unsupported(spec.name));
@@ -167,7 +153,7 @@ fn kind_and_lane(spec: &CommandSpec) -> (Kind, Lane) {
     let kind =
         if spec.flags.intersects(Flags::WRITE | Flags::READONLY) { kind_of(spec) } else { Kind::Idempotent };
     // KILL must not wait behind the script that it ends, and FLUSHALL may wait for the disk.
-    let is_private = spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall";
+    let is_private = spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall" || awaits_commit(spec);
     (kind, if is_private { Lane::Private } else { Lane::Shared })
 }
 

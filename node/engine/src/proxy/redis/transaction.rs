@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::keyed::{
     CROSS_SLOT_ERROR, Placement, Split, is_data_command, kind_of, operation_for, track_script,
 };
-use super::keyless::{check_lasting, covers_all_shards, is_stateless};
+use super::keyless::{awaits_commit, covers_all_shards, is_stateless};
 use super::merge::{Merge, write_error};
 use super::search::is_search_command;
 use super::{Completion, unsupported};
@@ -93,7 +93,6 @@ pub(super) fn queue(
     if spec.flags.contains(Flags::NO_MULTI) || spec.name == "watch" {
         return Err(not_allowed(spec));
     }
-    check_lasting(spec, args)?;
     let is_shard_wide =
         (covers_all_shards(spec) || matches!(spec.name, "scan" | "swapdb") || is_search_command(spec))
             && spec.group != Group::Connection;
@@ -306,6 +305,9 @@ impl<'a> Builder<'a> {
         // A message often announces an earlier write, which may be on another shard.
         operation.is_barrier |= spec.group == Group::PubSub;
         operation.needs_round |= spec.group == Group::PubSub;
+        if awaits_commit(spec) {
+            operation.lane = Lane::Private;
+        }
         operation.prefix_replies += 1;
         track_script(self.backend, spec, args, operation);
         self.batch.write_array(part.map_or(args.len(), |(split, keys)| split.arg_count(keys)));

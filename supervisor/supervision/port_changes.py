@@ -1,0 +1,150 @@
+"""Commits the settings and users that clients change at a plain port or a proxy port to the cluster map.
+
+A proxy sends a command to all of its nodes, so the same change arrives several times, also on other hosts.
+Only the first request commits it.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+from typing import Any, NamedTuple
+
+import trio
+
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.runtime.user_lines import (
+    DEFAULT_USER,
+    USER_SETTING_PREFIX,
+    USERS,
+    each_line,
+    join_args,
+    user_line,
+    user_name,
+)
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
+from pycluster.supervisor.provisioning.settings_validation import FAILOVER_SETTINGS
+from pycluster.supervisor.settings.port_entries import PortEntry
+from pycluster.supervisor.settings.settings import hash_password_rule
+from pycluster.supervisor.settings.user_rules import apply_user_rules
+from pycluster.supervisor.settings.users import login_rule
+from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.settings_sync import SettingsSync
+
+APPLY_TIMEOUT_S = 30.0
+"""How long a client waits for this host's nodes after the commit. Another change may be in progress."""
+
+
+class _Wanted(NamedTuple):
+    """The cluster map entries that a command results in, and those that the requesting node already has."""
+
+    entries: Mapping[str, str]
+    unchanged: Collection[str]
+
+
+class _AlreadyCommittedError(Exception):
+    """The cluster map already has the wanted entries."""
+
+
+class PortChanges:
+    """Handles the requests of `pycluster.node.commands.port_changes`."""
+
+    def __init__(self, tree: ProcessTree, sync: SettingsSync) -> None:
+        self._tree = tree
+        self._sync = sync
+        self._lock = trio.Lock()
+
+    async def handle(self, request: Mapping[str, Any]) -> None:
+        """Commit a change, and wait until the nodes have applied it. Raises `SupervisorError`."""
+        compute = partial(_COMPUTE_ENTRIES[request["t"]], request)
+        applied_version = self._sync.version
+        async with self._lock:
+            version = await trio.to_thread.run_sync(self._commit, compute, applied_version)
+        with trio.move_on_after(APPLY_TIMEOUT_S):
+            await self._sync.wait_for_version(version)
+            return
+        raise SupervisorError("the change is committed, but this host's nodes have not applied it yet")
+
+    def _commit(self, compute: Callable[[ClusterConfig], _Wanted], applied_version: int) -> int:
+        """Commit the change unless that is redundant, and return the lowest settings version that has it.
+
+        `applied_version` is the version that the nodes had when the request arrived. Blocks.
+        """
+        base_version = 0
+
+        def build_change(common: ClusterSettings) -> ChangeSettings:
+            nonlocal base_version
+            base_version = common.version
+            config = self._tree.config.with_cluster_wide_settings(common)
+            wanted = compute(config)
+            # An older entry is committed again if the node has deviated from it.
+            if all(
+                (entry := config.common.get(name))
+                and entry.value == value
+                and (name in wanted.unchanged or entry.version > applied_version)
+                for name, value in wanted.entries.items()
+            ):
+                raise _AlreadyCommittedError
+            return ChangeSettings(since=common.version, given=wanted.entries)
+
+        try:
+            change_cluster_settings(self._tree.directory, build_change)
+        except _AlreadyCommittedError:
+            return base_version
+        except SupervisorError as exc:
+            if "unknown option --port " not in str(exc):
+                raise
+            raise SupervisorError("a host runs an older version; use `pycluster config set`") from exc
+        return base_version + 1
+
+
+def _set_settings(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+    given = {name: _decode(value) for name, value in request["given"].items()}
+    port, unchanged = request["port"], request["unchanged"]
+    entries = {}
+    if (password := given.pop("requirepass", None)) is not None:
+        rules = ["resetpass", login_rule(password)]
+        entries[USER_SETTING_PREFIX + DEFAULT_USER] = _apply_rules(config, DEFAULT_USER, rules)
+    for name, value in given.items():
+        if not (name in FAILOVER_SETTINGS and name in unchanged):
+            entries[PortEntry(port, name).name] = value
+    return _Wanted(entries, [PortEntry(port, name).name for name in unchanged])
+
+
+def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+    name, exists = _decode(request["name"]), request["exists"]
+    before, after = (_rules_of(request[key]) for key in ("before", "after"))
+    key = USER_SETTING_PREFIX + name
+    entry = config.common.get(key)
+    if entry and (entry.value or exists) and entry.value not in (before, after):
+        # The node's copy of the user is outdated, for example by a concurrent change.
+        after = _apply_rules(config, name, [*map(_decode, request["rules"])])
+    return _Wanted({key: after}, [key] if exists and before == after else [])
+
+
+def _delete_users(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+    configured = {user_name(line) for line in each_line(config.settings.get(USERS, ""))}
+    names = (
+        _decode(name)
+        for name in request["names"]
+        if name in request["existing"] or join_args([_decode(name)]) in configured
+    )
+    return _Wanted({USER_SETTING_PREFIX + name: "" for name in names}, ())
+
+
+_COMPUTE_ENTRIES = {"SetPortSettings": _set_settings, "SetUser": _set_user, "DeleteUsers": _delete_users}
+
+
+def _apply_rules(config: ClusterConfig, name: str, rules: Collection[str]) -> str:
+    """Return a configured user's complete rules after applying `rules`."""
+    return apply_user_rules(config.settings, name, [*map(hash_password_rule, rules)]).partition(" ")[2]
+
+
+def _rules_of(line: bytes) -> str:
+    """Convert an ACL file line to the value of the user's entry."""
+    return user_line(_decode(line).split(" ")[1:]).partition(" ")[2]
+
+
+def _decode(argument: bytes) -> str:
+    return argument.decode("utf-8", "surrogateescape")
