@@ -96,7 +96,10 @@ def reset_port_entries(
     def is_obsolete(entry: PortEntry) -> bool:
         port, name = entry
         if port not in open_ports:
-            return port in (*up_options.plain_ports, *(each.port for each in up_options.memcached_ports))
+            return port in (
+                *up_options.plain_ports,
+                *(each.port for each in up_options.memcached_ports or ()),
+            )
         if name in up_options.port_settings.get(port, {}):
             return up_options.port_settings[port][name] != config.port_settings.get(port, {}).get(name)
         if name == "maxmemory" and up_options.cache not in (None, config.cache):
