@@ -75,6 +75,11 @@ def _read_each(names: Iterable[bytes]) -> CommandSteps[Definitions]:
             lacks_aliases = True
         if (yield from _has_synonyms(name)):
             definitions.warnings.append(f"the synonyms of search index {decode(name)!r} are not copied")
+    if definitions.indexes:
+        definitions.warnings.append(
+            "search indexes are defined from FT.INFO, so options that it omits, such as PHONETIC, TEMPORARY "
+            "and EF_RUNTIME, get their defaults: if you use any, create the index with FT.CREATE"
+        )
     if lacks_aliases:
         definitions.warnings.append(
             "the source cannot list the aliases of search indexes: if you use any, add them with FT.ALIASADD"
