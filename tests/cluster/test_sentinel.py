@@ -95,6 +95,7 @@ def test_redis_py_discovers_the_primary_before_and_after_failover(port: int) -> 
         wait_until(lambda: len(sentinel.discover_slaves("main")) == 1, "discovery of the replica")
         with sentinel.slave_for("main") as replica:
             assert replica.info("replication")["role"] == "slave"
+            wait_until(lambda: replica.info("replication")["master_link_status"] == "up", "the first sync")
             wait_until(lambda: replica.get("count") == b"2", "replication of the counter")
 
 

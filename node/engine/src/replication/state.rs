@@ -26,6 +26,8 @@ pub struct Replication {
     /// The data was loaded from files, and no primary has since accepted the data as a prefix of that
     /// primary's history.
     pub is_from_files: bool,
+    /// This process has been promoted from replica to primary at least once.
+    pub was_promoted: bool,
     /// This node's primary, or `None` if this node is a primary itself.
     pub upstream: Option<Upstream>,
     /// The reason why replication from the primary keeps failing.
@@ -89,6 +91,7 @@ impl Replication {
             data_shard: String::new(),
             streamless_since_changes: Some(0),
             is_from_files: false,
+            was_promoted: false,
             upstream: None,
             link_error: None,
             unapplied_command: None,

@@ -111,8 +111,10 @@ impl Replication {
             return;
         }
         upstream.client = None;
-        upstream.link = LinkState::Down;
-        upstream.down_since_us = Some(now_us);
+        // A link that closes during a full sync has never been up.
+        if std::mem::replace(&mut upstream.link, LinkState::Down) == LinkState::Up {
+            upstream.down_since_us = Some(now_us);
+        }
         if let Some(sync) = upstream.sync.take() {
             sync.abort();
         } else {

@@ -139,6 +139,7 @@ impl Server {
         }
         self.replication.close_upstream(&mut self.clients);
         self.replication.upstream = None;
+        self.replication.was_promoted = true;
         let (id, end) = (new_replication_id(&mut self.rng), self.stream.log.end());
         self.replication.history.shift_replication_id(id, end);
         self.replication.version = DataVersion::new(self.replication.version.version_at(end));

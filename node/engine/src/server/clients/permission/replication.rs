@@ -8,12 +8,24 @@ use crate::server::Server;
 const UNCONFIRMED_DATA_ERROR: CommandError = CommandError::from_static(
     "MASTERDOWN this former primary has unconfirmed writes, and serves no data until it has synced with the new primary",
 );
+const NOT_SYNCED_ERROR: CommandError = CommandError::from_static(
+    "MASTERDOWN this replica has not received its shard's data yet; send the command to the primary",
+);
 
 impl Server {
     /// Returns whether this node is a replica whose link has not been up since it started or was demoted.
     pub fn awaits_first_sync(&self) -> bool {
         let upstream = self.replication.upstream.as_ref();
         upstream.is_some_and(|upstream| upstream.link != LinkState::Up && upstream.down_since_us.is_none())
+    }
+
+    /// Returns whether this node belongs to a plain port's shard, and has neither synced nor been its primary
+    /// since it started. A node in cluster mode redirects reads instead.
+    fn lacks_plain_shard_data(&self) -> bool {
+        self.ownership.is_member
+            && !self.identity.cluster
+            && !self.replication.was_promoted
+            && self.awaits_first_sync()
     }
 }
 
@@ -28,8 +40,8 @@ pub fn needs_replication_check(server: &Server) -> bool {
 /// Checks that the replication state allows a command with these flags.
 ///
 /// # Errors
-/// The node is a read-only replica, its lease has expired, it has too few good replicas, or its data is stale
-/// or unconfirmed.
+/// The node is a read-only replica, its lease has expired, it has too few good replicas, or its data is stale,
+/// missing or unconfirmed.
 #[cold]
 pub(super) fn check_replication_state(
     server: &Server,
@@ -60,6 +72,9 @@ pub(super) fn check_replication_state(
     }
     if flags.intersects(Flags::USES_DATA) && server.has_unconfirmed_changes() {
         return Err(UNCONFIRMED_DATA_ERROR);
+    }
+    if flags.intersects(Flags::USES_DATA) && server.lacks_plain_shard_data() {
+        return Err(NOT_SYNCED_ERROR);
     }
     if upstream.link != LinkState::Up && !settings.serve_stale_data && !flags.contains(Flags::STALE) {
         return Err(CommandError::MASTER_DOWN);
