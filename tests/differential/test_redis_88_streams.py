@@ -406,6 +406,15 @@ def test_streams_replicate_correctly_from_a_redis_8_primary(
                 assert load_rules().equal(query, _without_blocks(ours), _without_blocks(theirs)), query
 
 
+def test_idmpauto_recognises_the_entries_of_a_stream_from_redis(redis_88: Server, subject: Server) -> None:
+    additions = [argv_of(f"XADD s IDMPAUTO me * {fields}") for fields in ("f v", f"a b c {'d' * 300} a b")]
+    with redis_88.connect() as theirs, subject.connect() as ours:
+        theirs.call(b"DEL", b"s")
+        added = [reply.raw for reply in theirs.exchange(additions)]
+        assert ours.call(b"RESTORE", b"s", b"0", theirs.call(b"DUMP", b"s").text, b"REPLACE").text == b"OK"
+        assert [reply.raw for reply in ours.exchange(additions)] == added
+
+
 def _queries(wire: Wire, key: bytes) -> list[Argv]:
     """Return the queries that describe a stream, except for state that is local to a replica."""
     groups = [group.items[1].text for group in wire.call(b"XINFO", b"GROUPS", key)]

@@ -64,7 +64,10 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
     if let Some((producer, idempotent_id)) = &idempotent_id
         && let Some(stream) = lookup_stream_mut(&mut call.keys, &key)?
         && let Some(producers) = &mut stream.producers
-        && let Some(id) = producers.find(producer, idempotent_id, now_ms)
+        && let Some(id) = producers.find(producer, idempotent_id, now_ms).or_else(|| {
+            let redis_id = parsed.idempotency_key.as_ref()?.redis_idempotent_id(fields.clone())?;
+            producers.find(producer, &redis_id, now_ms)
+        })
     {
         producers.duplicates += 1;
         reply_id(call.reply, id);

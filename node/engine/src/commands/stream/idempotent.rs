@@ -75,6 +75,28 @@ impl<'a> IdempotencyKey<'a> {
         }
         sum.to_le_bytes().to_vec()
     }
+
+    /// For IDMPAUTO, returns the idempotent ID that Redis derives from the same pairs. A stream that was loaded from
+    /// Redis has such IDs. New entries do not use them, because nodes of earlier releases would not find them.
+    pub fn redis_idempotent_id<'w>(&self, mut args: impl Iterator<Item = &'w [u8]>) -> Option<[u8; 16]> {
+        if self.idempotent_id.is_some() {
+            return None;
+        }
+        let (mut sums, mut xors, mut pair) = ([0u64; 2], [0u64; 2], Vec::new());
+        while let (Some(name), Some(value)) = (args.next(), args.next()) {
+            pair.clear();
+            pair.extend_from_slice(name);
+            pair.extend_from_slice(&(name.len() as u64).to_le_bytes());
+            pair.extend_from_slice(value);
+            let hash = XxHash3_128::oneshot(&pair);
+            for (index, half) in [hash as u64, (hash >> 64) as u64].into_iter().enumerate() {
+                sums[index] = sums[index].wrapping_add(half);
+                xors[index] ^= half;
+            }
+        }
+        let half = |index: usize| u128::from(sums[index] ^ xors[1 - index].rotate_left(1));
+        Some((half(1) << 64 | half(0)).to_le_bytes())
+    }
 }
 
 /// XCFGSET key [IDMP-DURATION duration] [IDMP-MAXSIZE maxsize]
