@@ -33,8 +33,6 @@ class AsyncPlainLock(PlainLocking):
     ) -> bool:
         """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
         defaults.
-
-        A lock with a ``token`` of your own is protected from eviction only by ``eviction-protect``.
         """
         own_token = encode(TOKEN_PREFIX + clock.new_token() if token is None else token)
         sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
@@ -100,7 +98,7 @@ class AsyncPlainLock(PlainLocking):
 
     async def _try_acquire(self, token: bytes) -> bool:
         try:
-            return bool(await self._client.run(self._acquire_request(token)))
+            return self._is_acquired(await self._client.run(self._acquire_request(token)), token)
         except GeneratorExit:
             raise
         except BaseException as error:

@@ -4,6 +4,8 @@ use redis-py and programs that use this library.
 
 from __future__ import annotations
 
+import logging
+import re
 import threading
 from types import SimpleNamespace
 from typing import Any, Final, Literal, Protocol
@@ -12,20 +14,34 @@ from pycluster.client.commands.scripts import script_request
 from pycluster.client.errors import LockError, LockLostError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import RetryBudget
+from pycluster.client.slots import key_slot
+
+log = logging.getLogger(__name__)
 
 TOKEN_PREFIX: Final = b"pyc-lock".hex()
 """Marks a token, so that a pycluster node does not evict the lock
 (``node/engine/src/evict/coordination.rs``). The token keeps redis-py's format of 32 hex digits.
 """
 
+MARKER_SUFFIX: Final = b":pyc-lock"
+"""Ends the name of a second key, which protects a lock with a custom token from eviction instead."""
+_OWN_TOKEN: Final = re.compile(TOKEN_PREFIX.encode() + rb"[0-9a-f]{16}")
+_HASH_TAG: Final = re.compile(rb"[^{]*\{[^}]+\}")
+
+# The marker's name is the last argument, or empty. It is not a declared key, because an ACL or a slot
+# migration that rejects it must not reject the lock. The script then returns the error text instead of 1.
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
-_ACQUIRE_SCRIPT: Final = """
+_ACQUIRE_SCRIPT: Final = f"""
 local holder = redis.call('GET', KEYS[1])
 if holder then return holder == ARGV[1] and 1 or 0 end
-if ARGV[2] == '0' then redis.call('SET', KEYS[1], ARGV[1])
-else redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2]) end
-return 1
+local ttl = ARGV[2] == '0' and {{}} or {{'PX', ARGV[2]}}
+local marked = ARGV[3] ~= '' and redis.pcall('SET', ARGV[3], '{TOKEN_PREFIX * 2}', unpack(ttl))
+local problem = marked and marked.err
+if problem and problem:find('^OOM') then return marked end
+redis.call('SET', KEYS[1], ARGV[1], unpack(ttl))
+return problem or 1
 """
 _EXTEND_SCRIPT: Final = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
@@ -33,11 +49,15 @@ local left = redis.call('PTTL', KEYS[1])
 if left < 0 then return 0 end
 local ttl = tonumber(ARGV[2])
 if ARGV[3] == '0' then ttl = ttl + left end
-if ttl > 0 then redis.call('PEXPIRE', KEYS[1], ttl) end
+if ttl > 0 then
+  redis.call('PEXPIRE', KEYS[1], ttl)
+  if ARGV[4] ~= '' then redis.pcall('PEXPIRE', ARGV[4], ttl) end
+end
 return 1
 """
 _RELEASE_SCRIPT: Final = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
+if ARGV[2] ~= '' then redis.pcall('DEL', ARGV[2]) end
 return redis.call('DEL', KEYS[1])
 """
 
@@ -89,19 +109,36 @@ class PlainLocking:
 
     def _acquire_request(self, token: bytes) -> Request[Any]:
         ttl_ms = (round(self.timeout * 1_000) or 1) if self.timeout else 0  # 0 means no expiry
-        request = script_request(_ACQUIRE_SCRIPT, [self.name], [token, ttl_ms])
+        request = script_request(_ACQUIRE_SCRIPT, [self.name], [token, ttl_ms, self._marker_for(token)])
         request.access = Access.IDEMPOTENT
         return request
 
+    def _marker_for(self, token: bytes) -> bytes:
+        """Return the name of the lock's marker key, or an empty name if it needs none or can have none."""
+        if _OWN_TOKEN.fullmatch(encode(token)):
+            return b""
+        name = encode(self.name)
+        marker = (name if _HASH_TAG.match(name) else b"{%b}" % name) + MARKER_SUFFIX
+        return marker if key_slot(marker) == key_slot(name) else b""
+
+    def _is_acquired(self, reply: int | bytes | str, token: bytes) -> bool:
+        if reply == 1 and not _OWN_TOKEN.fullmatch(token) and not self._marker_for(token):
+            reply = "its name needs a hash tag"
+        if not isinstance(reply, int):
+            log.warning("lock %r has a custom token and is not protected from eviction: %r", self.name, reply)
+        return bool(reply)
+
     def _release_request(self, token: bytes) -> Request[Any]:
-        return script_request(_RELEASE_SCRIPT, [self.name], [token])
+        return script_request(_RELEASE_SCRIPT, [self.name], [token, self._marker_for(token)])
 
     def _extend_request(self, by_s: float | None, replace: bool) -> Request[Any]:
         token = self._require_token("extended")
         if self.timeout is None:
             raise LockError(self.name, "cannot be extended because it has no timeout")
         by_ms = round(1_000 * (self.timeout if by_s is None else by_s))
-        return script_request(_EXTEND_SCRIPT, [self.name], [token, by_ms, int(replace)])
+        return script_request(
+            _EXTEND_SCRIPT, [self.name], [token, by_ms, int(replace), self._marker_for(token)]
+        )
 
     def _holder_request(self) -> Request[Any]:
         # Not a READ, which a stale replica could serve.

@@ -121,6 +121,33 @@ def test_locks_and_limits_survive_every_policy(client: Cluster[bytes], policy: s
     assert not any(any(claim_everything(client, name)) for name in names)
 
 
+@pytest.mark.parametrize("name", ["job", "{tagged}job"])
+@pytest.mark.parametrize("token", ["worker-1", "42"])
+def test_lock_with_a_custom_token_is_not_evicted(client: Cluster[bytes], name: str, token: str) -> None:
+    lock = client.lock(name, timeout=600)
+    assert lock.acquire(token=token)
+    lock.extend(600)
+    evict_everything(client)
+    assert client.get(name) == token.encode()
+    assert [client.ttl(key) > 600 for key in client.keys("*")] == [True, True]
+    lock.release()
+    assert client.keys() == []
+
+
+@pytest.mark.parametrize(("name", "pattern"), [("odd}job", "~*"), ("job", "~job")])
+def test_custom_token_without_a_marker_is_reported_as_unprotected(
+    client: Cluster[bytes], caplog: pytest.LogCaptureFixture, name: str, pattern: str
+) -> None:
+    with primary(client) as node:
+        node.execute_command("ACL", "SETUSER", "locker", "reset", "on", ">secret", "+@all", pattern)
+    with Cluster(*client.primaries[0], username="locker", password="secret") as restricted:
+        lock = restricted.lock(name, timeout=600)
+        assert lock.acquire(token="mine")
+        assert "not protected from eviction" in caplog.text
+        lock.release()
+    assert client.keys() == []
+
+
 def test_lookalike_keys_and_old_fencing_tokens_are_evicted(client: Cluster[bytes]) -> None:
     client.set("limit:plan", 100, ex=600)
     client.set("{old}:fence", 1_700_000_000_000_000, ex=600)

@@ -18,6 +18,8 @@ const TOKEN_DIGITS: usize = 16;
 const LOCK_OWNER_PREFIX: &[u8] = b"lock:";
 /// The start of the token of `cluster.lock()`.
 const PLAIN_LOCK_TOKEN_PREFIX: &[u8] = b"7079632d6c6f636b";
+/// The end of the key that marks a `cluster.lock()` whose token the caller has chosen.
+const LOCK_MARKER_SUFFIX: &[u8] = b":pyc-lock";
 /// The start of a cached value or a load lock: the magic byte and the format version.
 const ENVELOPE_PREFIX: &[u8] = b"\xfc\x01";
 /// The bytes after [`ENVELOPE_PREFIX`] in the load lock of a write-through save.
@@ -71,14 +73,26 @@ pub fn lock_holder_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
         Value::Bytes { bytes, .. } => bytes,
         Value::Large(bytes) => bytes,
     };
-    let name = entry.key();
-    value.starts_with(ENVELOPE_PREFIX).then(|| {
-        if hash_tag(name).len() < name.len() {
-            [name, &b":held"[..]].concat()
-        } else {
-            [&b"{"[..], name, &b"}:held"[..]].concat()
-        }
-    })
+    value.starts_with(ENVELOPE_PREFIX).then(|| same_slot_key(entry.key(), b":held"))
+}
+
+/// If `entry` is a string, returns the key whose existence marks it as a lock with a custom token.
+pub fn lock_marker_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
+    (entry.value_type() == ValueType::String).then(|| same_slot_key(entry.key(), LOCK_MARKER_SUFFIX))
+}
+
+/// Whether `key` may be a result of [`lock_marker_key`].
+#[inline]
+pub fn is_lock_marker_key(key: &[u8]) -> bool {
+    key.ends_with(LOCK_MARKER_SUFFIX)
+}
+
+fn same_slot_key(name: &[u8], suffix: &[u8]) -> Vec<u8> {
+    if hash_tag(name).len() < name.len() {
+        [name, suffix].concat()
+    } else {
+        [&b"{"[..], name, &b"}"[..], suffix].concat()
+    }
 }
 
 /// Whether a string is the token of a held lock, or a value that its database does not have yet.

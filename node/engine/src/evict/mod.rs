@@ -26,7 +26,9 @@ mod weight;
 pub use access::{AccessClock, LFU_COUNT_INITIAL};
 pub use admission_queue::record_new_collection_size;
 pub use advisor::{Advisor, CacheConditions, Estimate};
-pub use coordination::{is_coordination_key, is_coordination_write, lock_holder_key};
+pub use coordination::{
+    is_coordination_key, is_coordination_write, is_lock_marker_key, lock_holder_key, lock_marker_key,
+};
 pub use evictor::{Evictor, NoCandidate, time_budget_us};
 pub use policy::{AccessMetric, Policy};
 pub use protected::ProtectedPatterns;

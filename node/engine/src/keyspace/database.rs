@@ -74,6 +74,8 @@ pub struct Database {
     pub(super) local_expiries: BTreeSet<Box<[u8]>>,
     /// This database's number in the snapshot in progress. It differs from the current number after a SWAPDB.
     pub(super) snapshot_db: usize,
+    /// Whether a lock marker has been stored since the last flush. Until then, eviction need not look for one.
+    pub(super) may_have_lock_markers: bool,
 }
 
 impl Database {
@@ -89,6 +91,7 @@ impl Database {
             field_deadlines: FieldDeadlines::default(),
             local_expiries: BTreeSet::new(),
             snapshot_db,
+            may_have_lock_markers: false,
         }
     }
 

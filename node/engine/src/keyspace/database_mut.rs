@@ -15,7 +15,7 @@ use super::item::Item;
 use super::store::Store;
 use super::value::{HashedKey, NewExpiry, NewValue, Splice, Value};
 use crate::collections::{HashObject, Object};
-use crate::evict::AccessClock;
+use crate::evict::{AccessClock, is_lock_marker_key};
 use crate::memory::SlabAllocator;
 
 /// Maximum spare capacity reserved for a growing string.
@@ -111,9 +111,17 @@ impl DatabaseMut<'_> {
         let kind = if is_new { AccessKind::Created } else { AccessKind::Changed };
         self.effects.access_log.log(key.hash, kind, expiry != NewExpiry::None);
         if is_new {
-            self.effects.record_creation(self.index, key.bytes);
+            self.record_creation(key);
         }
         is_new
+    }
+
+    #[inline]
+    fn record_creation(&mut self, key: &HashedKey<'_>) {
+        if is_lock_marker_key(key.bytes) {
+            self.database.may_have_lock_markers = true;
+        }
+        self.effects.record_creation(self.index, key.bytes);
     }
 
     /// Registers an expiry time with active expiry. A key that keeps its existing TTL need not be registered
@@ -410,7 +418,7 @@ impl DatabaseMut<'_> {
             self.track_field_expiry(key);
         }
         // As in Valkey, the destination counts as a new key even if it already existed.
-        self.effects.record_creation(self.index, key.bytes);
+        self.record_creation(key);
     }
 }
 

@@ -9,7 +9,7 @@
 use super::entry::EntryRef;
 use super::protection_state::NewCandidates;
 use super::space::Keyspace;
-use crate::evict::{ProtectedPatterns, is_coordination_key, lock_holder_key};
+use crate::evict::{ProtectedPatterns, is_coordination_key, lock_holder_key, lock_marker_key};
 
 /// Keys examined per scan step of a search.
 const SEARCH_BATCH_KEYS: usize = 64;
@@ -51,7 +51,9 @@ impl Keyspace {
     /// than [`is_protected`](Self::is_protected).
     pub(super) fn may_evict(&self, db: usize, entry: EntryRef<'_>) -> bool {
         let is_held = |holder_key: Vec<u8>| self.database(db).find(&self.hash_key(&holder_key)).is_some();
-        !self.is_protected(entry) && !lock_holder_key(entry).is_some_and(is_held)
+        let is_marked =
+            || self.database(db).may_have_lock_markers && lock_marker_key(entry).is_some_and(is_held);
+        !(self.is_protected(entry) || lock_holder_key(entry).is_some_and(is_held) || is_marked())
     }
 
     /// Searches the whole keyspace for an evictable key and evicts it. Returns false if there is none. With
