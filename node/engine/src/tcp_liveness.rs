@@ -21,6 +21,10 @@ const UNANSWERED_SEGMENTS_MIN: u8 = 2;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The kernel closes an idle link after this many unanswered probes.
 const PROBE_COUNT: u32 = 5;
+/// The socket option for the longest retransmission timeout, which `libc` lacks. Linux 6.15 added it.
+const TCP_RTO_MAX_MS: libc::c_int = 44;
+const LIMITED_RTO_MAX_MS: libc::c_int = 1_000;
+const DEFAULT_RTO_MAX_MS: libc::c_int = 120_000;
 
 /// Makes the kernel probe an idle link every second. If the peer has reset its end during a partition, the
 /// first probe after the partition detects that.
@@ -30,6 +34,18 @@ pub fn enable_probes(socket: impl AsFd) {
     let _ = sockopt::set_tcp_keepintvl(&socket, PROBE_INTERVAL);
     let _ = sockopt::set_tcp_keepcnt(&socket, PROBE_COUNT);
     let _ = sockopt::set_socket_keepalive(&socket, true);
+}
+
+/// Sets whether the kernel retransmits at least once per second, so that a transfer resumes promptly after a
+/// partition. The kernel then closes the link after about 15 s of silence. Older kernels keep their backoff.
+pub fn limit_backoff(socket: impl AsFd, is_limited: bool) {
+    let rto_max_ms = if is_limited { LIMITED_RTO_MAX_MS } else { DEFAULT_RTO_MAX_MS };
+    let (fd, length) = (socket.as_fd().as_raw_fd(), size_of::<libc::c_int>() as libc::socklen_t);
+    // SAFETY: the descriptor is borrowed for the call, and the kernel reads `length` bytes from `rto_max_ms`.
+    // The call fails only on a Unix socket, and on a kernel without the option.
+    unsafe {
+        libc::setsockopt(fd, libc::IPPROTO_TCP, TCP_RTO_MAX_MS, (&raw const rto_max_ms).cast(), length)
+    };
 }
 
 /// Returns whether the link has data to deliver and the peer's kernel has stopped responding.

@@ -18,7 +18,9 @@ use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags};
 
 use crate::disk::Waker;
 use crate::replication::{Chunk, ZERO_COPY_BYTES_MIN};
-use crate::tcp_liveness::{CHECK_INTERVAL, enable_probes, is_transfer_stalled, reset_on_close};
+use crate::tcp_liveness::{
+    CHECK_INTERVAL, enable_probes, is_transfer_stalled, limit_backoff, reset_on_close,
+};
 use crate::tls::TlsStream;
 
 /// Maximum number of pieces per `sendmsg` call.
@@ -73,6 +75,7 @@ impl Link {
         // Ignore errors: Unix sockets neither support nor need this option.
         let _ = net::sockopt::set_tcp_nodelay(&socket, true);
         enable_probes(&socket);
+        limit_backoff(&socket, true);
         let shared = Arc::new(SharedLinkState {
             waker: Waker::new()?,
             is_sleeping: AtomicBool::new(false),

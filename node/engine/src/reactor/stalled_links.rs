@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::clients::SessionFlags;
+use crate::clients::{ReplicaState, SessionFlags};
 use crate::replication::LinkState;
 use crate::server::{Core, Server};
-use crate::tcp_liveness::{enable_probes, is_transfer_stalled, reset_on_close};
+use crate::tcp_liveness::{enable_probes, is_transfer_stalled, limit_backoff, reset_on_close};
 
 const WATCHED: SessionFlags = SessionFlags::PRIMARY
     .union(SessionFlags::INTERNAL)
@@ -21,7 +21,15 @@ pub(super) fn reset_stalled_links(core: &mut Core) {
     let mut stalled = Vec::new();
     for client in clients.others_mut() {
         let flags = client.session.flags;
-        if !flags.contains(SessionFlags::REMOTE) || !flags.intersects(WATCHED) || flags.intersects(EXEMPT) {
+        if !flags.contains(SessionFlags::REMOTE) {
+            continue;
+        }
+        if let Some(replica) = &client.session.replica {
+            limit_backoff(&client.socket, replica.state != ReplicaState::Online);
+        } else if flags.contains(SessionFlags::PRIMARY) {
+            limit_backoff(&client.socket, is_loading);
+        }
+        if !flags.intersects(WATCHED) || flags.intersects(EXEMPT) {
             continue;
         }
         let is_import = flags.contains(SessionFlags::SLOT_IMPORT);
