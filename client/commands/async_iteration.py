@@ -90,11 +90,15 @@ class AsyncIteration(ABC, Generic[V]):
         else:
             is_portable = has_portable_cursors(server)
         if is_portable:
-            pages = self._key_pages(cursor)
-        else:
-            pages = self._verified_pages(
-                ALL_SLOTS, lambda: self.primaries, lambda node: self._key_pages(cursor.restarted(), node)
-            )
+            async for page in self._key_pages(cursor):
+                for key in page:
+                    yield key
+            # During an upgrade, an older node may have continued the scan. It misreads only a SCAN cursor.
+            if cursor.command == "CLUSTERSCAN" or has_portable_cursors(await self._query_server_info()):
+                return
+        pages = self._verified_pages(
+            ALL_SLOTS, lambda: self.primaries, lambda node: self._key_pages(cursor.restarted(), node)
+        )
         async for page in pages:
             for key in page:
                 yield key
@@ -156,12 +160,14 @@ class AsyncIteration(ABC, Generic[V]):
                 yield item
             if cursor == 0:
                 return
-            pages = pages_from(cursor)
-        else:
-            # The process that returned the first page is unknown, so the scan starts again.
-            pages = self._verified_pages(
-                1 << key_slot(encode(name)), lambda: (owner(),), lambda _: pages_from(0)
-            )
+            async for page in pages_from(cursor):
+                for item in page_items(page):
+                    yield item
+            # During an upgrade, an older node may have continued the scan and misread the cursor.
+            if has_portable_cursors(await self._query_server_info(key=name)):
+                return
+        # The process that returned the earlier pages is unknown, so the scan starts again.
+        pages = self._verified_pages(1 << key_slot(encode(name)), lambda: (owner(),), lambda _: pages_from(0))
         async for page in pages:
             for item in page_items(page):
                 yield item
