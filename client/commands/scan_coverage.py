@@ -36,6 +36,11 @@ def has_portable_cursors(server_info: Mapping[str, Any]) -> bool:
     return tuple(map(int, version)) >= _PORTABLE_CURSORS_SINCE
 
 
+def has_open_slots(cluster_nodes: bytes) -> bool:
+    """Return whether a ``CLUSTER NODES`` reply lists a slot that is being migrated key by key."""
+    return _OPEN_SLOT.search(cluster_nodes.decode("utf-8", "replace")) is not None
+
+
 @attrs.frozen
 class Ownership:
     """A node's own view of its slots.

@@ -7,16 +7,20 @@ from a former primary.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pycluster.client.errors import DeadlineExceededError
+from pycluster.client.commands.scan_coverage import has_open_slots
+from pycluster.client.errors import DeadlineExceededError, ResponseError
 from pycluster.client.executors.executor import Executor
-from pycluster.client.protocol.request import BroadcastRequest, Operation
+from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.request import BroadcastRequest, Operation, Part, Request
 from pycluster.runtime import clock
 
 _KEYSPACE_COMMANDS: Final = ("DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS")
 """Commands that miss a slot, or count it twice, if it moves between the replies of two nodes."""
+_OPEN_SLOT_POLL_S: Final = 0.05
 
 
 def run_on_current_shards(
@@ -25,11 +29,13 @@ def run_on_current_shards(
     """Call ``attempt``, which executes ``operations`` and returns whether they have succeeded.
 
     The slot table is reloaded first if there is a command for all shards. A command that covers the keyspace
-    is repeated until no slot has moved meanwhile, so the other operations must then be safe to repeat.
+    is repeated until no slot has moved meanwhile and none is being migrated key by key, so the other
+    operations must then be safe to repeat.
 
     Raises:
         NoNodeReachableError: the slot table could not be reloaded.
         DeadlineExceededError: slots were still moving when the command timeout expired.
+        ClusterError: a primary could not be checked for open slots.
     """
     slots = executor.router.slots
     names = {one.args[0] for one in operations if type(one) is BroadcastRequest} - {"PING"}
@@ -41,9 +47,37 @@ def run_on_current_shards(
     deadline_ms = clock.monotonic_ms() + executor.options.timeout_ms
     layout = slots.layout()
     while attempt():
+        has_waited = _wait_for_open_slots(executor, deadline_ms)
         executor.reload_slots()
         previous, layout = layout, slots.layout()
-        if layout == previous:
+        if layout == previous and not has_waited:
             return
         if clock.monotonic_ms() >= deadline_ms:
             raise DeadlineExceededError("slots to stop moving", None, maybe_executed=True)
+
+
+def _wait_for_open_slots(executor: Executor, deadline_ms: int) -> bool:
+    """Wait until no slot is being migrated key by key. Returns whether there was such a slot."""
+    has_waited = False
+    while _any_slot_is_open(executor):
+        if clock.monotonic_ms() >= deadline_ms:
+            raise DeadlineExceededError("a key-by-key slot migration to finish", None, maybe_executed=True)
+        has_waited = True
+        time.sleep(_OPEN_SLOT_POLL_S)
+    return has_waited
+
+
+def _any_slot_is_open(executor: Executor) -> bool:
+    """Query every primary, because a node lists only its own open slots. A node may refuse the command."""
+    slots = executor.router.slots
+    request = Request[Any](("CLUSTER", "NODES"), None, Access.IDEMPOTENT, binary=True)
+    current_primary = slots.track_primaries()
+    parts = [Part(request, node, current_primary=current_primary) for node in slots.primaries()]
+    for reply in executor.execute_parts(parts, executor.options.timeout_ms):
+        if isinstance(reply, ResponseError) and reply.code in ("ERR", "NOPERM"):
+            continue
+        if isinstance(reply, Exception):
+            raise reply
+        if isinstance(reply, bytes) and has_open_slots(reply):
+            return True
+    return False

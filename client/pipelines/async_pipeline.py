@@ -8,7 +8,7 @@ from typing import Any, Generic, Self, TypeVar
 
 from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.methods import QueuedCommands
-from pycluster.client.errors import DeadlineExceededError, NoNodeReachableError
+from pycluster.client.errors import ClosedError, ClusterError
 from pycluster.client.executors.async_broadcast import run_on_current_shards
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pipelines.pending import PendingBatch, PendingFanOut
@@ -107,7 +107,9 @@ class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
                 await run_on_current_shards(
                     self._executor, queue.operations[stage.start : stage.stop], attempt
                 )
-            except (NoNodeReachableError, DeadlineExceededError) as exc:
+            except ClosedError:
+                raise
+            except ClusterError as exc:
                 queue.outcomes[stage.start : stage.stop] = [exc] * len(stage)
 
     async def _run_stage(self, queue: CommandQueue, stage: range, deadline_ms: int) -> bool:

@@ -8,7 +8,7 @@ from typing import Any, Generic, Self, TypeVar
 
 from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.methods import QueuedCommands
-from pycluster.client.errors import DeadlineExceededError, NoNodeReachableError
+from pycluster.client.errors import ClosedError, ClusterError
 from pycluster.client.executors.broadcast import run_on_current_shards
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.pending import PendingBatch, PendingFanOut
@@ -103,7 +103,9 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
             attempt = partial(self._run_stage, queue, stage, batch.deadline_ms)
             try:
                 run_on_current_shards(self._executor, queue.operations[stage.start : stage.stop], attempt)
-            except (NoNodeReachableError, DeadlineExceededError) as exc:
+            except ClosedError:
+                raise
+            except ClusterError as exc:
                 queue.outcomes[stage.start : stage.stop] = [exc] * len(stage)
 
     def _run_stage(self, queue: CommandQueue, stage: range, deadline_ms: int) -> bool:

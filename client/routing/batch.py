@@ -36,6 +36,7 @@ from pycluster.client.protocol.resp import pack
 from pycluster.client.protocol.tokens import TOKENS_PER_CALL_MAX, TokenSession, is_token_rejection
 from pycluster.client.routing.batch_items import Attempt, BatchItem, FanOutNodeBatch, NodeBatch
 from pycluster.client.routing.batch_tokens import token_positions
+from pycluster.client.routing.overtaking import find_overtaking, is_retried_rejection
 from pycluster.client.routing.redirects import (
     EARLY_RETRY_SPARE_MS_MIN,
     FailureKind,
@@ -44,6 +45,7 @@ from pycluster.client.routing.redirects import (
     add_note,
     attempt_deadline_ms,
     classify,
+    error_after_ambiguous_write,
 )
 from pycluster.client.routing.retry_order import RetryOrder
 from pycluster.client.routing.router import Router
@@ -302,11 +304,14 @@ class Batch:
                 return
             if any(map(is_token_rejection, errors)):
                 positions = node_batch.positions
+            elif any(map(is_retried_rejection, errors)):
+                positions, replies = node_batch.in_slots_of(positions, replies)
             else:
                 replies = errors
             node_batch = NodeBatch(node_batch.address, [*self._make_items(node_batch.fan_out, positions)])
         rejection: ResponseError | None = None
         follows_rejected_token = False
+        overtaking = None
         for item, reply in zip(node_batch.items, replies, strict=False):
             if item is None:
                 if rejection is None and isinstance(reply, ResponseError):
@@ -315,9 +320,16 @@ class Batch:
             if isinstance(reply, ResponseError):
                 # EXECABORT only reports that an earlier command was rejected, so use that command's error.
                 cause = rejection if rejection is not None and reply.code == "EXECABORT" else reply
-                self._retry_or_fail(item, cause, source=node_batch.address, now_ms=now_ms)
+                if overtaking is None and is_retried_rejection(cause):
+                    overtaking = find_overtaking(node_batch.items, replies)
+                if overtaking is not None and item in overtaking.overtaken:
+                    self._fail_overtaken(item, cause)
+                else:
+                    self._retry_or_fail(item, cause, source=node_batch.address, now_ms=now_ms)
                 follows_rejected_token |= is_token_rejection(cause)
-            elif follows_rejected_token and item.request.access is READ:
+            elif (follows_rejected_token and item.request.access is READ) or (
+                overtaking is not None and item in overtaking.early_reads
+            ):
                 self._order.add_failed(item)  # repeat the read after the write that it should have seen
             else:
                 item.reply = reply
@@ -358,7 +370,7 @@ class Batch:
         if (
             isinstance(error, AskError)
             and ambiguous is not None
-            and getattr(ambiguous, "address", source) == source
+            and not _was_sent_to_target(ambiguous, error, source)
             and not self._is_repeatable(item.request)
         ):
             # A key that migrates on its own leaves the token's record behind, so the write could run twice.
@@ -432,11 +444,30 @@ class Batch:
         item.reply = error
         self.errors.append(error)
 
+    def _fail_overtaken(self, item: BatchItem, rejection: ResponseError) -> None:
+        add_note(rejection, "it was not retried, because a later write to the same key has already run")
+        ambiguous = None if item.retry_state is None else item.retry_state.ambiguous_error
+        self._fail(
+            item, rejection if ambiguous is None else error_after_ambiguous_write(ambiguous, rejection)
+        )
+        if isinstance(rejection, MovedError):
+            self.router.refresh.request()
+
     def _hold_followers(self) -> None:
         self.pending = self._order.hold_followers(self.pending, sharded=self.router.slots.sharded)
 
     def _drop_finished(self, node: Address | None = None) -> None:
         self.pending = self._order.without_finished(self.pending, node)
+
+
+def _was_sent_to_target(ambiguous: Exception, ask: AskError, source: Address | None) -> bool:
+    """Return whether the attempt that failed with ``ambiguous`` went to the node that ``ask`` names."""
+    if source is None or not isinstance(ambiguous, ConnectionLostError):
+        return False
+    try:
+        return ask.address(source) == ambiguous.address
+    except ValueError:
+        return False
 
 
 def _final_error(follower: BatchItem, error: Exception) -> Exception:

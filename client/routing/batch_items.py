@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import attrs
@@ -122,6 +122,16 @@ class FanOutNodeBatch(NodeBatch):
 
     def reply_count(self) -> int:
         return len(self.positions)
+
+    def in_slots_of(self, failed: list[int], replies: Sequence[Any]) -> tuple[list[int], list[Any]]:
+        """Return the positions and replies of the commands that share a slot with those at ``failed``."""
+        slots = self.fan_out.commands.slots()
+        affected = {slots[position] for position in failed}
+        answered = zip(self.positions, replies, strict=False)
+        return (
+            [position for position in self.positions if slots[position] in affected],
+            [reply for position, reply in answered if slots[position] in affected],
+        )
 
     def binary_reply_flags(self) -> bytes:
         if binary := self.fan_out.binary:

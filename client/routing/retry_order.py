@@ -33,8 +33,7 @@ class RetryOrder:
         first_of_slot: dict[int | None, BatchItem] = {}
         sendable = []
         for item in pending:
-            # ASK applies to one key, so it says nothing about the slot's other commands.
-            follows_slot = item.node is None and not item.asking and not (sharded and item.slot is None)
+            follows_slot = item.node is None and not (sharded and item.slot is None)
             if follows_slot and item in self._failed:
                 first = first_of_slot.setdefault(item.slot if sharded else None, item)
                 if first is not item:
@@ -61,8 +60,12 @@ class RetryOrder:
     def _release(self, first: BatchItem, node: Address | None) -> list[BatchItem]:
         followers = self.take_followers(first)
         is_answered = not isinstance(first.reply, NodeError) and not first.asking
+        # ASK applies to one key. Unless all followers got it, they go to one node again to stay in order.
+        keeps_asking = first.asking and all(item.asking for item in followers)
         for item in followers:
             item.due_ms = 0
+            if item.asking and not keeps_asking:
+                item.target, item.asking = None, False
             if is_answered:
                 item.target = node
         return followers

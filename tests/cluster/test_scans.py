@@ -1,5 +1,7 @@
 """Scans return every element that exists throughout, or fail, whatever happens between two pages."""
 
+import time
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -9,7 +11,7 @@ import redis
 from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from support.waiting import wait_until
 
-from pycluster.client import Cluster, key_slot
+from pycluster.client import Cluster, DeadlineExceededError, PipelineError, TryAgainError, key_slot
 
 CURSOR_LIMIT = 2**53
 SPREAD = {b"key:%d" % number for number in range(2_000)}
@@ -202,6 +204,39 @@ def test_cluster_scans_cover_a_slot_that_migrates_key_by_key(cluster: ProxiedClu
         assert late.finish(proxy) == KEYS
 
 
+def test_client_reports_what_an_open_slot_would_falsify(cluster: ProxiedCluster) -> None:
+    moved, kept = sorted(TAGGED)[:2]
+    port = cluster.primary_of("b").port
+    with Cluster(HOST, port) as client, Cluster(HOST, port, timeout_s=1) as impatient:
+        with open_slot(cluster) as move:
+            move([moved])
+            with pytest.raises(DeadlineExceededError):
+                impatient.dbsize()
+            pipeline = client.pipeline()
+            pipeline.mget([moved, kept])
+            pipeline.set(kept, 1)
+            with pytest.raises(PipelineError) as failure:
+                pipeline.execute()
+            assert isinstance(failure.value.results[0], TryAgainError)
+        assert client.dbsize() == len(KEYS)
+
+
+def test_token_is_not_executed_again_after_its_slot_has_migrated_key_by_key(cluster: ProxiedCluster) -> None:
+    def increment(node: Any, created_ms: int) -> Any:
+        session = uuid.UUID(int=created_ms << 80 | 7 << 76 | 2 << 62)
+        return node.execute_command("ONCE", session.bytes, 0, 0, "INCR", "{b}counter")
+
+    created_ms = int(time.time() * 1_000)
+    with connect(cluster.primary_of("b").port) as old, connect(cluster.other_primary("b").port) as new:
+        assert increment(old, created_ms) == 1
+        with open_slot(cluster):
+            pass
+        with pytest.raises(redis.ResponseError, match="TOKENEXPIRED") as rejection:
+            increment(new, created_ms)
+        assert increment(new, int(str(rejection.value).split()[1])) == 2
+        new.delete("{b}counter")
+
+
 def test_search_cursor_fits_a_double_and_is_unknown_after_a_failover(cluster: ProxiedCluster) -> None:
     with connect(cluster.single_shard_port, protocol=2) as client:
         client.execute_command("FT.CREATE", "rows", "PREFIX", 1, "row:", "SCHEMA", "number", "NUMERIC")
@@ -234,3 +269,14 @@ def test_replica_without_data_refuses_to_list_keys(cluster: ProxiedCluster) -> N
             for list_keys in (client.scan, client.keys):
                 with pytest.raises(redis.RedisError, match="has not received"):
                     list_keys()
+
+
+def test_plain_replica_without_data_refuses_reads(cluster: ProxiedCluster) -> None:
+    primary = cluster.plain_primary()
+    replica = cluster.wait_for_replica(primary)
+    with suspended(primary.pid):
+        kill_process(replica.pid)
+        with connect(replica.port) as client:
+            wait_until(lambda: is_replica(client), "the replica to restart")
+            with pytest.raises(redis.RedisError, match="has not received"):
+                client.get("key:0")

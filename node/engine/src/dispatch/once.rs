@@ -199,7 +199,15 @@ fn slot_of(session: &Session, invocation: Invocation<'_>) -> Option<SlotIndex> {
 #[inline]
 fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result<bool, CommandError> {
     let (table, now_ms) = (&core.keyspace.once, core.server.now.unix_ms());
+    let horizons = &core.server.ownership.token_horizons;
+    let is_waiting = || core.server.waiting.blocking.is_waiting(request.token, session.id);
     let cause = match table.state_of(request.token, now_ms, core.server.config.once_limits()) {
+        TokenState::New
+            if horizons.may_lack_records(request.slot, request.token.session.created_ms())
+                && !is_waiting() =>
+        {
+            "the slot was migrated key by key during the session"
+        }
         TokenState::New => return Ok(false),
         // An aborted transaction has not kept its commands, so there is nothing to compare.
         TokenState::Executed(record) if record.fingerprint == request.fingerprint || is_aborted(session) => {
@@ -207,13 +215,11 @@ fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result
         }
         TokenState::Executed(_) => return Err(REUSED_TOKEN),
         // The token was new when the command blocked, and no other attempt has been answered since.
-        TokenState::SessionExpired if core.server.waiting.blocking.is_waiting(request.token, session.id) => {
-            return Ok(false);
-        }
+        TokenState::SessionExpired if is_waiting() => return Ok(false),
         TokenState::SessionExpired => "the session is too old, or dated in the future",
         TokenState::Dropped => "the reply was acknowledged or dropped",
     };
-    let time_ms = table.session_time_ms(now_ms);
+    let time_ms = table.session_time_ms(now_ms).max(horizons.latest_ms() + 1);
     Err(CommandError::new(format!("TOKENEXPIRED {time_ms} {cause}; this attempt was not executed")))
 }
 

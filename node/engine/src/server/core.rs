@@ -25,6 +25,8 @@ impl Core {
     /// Installs a new topology and applies it to the keys and to paused clients.
     pub fn set_topology(&mut self, topology: Topology) {
         let Self { keyspace, server, .. } = self;
+        let ownership = &mut server.ownership;
+        ownership.token_horizons.record(&ownership.topology, &topology, server.now.unix_ms());
         server.set_topology(topology);
         server.end_export_of_lost_slots(keyspace);
         server.reconcile_foreign_slots(keyspace);

@@ -14,7 +14,7 @@ use crate::hot_keys::HotKeys;
 use crate::memory_limit::MemoryPressure;
 use crate::migration::Migrations;
 use crate::observe::{CommandLogs, HeartbeatPage, LatencyMonitor, Stats};
-use crate::ownership::{Imports, Lease, Topology};
+use crate::ownership::{Imports, Lease, TokenHorizons, Topology};
 use crate::scripts::{Functions, Libraries, Scripts};
 use crate::search_coordinator::SearchCoordinator;
 use crate::snapshot::{SaveState, Snapshots};
@@ -141,6 +141,7 @@ pub struct Ownership {
     /// The export of slots to another node, if any.
     pub export: Option<Box<Export>>,
     pub migrations: Migrations,
+    pub token_horizons: TokenHorizons,
     /// The search commands that are running on the primaries of all shards.
     pub search: SearchCoordinator,
 }
@@ -154,6 +155,7 @@ impl Ownership {
             imports: Imports::default(),
             export: None,
             migrations: Migrations::new(None),
+            token_horizons: TokenHorizons::default(),
             search: SearchCoordinator::default(),
         }
     }

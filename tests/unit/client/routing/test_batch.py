@@ -89,14 +89,48 @@ def test_ask_sends_asking_before_each_command_and_keeps_the_slot_map() -> None:
     owner = one.router.slots.primary(slot)
     ask = [error_from_reply(f"ASK {slot} 10.0.0.1:77") for _ in range(2)]
     one.handle_replies(only_node_batch(one), ask, None, now_ms=0)
-    retry = only_node_batch(one)
-    assert retry.address == ("10.0.0.1", 77)
-    assert retry.items == [None, first, None, second]
-    assert retry.payloads == [ASKING, first.payload, ASKING, second.payload]
-    one.handle_replies(retry, [b"OK", b"1", b"OK", b"2"], None, now_ms=0)
+    for item, reply in ((first, b"1"), (second, b"2")):
+        retry = only_node_batch(one)
+        assert retry.address == ("10.0.0.1", 77)
+        assert retry.items == [None, item]
+        assert retry.payloads == [ASKING, item.payload]
+        one.handle_replies(retry, [b"OK", reply], None, now_ms=0)
     assert (first.reply, second.reply) == (b"1", b"2")
     assert one.router.slots.primary(slot) == owner
     assert not one.router.refresh.is_due(0)
+
+
+def mset(*keys: str) -> Request[Any]:
+    return Request(("MSET", *(arg for key in keys for arg in (key, 1))), keys[0], Access.IDEMPOTENT)
+
+
+def test_command_redirected_by_ask_waits_for_an_earlier_rejected_command() -> None:
+    one = batch()
+    first, second = one.add_request(mset("{t}a", "{t}b")), one.add_request(incr("{t}b"))
+    rejections = [error_from_reply("TRYAGAIN split"), error_from_reply(f"ASK {first.slot} 10.0.0.1:77")]
+    one.handle_replies(only_node_batch(one), rejections, None, now_ms=0)
+    retry = only_node_batch(one, now_ms=1_000)
+    assert retry.items == [first]
+    one.handle_replies(retry, [b"OK"], None, now_ms=1_000)
+    assert only_node_batch(one, now_ms=1_000).items == [second]
+
+
+@pytest.mark.parametrize(("key", "is_retried"), [("{t}a", False), ("{t}b", False), ("{t}c", True)])
+def test_rejected_command_is_not_retried_after_a_later_write_to_its_keys(key: str, is_retried: bool) -> None:
+    one = batch()
+    first, second = one.add_request(mset("{t}a", "{t}b")), one.add_request(incr(key))
+    rejection = error_from_reply("TRYAGAIN split")
+    one.handle_replies(only_node_batch(one), [rejection, 5], None, now_ms=0)
+    assert (first.reply, second.reply) == (UNANSWERED if is_retried else rejection, 5)
+
+
+def test_read_that_overtook_a_rejected_write_is_repeated_after_it() -> None:
+    one = batch()
+    write, read = one.add_request(mset("{t}a", "{t}b")), one.add_request(get("{t}b"))
+    one.handle_replies(only_node_batch(one), [error_from_reply("TRYAGAIN split"), b"old"], None, now_ms=0)
+    for reply in (b"OK", b"1"):
+        one.handle_replies(only_node_batch(one, now_ms=1_000), [reply], None, now_ms=1_000)
+    assert (write.reply, read.reply) == (b"OK", b"1")
 
 
 def test_failed_ask_redirect_falls_back_to_the_slot_map() -> None:

@@ -75,6 +75,10 @@ impl Client {
                     return self.complete_with_error(index, RECORD_LOST_ERROR);
                 }
             }
+            // A key that migrates on its own leaves the token's record behind, so the write could run twice.
+            b"ASK" if operation.may_have_run && operation.token.is_some() => {
+                return self.complete_with_error(index, RECORD_LOST_ERROR);
+            }
             b"ASK" => {
                 operation.details_mut().ask =
                     words.nth(1).and_then(|endpoint| backend.routes.redirect_target(endpoint))
