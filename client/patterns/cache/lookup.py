@@ -22,6 +22,7 @@ from pycluster.client.patterns.cache.guard_filter import GuardCheck
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
+from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.near.state import Decode
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.outages import is_available, record_failure
@@ -220,6 +221,7 @@ class Lookup:
                 return None
             if not raw.startswith(LOCK_OWNER_PREFIX.encode()):
                 log.warning("reloading %s: %s", request.key, exc)
+            yield from preserve_lock(request.key, raw)
         return ReadResult(raw)
 
     def decode_result(self, entry: Entry, request: CacheRequest) -> Result | None:

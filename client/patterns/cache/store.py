@@ -9,6 +9,7 @@ import attrs
 
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
+from pycluster.client.patterns.locks.shared_names import overwrite
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
@@ -54,7 +55,7 @@ class Store:
         )
         yield from self.values.store_parts(encoded, ttl_ms)
         self.flights.forget(full_key)
-        yield Send(write_request("SET", full_key, encoded.head, "PX", ttl_ms, repeatable=True))
+        yield from overwrite(write_request("SET", full_key, encoded.head, "PX", ttl_ms, repeatable=True))
         self.flights.forget(full_key)
 
     def delete(self, keys: Sequence[str]) -> Steps[int]:

@@ -10,6 +10,7 @@ import attrs
 
 from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.locks.shared_names import overwrite, overwrite_all
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script
@@ -96,8 +97,9 @@ class PlainValues:
             deleted = yield Send(write_request("UNLINK", key, repeatable=True))
             return bool(deleted) or not condition
         set_request = yield from self._prepare_set(key, value, ttl_ms, (condition,) if condition else ())
-        done = bool((yield Send(set_request)))
-        return done if done or condition != "NX" else (yield from self._replace_unreadable(key, set_request))
+        if condition != "NX":
+            return (yield from overwrite(set_request))
+        return bool((yield Send(set_request))) or (yield from self._replace_unreadable(key, set_request))
 
     def _replace_unreadable(self, key: str, set_request: Request[Any]) -> Steps[bool]:
         """Delete an unreadable value, which :meth:`get` treats as missing, and retry the ``SET NX``
@@ -125,7 +127,7 @@ class PlainValues:
         requests = []
         for key, value in values.items():
             requests.append((yield from self._prepare_set(key, value, ttl_ms, ())))
-        yield from _execute_all(requests)
+        yield from overwrite_all(requests)
 
     def _prepare_set(
         self, key: str, value: Any, ttl_ms: int | None, options: tuple[str, ...]

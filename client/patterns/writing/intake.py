@@ -17,6 +17,7 @@ from pycluster.client.errors import ConnectionLostError
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN, Entry, parse_envelope
@@ -80,6 +81,7 @@ class ChangeIntake:
             elif (_entry_id_of(current) or (0, 0)) >= entry_id:
                 return
             else:
+                yield from preserve_lock(full_key, current)
                 try:
                     if (yield from self._cas.replace(full_key, current, head, self.ttl_ms)):
                         return

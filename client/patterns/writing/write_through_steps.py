@@ -11,6 +11,7 @@ from pycluster.client.patterns.cache.load_locks import wakeup_commands
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import StaleCacheError
+from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Send, SendAll, Steps, write_request
 from pycluster.client.patterns.values.envelope import LoadLock
@@ -47,6 +48,7 @@ def write_through(
             previous = yield Send(
                 write_request("SET", full_key, load_lock.raw, "PX", timeout_ms, "GET", repeatable=True)
             )
+            yield from preserve_lock(full_key, previous)
             # With two concurrent writers, neither can know whose value was saved last.
             is_sole_writer = previous is None or not previous.startswith(LoadLock(_WRITER_TOKEN_PREFIX).raw)
         except ClusterError as exc:

@@ -194,6 +194,18 @@ def test_cache_lock_is_exclusive(cache: ClusterCache) -> None:
         cache.lock("job", blocking_timeout=0).acquire()
 
 
+def test_cache_lock_survives_the_deletion_of_a_value_that_replaced_it(cache: ClusterCache) -> None:
+    for write in (
+        lambda: cache.set("shared", 1),
+        lambda: cache.set("shared", "text", xx=True),
+        lambda: cache.set_many({"shared": "text"}),
+    ):
+        with cache.lock("shared", timeout=600):
+            write()
+            assert cache.delete("shared")
+            assert not cache.lock("shared").acquire(blocking=False)
+
+
 def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
     async def main() -> None:
         await cache.aset("a", {"b": 1})

@@ -1,9 +1,12 @@
 """Locks, rate limiters and cached values with the same name do not interfere with each other."""
 
+from collections.abc import Callable
+
+import pytest
 from client_servers.valkey import send_command
 
 from pycluster.client import Cluster
-from pycluster.client.patterns import Cache, Lock, SlidingWindow, TokenBucket
+from pycluster.client.patterns import Cache, Lock, SlidingWindow, TokenBucket, WriteBehind, WriteThrough
 
 
 def test_lock_and_cached_value_can_share_a_name(scripted: tuple[str, int]) -> None:
@@ -21,6 +24,35 @@ def test_lock_and_cached_value_can_share_a_name(scripted: tuple[str, int]) -> No
             cluster.delete("report")  # deleting the value does not release the lock
             assert not _is_free(lock)
         assert _is_free(lock)
+
+
+WRITERS: dict[str, Callable[[Cache, str], object]] = {
+    "set": lambda cache, key: cache.set(key, 1, 60),
+    "load": lambda cache, key: cache.get_or_load(key, lambda: 1, 60),
+    "uncached-load": lambda cache, key: cache.get_or_load(key, lambda: None, 60, absent_ttl=0),
+    "batch-load": lambda cache, key: cache.get_or_load_many([key], lambda _: {key: 1}, 60),
+    "write-through": lambda cache, key: WriteThrough(cache, lambda *_: None, 60).set(key, 1),
+    "write-behind": lambda cache, key: WriteBehind(cache, key, len, ttl=60).set(key, 1),
+}
+
+
+@pytest.mark.parametrize("name", WRITERS)
+def test_lock_survives_the_deletion_of_a_value_that_replaced_it(scripted: tuple[str, int], name: str) -> None:
+    with Cluster(*scripted) as cluster:
+        cache, rival = Cache(cluster), Lock(cluster, name, wait=0)
+        with Lock(cluster, name, ttl=600):
+            WRITERS[name](cache, name)
+            cache.delete(name)
+            assert not _is_free(rival)
+        assert _is_free(rival)
+
+
+def test_set_replaces_another_data_type(scripted: tuple[str, int]) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster)
+        cluster.rpush("was-a-list", 1)
+        cache.set("was-a-list", 2, 60)
+        assert cache.get("was-a-list") == 2
 
 
 def _is_free(lock: Lock) -> bool:
