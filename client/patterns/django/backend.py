@@ -14,7 +14,12 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
-from pycluster.client.patterns.django.key_pattern import KEY_MARKER, KeyPattern, escape_glob
+from pycluster.client.patterns.django.key_pattern import (
+    KEY_MARKER,
+    KeyPattern,
+    escape_glob,
+    infer_hashed_key_pattern,
+)
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
@@ -136,6 +141,20 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             )
         return prefix, suffix
 
+    def _hashed_keys(self, version: int | None) -> KeyPattern | None:
+        return infer_hashed_key_pattern(lambda key: self.make_key(key, version), *self._key_affixes(version))
+
+    def _check_no_hashed_keys(self, version: int | None) -> None:
+        """Raise ``UsageError`` if the cache holds a hashed key, which any pattern might have matched."""
+        if (hashed := self._hashed_keys(version)) is not None:
+            for key in self._scan(hashed.glob, None, "string"):
+                _reject_if_hashed(key, hashed)
+
+    async def _acheck_no_hashed_keys(self, version: int | None) -> None:
+        if (hashed := self._hashed_keys(version)) is not None:
+            async for key in self._ascan(hashed.glob, None, "string"):
+                _reject_if_hashed(key, hashed)
+
     def _make_scan_pattern(self, pattern: str, version: int | None) -> str:
         prefix, suffix = self._key_affixes(version)
         return escape_glob(prefix) + pattern + escape_glob(suffix)
@@ -191,6 +210,14 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
                     keys = []
             deleted += _count_values(await self._aclient.unlink(*keys), keys) if keys else 0
         return deleted
+
+
+def _reject_if_hashed(key: bytes | str, hashed: KeyPattern) -> None:
+    if hashed.matches(key):
+        raise UsageError(
+            f"a pattern cannot match {key!r}, because KEY_FUNCTION has hashed this long key; "
+            "use clear() or delete_many()"
+        )
 
 
 def _count_values(deleted: int, keys: list[Any]) -> int:

@@ -169,6 +169,7 @@ class ClusterCache(Backend):
     ) -> Iterator[str]:
         """Like :meth:`keys`, but iterate over the keys incrementally. A key may be returned twice."""
         prefix, suffix = self._key_affixes(version)
+        self._check_no_hashed_keys(version)
         for name in self._scan(self._make_scan_pattern(search, version), itersize):
             if not is_part_key(name):
                 yield _to_str(name).removeprefix(prefix).removesuffix(suffix)
@@ -178,19 +179,24 @@ class ClusterCache(Backend):
     ) -> AsyncIterator[str]:
         """Async version of :meth:`iter_keys`."""
         prefix, suffix = self._key_affixes(version)
+        await self._acheck_no_hashed_keys(version)
         async for name in self._ascan(self._make_scan_pattern(search, version), itersize):
             if not is_part_key(name):
                 yield _to_str(name).removeprefix(prefix).removesuffix(suffix)
 
     def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
         """Delete all keys that match a pattern, such as ``"user:7:*"``, and return how many were deleted."""
-        return self._delete_matching(self._make_scan_pattern(pattern, version), itersize)
+        deleted = self._delete_matching(self._make_scan_pattern(pattern, version), itersize)
+        self._check_no_hashed_keys(version)
+        return deleted
 
     async def adelete_pattern(
         self, pattern: str, version: int | None = None, itersize: int | None = None
     ) -> int:
         """Async version of :meth:`delete_pattern`."""
-        return await self._adelete_matching(self._make_scan_pattern(pattern, version), itersize)
+        deleted = await self._adelete_matching(self._make_scan_pattern(pattern, version), itersize)
+        await self._acheck_no_hashed_keys(version)
+        return deleted
 
     def expire(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Set a key's TTL and return whether the key exists."""

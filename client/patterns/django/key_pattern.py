@@ -9,7 +9,8 @@ from typing import Any, Final, NamedTuple
 
 KEY_MARKER: Final = "pyclusterkeymarker"
 _VERSION_MARKER: Final = 918_273_645
-_SAMPLE_KEY_SUFFIXES: Final = ("", " key:with.separators", "k" * 2_000)
+_LONG_KEY_LENGTH: Final = 2_000
+_SAMPLE_KEY_SUFFIXES: Final = ("", " key:with.separators", "k" * _LONG_KEY_LENGTH)
 """One sample for each kind of key that key functions may treat differently: short, with whitespace, and
 long.
 """
@@ -57,6 +58,29 @@ def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyP
         samples += keys
     glob = escape_glob(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths
     return KeyPattern(glob, re.compile("|".join(sorted(forms)), re.DOTALL))
+
+
+def infer_hashed_key_pattern(make_key: Callable[[str], str], prefix: str, suffix: str) -> KeyPattern | None:
+    """Return the form of a cache's hashed long keys, or None if the key function embeds long keys unchanged.
+
+    Args:
+        make_key: Returns the full key for a key.
+        prefix: The text before a short key in its full key.
+        suffix: The text after it.
+    """
+    samples = [letter * _LONG_KEY_LENGTH for letter in "ghijklmnopqrstuvwxyz"]
+    keys = [make_key(sample) for sample in samples]
+    if keys[0] == prefix + samples[0] + suffix:
+        return None
+    start = commonprefix(keys)  # noqa: RUF071  these are keys, not paths
+    if len(set(map(len, keys))) > 1:
+        return KeyPattern(escape_glob(start) + "*")
+    columns = ["".join(set(column)) for column in zip(*keys, strict=True)]
+    regex = "".join(
+        re.escape(column) if len(column) == 1 else "[0-9a-f]" if not column.strip("0123456789abcdef") else "."
+        for column in columns
+    )
+    return KeyPattern(escape_glob(start) + "?" * (len(columns) - len(start)), re.compile(regex, re.DOTALL))
 
 
 def _rewritten_key_regex(keys: Sequence[str]) -> str:

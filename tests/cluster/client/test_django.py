@@ -128,6 +128,9 @@ KEY_FUNCTIONS = {
     "long keys hashed without the prefix": lambda key, prefix, version: (
         f"{prefix}:{version}:{key}" if len(key) < 60 else f"h:{digest(f'{version}{key}')}"
     ),
+    "long keys truncated": lambda key, prefix, version: (
+        f"{prefix}:{version}:{key if len(key) < 100 else key[:60] + digest(key)}"
+    ),
     "all hashed": lambda key, prefix, version: digest(f"{prefix}:{version}:{key}"),
 }
 UNRECOGNIZABLE_KEY_FUNCTIONS = {"identity": lambda key, prefix, version: key}
@@ -187,6 +190,30 @@ def test_patterns_follow_the_key_function_or_raise(with_plain_port: LocalCluster
     for method in (hashed.keys, hashed.delete_pattern):
         with pytest.raises(UsageError, match="KEY_FUNCTION"):
             method("user:*")
+
+
+@pytest.mark.parametrize("function", [name for name in KEY_FUNCTIONS if name.startswith("long keys")])
+def test_patterns_raise_while_a_long_key_is_hashed(with_plain_port: LocalCluster, function: str) -> None:
+    cache = ClusterCache(with_plain_port.url, {"KEY_PREFIX": "long", "KEY_FUNCTION": KEY_FUNCTIONS[function]})
+    cache.clear()
+    long_key = "user:" + "x" * 200
+    cache.set_many({"user:1": 1, long_key: 2})
+    for method in (
+        cache.keys,
+        cache.delete_pattern,
+        lambda pattern: asyncio.run(cache.adelete_pattern(pattern)),
+        lambda pattern: asyncio.run(_first_key(cache, pattern)),
+    ):
+        with pytest.raises(UsageError, match="hashed this long key"):
+            method("user:?")
+    assert cache.get("user:1") is None
+    cache.delete(long_key)
+    cache.set("user:2", 2)
+    assert (cache.keys("user:*"), cache.delete_pattern("user:*")) == (["user:2"], 1)
+
+
+async def _first_key(cache: ClusterCache, pattern: str) -> str:
+    return await anext(cache.aiter_keys(pattern))
 
 
 def test_cache_lock_is_exclusive(cache: ClusterCache) -> None:
