@@ -56,17 +56,22 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
         copy_function_metadata(self, site.function)
         mark_as_async(self)  # async only
         self._cache, self._cached, self._bound = cache, site, bound
-        self._key, self._lookup = site.key, None if cache.near is None else cache.near.lookup
+        self._identify, self._lookup = site.identify, None if cache.near is None else cache.near.lookup
 
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
         call_args = self._bound + args if self._bound else args
-        key, lookup = self._key(call_args, kwargs), self._lookup
-        if lookup is not None and self._cache.enabled and (local_value := lookup(key, False)) is not MISSING:
+        (key, variant), lookup = self._identify(call_args, kwargs), self._lookup
+        if (
+            lookup is not None
+            and self._cache.enabled
+            and (local_value := lookup(key, variant)) is not MISSING
+        ):
             self._cache.counts.hits += 1
             return local_value  # type: ignore[no-any-return]
         loader = functools.partial(self._cached.function, *call_args, **kwargs)
-        result: R = await self._cache.fetch(self._cached.request_for(key, call_args, kwargs), loader)
+        request = self._cached.request_for(key, variant, call_args, kwargs)
+        result: R = await self._cache.fetch(request, loader)
         return result
 
     async def refresh(self, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -82,7 +87,7 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the full cluster key for these arguments, including the prefix."""
-        return self._cached.key(self._bound + args, kwargs)
+        return self._identify(self._bound + args, kwargs)[0]
 
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...
@@ -258,7 +263,7 @@ class AsyncCache:
             return await self._driver.run(
                 self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget
             )
-        if (local_value := near.lookup(wanted.key, False)) is not MISSING:
+        if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
             return local_value
         value = await self._driver.run(
@@ -266,7 +271,9 @@ class AsyncCache:
         )
         if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:
             await near.remember(
-                [wanted.key, *wanted.tags.keys], self._read_through.near_cache_decoder(wanted)
+                [wanted.key, *wanted.tags.keys],
+                self._read_through.near_cache_decoder(wanted),
+                variant=wanted.tags.variant,
             )
         return value
 

@@ -106,8 +106,8 @@ class CachedFunction:
     ) -> None:
         self.function = function
         self._keys = CallKeys(function, key, tags, prefix, registry)
-        self.key = self._keys.key
-        """Builds the cache key for a call."""
+        self.identify = self._keys.identify
+        """Builds the cache key and the variant of a call."""
         self._prefix, self._policy = prefix, policy
         self._shape_resolver = _shape_resolver(function, NATIVE_TYPES_BY_SERIALIZER.get(serializer.code))
         self._untagged = None if tags else Tags(prefix, ())
@@ -117,9 +117,13 @@ class CachedFunction:
             # The text of another type, such as bytes, may differ from that of the same ID in the filter.
             self._guard_id = self._keys.formatter(guard.id, is_guard_id)
 
-    def request_for(self, key: str, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> CacheRequest:
-        """Build the cache request for a call whose key is ``key``."""
-        tags = self._untagged or Tags.of(self._prefix, self._keys.tags(args, kwargs))
+    def request_for(
+        self, key: str, variant: bytes, args: tuple[Any, ...], kwargs: Mapping[str, Any]
+    ) -> CacheRequest:
+        """Build the cache request for a call with this key and variant."""
+        tags = self._untagged
+        if tags is None or variant:
+            tags = Tags.of(self._prefix, self._keys.tags(args, kwargs), variant)
         guard = self._guard
         if guard is not None:
             id_text = self._guard_id(args, kwargs)

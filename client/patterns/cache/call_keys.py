@@ -17,7 +17,9 @@ from pycluster.client.patterns.cache.naming import (
     FunctionName,
     FunctionRegistry,
     argument_repr,
+    type_marks,
 )
+from pycluster.client.patterns.cache.tags import encode_variant
 
 log = logging.getLogger(__name__)
 
@@ -79,27 +81,40 @@ class CallKeys:
         self._names = tuple(parameters) if simple else None
         self._count = len(parameters) if simple else None
         self._prefix, self._name = prefix, prefix + name
+        self._function_marks = function_name.type_marks
+        self._variant = encode_variant(self._function_marks)
+        self._variadic = next((one.name for one in parameters.values() if one.kind is one.VAR_POSITIONAL), "")
 
     def key(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
         """Return the key for a call. Raises UsageError, or TypeError if the arguments do not fit the
         signature.
+        """
+        return self.identify(args, kwargs)[0]
+
+    def identify(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, bytes]:
+        """Like :meth:`key`, but also return the call's variant, which tells apart calls with the same key.
+
+        See :attr:`~pycluster.client.patterns.cache.tags.Tags.variant`.
         """
         if self._template is not None:
             bound = self._bind(args, kwargs)
             text = self._template.format_map(bound)
             if _ADDRESS_TEXT in text:
                 _reject_addresses(self._template, (), bound)
-            return self._prefix + text
+            return self._prefix + text, b""
         if len(args) == 1 and type(args[0]) is int and not kwargs and self._count == 1:
-            return f"{self._name}:{args[0]}"  # fast path for the most common call
+            return f"{self._name}:{args[0]}", self._variant  # fast path for the most common call
         if kwargs or self._names is None or len(args) != len(self._names):
-            args = tuple(self._bind(args, kwargs).values())
+            named = self._bind(args, kwargs).items()
+            args = tuple([list(one) if name == self._variadic else one for name, one in named])
         text = ",".join(
             [repr(one) if type(one) in PRIMITIVE_TYPES else self._argument_text(one) for one in args]
         )
         if len(text) > ARGS_LENGTH_MAX:
             text = hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=20).hexdigest()
-        return f"{self._name}:{text}"
+        marks = "" if PRIMITIVE_TYPES.issuperset(map(type, args)) else type_marks(list(args))
+        variant = encode_variant(self._function_marks + marks) if marks else self._variant
+        return f"{self._name}:{text}", variant
 
     def tags(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the tags for a call."""

@@ -28,8 +28,8 @@ OMITTED_KEY_MARKER: Final[list[Any]] = [[], []]
 ENCODED_ERROR_BYTES_MAX: Final = 16 * 1024
 
 
-def encode_failure(error: BaseException | None) -> bytes:
-    """Return the wakeup message for a failed load.
+def encode_failure(error: BaseException | None, variant: bytes = b"") -> bytes:
+    """Return the wakeup message for a failed load. Only waiters of the same ``variant`` get the exception.
 
     Cancellation and errors of the cache itself give :data:`NO_RESULT_MESSAGE`. An exception that would not
     round-trip exactly gives :data:`UNSHAREABLE_ERROR_MESSAGE`, because its handler may need the lost details.
@@ -41,17 +41,17 @@ def encode_failure(error: BaseException | None) -> bytes:
     if not isinstance(error, Exception) or isinstance(error, ClusterError):
         return NO_RESULT_MESSAGE
     message = (serialize_exception(error) or "").encode()
-    return message if 0 < len(message) <= ENCODED_ERROR_BYTES_MAX else UNSHAREABLE_ERROR_MESSAGE
+    return variant + message if 0 < len(message) <= ENCODED_ERROR_BYTES_MAX else UNSHAREABLE_ERROR_MESSAGE
 
 
-def decode_failure(message: bytes) -> Exception | None:
+def decode_failure(message: bytes, variant: bytes = b"") -> Exception | None:
     """Rebuild the exception in a wakeup message.
 
     Return None if the loader did not raise, or LoadFailedError if the exception cannot be rebuilt here.
     """
     if message == NO_RESULT_MESSAGE:
         return None
-    error = deserialize_exception(message)
+    error = deserialize_exception(message[len(variant) :]) if message.startswith(variant) else None
     if error is None:
         return LoadFailedError("an exception", "it cannot be transferred between processes")
     error.add_note("raised by the loader of another process")

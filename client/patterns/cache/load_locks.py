@@ -212,12 +212,14 @@ class LoadLocks:
             if remaining_ms >= 0
         }
 
-    def wait(self, key: str, load_lock: LoadLock, lease_ms: int) -> Steps[Entry | Exception | None]:
+    def wait(
+        self, key: str, load_lock: LoadLock, lease_ms: int, variant: bytes = b""
+    ) -> Steps[Entry | Exception | None]:
         """Wait until a load finishes, but not much longer than its holder's ``lease_ms``.
 
         Returns:
-            The exception that the holder's loader raised, or the loader's result if that result is not
-            cached. None means that the caller should read the key again.
+            The exception that the holder's loader raised for this ``variant``, or the loader's result if that
+            result is not cached. None means that the caller should read the key again.
         """
         wake = wakeup_key(key, load_lock)
         if len(self._blocked) >= self._blocked_max:
@@ -238,7 +240,8 @@ class LoadLocks:
                 self._blocked.pop()
         if not isinstance(message, bytes):
             return None
-        return opened if isinstance(opened := _try_open_envelope(message), Entry) else decode_failure(message)
+        opened = _try_open_envelope(message)
+        return opened if isinstance(opened, Entry) else decode_failure(message, variant)
 
     def replace_claim(
         self, claim: Claim, value: bytes, ttl_ms: int, extra_requests: Sequence[Request[Any]]

@@ -156,7 +156,7 @@ class Lookup:
 
     def _read(self, request: CacheRequest, locking: bool) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cache must not write to it."""
-        tag_versions: bytes | None = b""
+        tag_versions: bytes | None = request.tags.variant
         lock = self.grants.offer_lock() if locking else None
         command = (
             read_request("GET", request.key)

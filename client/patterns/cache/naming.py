@@ -57,6 +57,28 @@ def argument_repr(value: Any) -> str | None:
     return f"{type(value).__module__}.{type(value).__qualname__}({digest})"
 
 
+def type_marks(value: Any) -> str:
+    """Describe the types that :func:`argument_repr` leaves out: the classes of tuples and enums, and their
+    places in ``value``. Return "" if there are none.
+    """
+    if type(value) in PRIMITIVE_TYPES:
+        return ""
+    kind = f"{type(value).__module__}.{type(value).__qualname__}"
+    if isinstance(value, enum.Enum):
+        return kind
+    if isinstance(value, (list, tuple)):
+        marks = [f"{index}={mark}" for index, one in enumerate(value) if (mark := type_marks(one))]
+    elif isinstance(value, (set, frozenset)):
+        marks = sorted(f"{argument_repr(one)}={mark}" for one in value if (mark := type_marks(one)))
+    elif isinstance(value, dict):
+        pairs = ((key, type_marks([key, item])) for key, item in value.items())
+        marks = sorted(f"{argument_repr(key)}={mark}" for key, mark in pairs if mark)
+    else:
+        return type_marks(_fields_of(value))
+    text = f"[{','.join(marks)}]" if marks else ""
+    return kind + text if isinstance(value, tuple) else text
+
+
 def _fields_of(value: Any) -> Any:
     """Return the state of a pydantic model, or of a dataclass or attrs instance that is hashed by value.
     Return None for any other object.
@@ -118,6 +140,7 @@ class FunctionName:
             script is rerun, which redefines all its functions.
         inner: The underlying function, without its ``functools.wraps`` wrappers.
         wrappers: The names of those wrappers, outermost first.
+        type_marks: The :func:`type_marks` of the values in the name.
     """
 
     text: str
@@ -127,6 +150,7 @@ class FunctionName:
     module_identity: tuple[Any, Any] = attrs.field(default=(None, None), repr=False)
     inner: Any = None
     wrappers: tuple[str, ...] = ()
+    type_marks: str = ""
 
     @classmethod
     def of(cls, function: Callable[..., Any]) -> FunctionName:
@@ -183,6 +207,7 @@ class FunctionName:
         """Add a value to the name. Empty collections are skipped, because they may be filled later."""
         if isinstance(value, (list, dict, set)) and not value:
             return
+        marks = ""
         if isinstance(value, types.ModuleType):
             text: str | None = value.__name__
         elif isinstance(value, type):  # a class defined inside a function may differ on each call
@@ -193,12 +218,17 @@ class FunctionName:
                 inner._add(parameter, default, is_captured=True)
             self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]
             self.captured |= {f"{variable}.{name}": one for name, one in inner.captured.items()}
-            text = inner.text
+            text, marks = inner.text, inner.type_marks
         elif dataclasses.is_dataclass(value):
-            fields = stable_repr({one.name: getattr(value, one.name) for one in dataclasses.fields(value)})
+            state = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+            fields = stable_repr(state)
+            marks = "" if fields is None else type_marks(state)
             text = None if fields is None else f"{type(value).__qualname__}{fields}"
         else:
             text = stable_repr(value)
+            marks = "" if text is None else type_marks(value)
+        if marks:
+            self.type_marks += f"[{variable}={marks}]"
         if text is None and is_captured:
             self.captured[variable] = value
         elif text is None:

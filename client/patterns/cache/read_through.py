@@ -105,7 +105,8 @@ class ReadThrough(Lookup):
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
-        name = f"{request.key} {request.tags.names}" if request.tags.names else request.key
+        tags = request.tags
+        name = f"{request.key} {tags.names} {tags.variant!r}" if tags.names or tags.variant else request.key
         guard, started_at = request.guard, self.flights.tick()
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
         seen = yield from self._shared_reads.read(
@@ -139,7 +140,7 @@ class ReadThrough(Lookup):
         """Return the value, either as the single-flight leader or by waiting for this process's leader."""
         timeout_ms, read_at = 2 * request.policy.load_timeout_ms, started_at
         while True:
-            flight, is_leader = self.flights.join(request.key)
+            flight, is_leader = self.flights.join(request.key, request.tags.variant)
             if is_leader:
                 outcome = None
                 try:
@@ -195,7 +196,8 @@ class ReadThrough(Lookup):
                 except GeneratorExit:
                     raise
                 except BaseException as exc:
-                    yield from self._release_load_lock(request, claim, encode_failure(exc), flight)
+                    message = encode_failure(exc, request.tags.variant)
+                    yield from self._release_load_lock(request, claim, message, flight)
                     raise
                 if is_acquired is None:
                     break
@@ -259,7 +261,7 @@ class ReadThrough(Lookup):
         during this call.
         """
         try:
-            notified = yield from self.load_locks.wait(request.key, load_lock, wait_ms)
+            notified = yield from self.load_locks.wait(request.key, load_lock, wait_ms, request.tags.variant)
             if isinstance(notified, Entry):
                 return notified if (yield from request.tags.has_versions(notified.tags)) else None
         except ClusterError as exc:
@@ -276,7 +278,7 @@ class ReadThrough(Lookup):
         """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
         stored.
         """
-        policy, tags = request.policy, b""
+        policy, tags = request.policy, request.tags.variant
         if claim is not None and request.tags.names:
             try:
                 tags = yield from request.tags.ensure_versions(policy.ttl_ms + policy.stale_ms)
@@ -299,7 +301,8 @@ class ReadThrough(Lookup):
             )
             if value is None:
                 if claim is not None:
-                    yield from self._release_load_lock(request, claim, encode_failure(exc), flight)
+                    message = encode_failure(exc, request.tags.variant)
+                    yield from self._release_load_lock(request, claim, message, flight)
                 return result, LoadOutcome(error=exc)
         encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
         if claim is not None and fresh_ms:
@@ -389,7 +392,7 @@ class ReadThrough(Lookup):
     def _reload(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
         if request.guard is not None and (yield from request.guard.is_ruled_out()):
             return None
-        flight, is_leader = self.flights.join(request.key)
+        flight, is_leader = self.flights.join(request.key, request.tags.variant)
         if not is_leader:
             return None
         outcome = claim = None

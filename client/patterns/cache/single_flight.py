@@ -48,6 +48,7 @@ class InFlightLoad:
 
     Attributes:
         done: Set when the load finishes.
+        variant: The variant of the leader's call. Other variants cannot use the outcome.
         loaded_at: A tick before the loader started.
         verified_at: A tick at which the key had not been deleted, overwritten or invalidated since the loader
             started.
@@ -56,6 +57,7 @@ class InFlightLoad:
     """
 
     done: Any
+    variant: bytes = b""
     loaded_at: int = NEVER
     verified_at: int = NEVER
     verified_tags: Tags | None = None
@@ -67,6 +69,8 @@ class InFlightLoad:
 
     def outcome_for(self, started_at: int, tags: Tags) -> LoadOutcome | None:
         """Return the outcome, unless it may be stale for a call with these tags and this first tick."""
+        if tags.variant != self.variant:
+            return None
         is_verified = started_at <= self.verified_at and tags == self.verified_tags
         return self.outcome if is_verified or started_at <= self.loaded_at else None
 
@@ -86,12 +90,12 @@ class InFlightLoads:
         self.tick: Final = itertools.count().__next__
         """Advances the logical clock and returns its value."""
 
-    def join(self, key: str) -> tuple[InFlightLoad, bool]:
+    def join(self, key: str, variant: bytes = b"") -> tuple[InFlightLoad, bool]:
         """Join or start the load of ``key``. Return the flight and whether the caller is its leader.
 
         The leader must perform the load and call :meth:`complete`.
         """
-        candidate = InFlightLoad(self._event())
+        candidate = InFlightLoad(self._event(), variant)
         flight = self._flights.setdefault(key, candidate)
         return flight, flight is candidate
 

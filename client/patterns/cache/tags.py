@@ -8,6 +8,7 @@ the tag's values are reloaded. An invalidated value never becomes valid again.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
@@ -31,17 +32,21 @@ class Tags:
     Attributes:
         prefix: Prepended to the tag keys.
         names: The tag names, without duplicates.
+        variant: The encoded variant of the call, or empty. Some different arguments have the same default key,
+            such as a list and a tuple, and clients of all releases must agree on keys to invalidate them. A
+            value is valid only for its own variant, which it stores like a tag without a name or a key.
     """
 
     prefix: str
     names: tuple[str, ...]
+    variant: bytes = b""
 
     @classmethod
-    def of(cls, prefix: str, names: Iterable[str]) -> Tags:
+    def of(cls, prefix: str, names: Iterable[str], variant: bytes = b"") -> Tags:
         """Validate and deduplicate tag names. Raises UsageError."""
         if isinstance(names, str):
             raise UsageError(f"tags must be a list of names, not a string; use [{names!r}]")
-        names, size = tuple(names), 0
+        names, size = tuple(names), len(variant)
         for name in names:
             if not isinstance(name, str) or not name or "\n" in name:
                 raise UsageError(f"invalid tag {name!r}: a tag must be a non-empty, single-line string")
@@ -51,7 +56,7 @@ class Tags:
                 f"too many tags: {len(names)} tags take up to {size} bytes, and the limit is "
                 f"{TAG_LIST_BYTES_MAX}"
             )
-        return cls(prefix, tuple(dict.fromkeys(names)))
+        return cls(prefix, tuple(dict.fromkeys(names)), variant)
 
     @property
     def keys(self) -> list[str]:
@@ -66,7 +71,7 @@ class Tags:
         """Encode the tag versions in the form in which a valid value stores them. Return None if a tag has no
         version (no value is valid).
         """
-        lines = []
+        lines = [self.variant]
         for name, version in zip(self.names, versions, strict=True):
             if isinstance(version, Exception):
                 raise version
@@ -87,7 +92,7 @@ class Tags:
         Call this before loading the value, so that an invalidation during the load applies to that value.
         """
         if not self.names:
-            return b""
+            return self.variant
         # Round the expiry up to fixed periods. Changing it on every load would invalidate the key in all near
         # caches.
         period_ms = max(ttl_ms, VERSION_TTL_PERIOD_MIN_MS)
@@ -116,4 +121,13 @@ class Tags:
 def tags_of(prefix: str, entry: Entry) -> Tags:
     """Return the tags of a stored value."""
     lines = entry.tags.decode("utf-8", "surrogateescape").split("\n")[:-1]
-    return Tags(prefix, tuple(line[VERSION_LENGTH:] for line in lines))
+    variant = f"{lines.pop(0)}\n".encode() if lines and len(lines[0]) == VERSION_LENGTH else b""
+    return Tags(prefix, tuple(line[VERSION_LENGTH:] for line in lines), variant)
+
+
+def encode_variant(type_marks: str) -> bytes:
+    """Return the :attr:`Tags.variant` of a call with these type marks."""
+    if not type_marks:
+        return b""
+    digest = hashlib.blake2b(type_marks.encode("utf-8", "surrogatepass"), digest_size=VERSION_LENGTH // 2)
+    return digest.hexdigest().encode() + b"\n"

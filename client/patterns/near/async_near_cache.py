@@ -22,7 +22,7 @@ from pycluster.client.patterns.near.state import (
     TrackingHealth,
     group_by_node,
 )
-from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.near.store import MISSING, RAW_VARIANT
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -80,20 +80,20 @@ class AsyncNearCache(NearState):
 
     async def get(self, key: str) -> Any:
         """Return the value of ``key``, from the local copy if there is one, or else with GET."""
-        value = self.lookup(key, True)
+        value = self.lookup(key, RAW_VARIANT)
         if value is MISSING:
             value = await self._cluster.execute("GET", key)
             if self.is_hot(key):
-                await self.remember([key], lambda values: (lambda: values[0], None), is_raw=True)
+                await self.remember([key], lambda values: (lambda: values[0], None), variant=RAW_VARIANT)
         return value
 
-    async def remember(self, keys: Sequence[str], decode: Decode, *, is_raw: bool = False) -> None:
+    async def remember(self, keys: Sequence[str], decode: Decode, *, variant: bytes = b"") -> None:
         """Read ``keys`` and cache the decoded value locally under the first key, until any of the keys
         changes.
         """
         if self._tasks is None:
             return
-        entry, stored = self._store.reserve(keys, is_raw), False
+        entry, stored = self._store.reserve(keys, variant), False
         try:
             now_ms = clock.monotonic_ms()
             values = await self._read(keys)

@@ -12,6 +12,8 @@ from pycluster.runtime import clock
 
 MISSING: Final = object()
 """Sentinel for a miss, because None is a valid value."""
+RAW_VARIANT: Final = b"raw"
+"""The variant of a copy that holds a key's content, rather than a decoded value."""
 
 _IMMUTABLE_TYPES: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
@@ -24,7 +26,7 @@ class NearEntry:
         keys: The value's key, followed by the keys it depends on. A change to any of them invalidates it.
         factory: Builds a new instance of a mutable value, which callers must not share.
         value: The value itself, if it is immutable.
-        is_raw: Whether the value is a key's content, rather than a value that a `Cache` decoded from it.
+        variant: `RAW_VARIANT`, or the variant of the call for which a `Cache` decoded the value.
         until_ns: The expiry time on the monotonic clock.
         valid: False once any of the keys has changed since the read started.
         used: The reference bit: whether the copy has been read since eviction last considered it.
@@ -33,7 +35,7 @@ class NearEntry:
     keys: Sequence[str]
     factory: Callable[[], Any] | None = None
     value: Any = None
-    is_raw: bool = False
+    variant: bytes = b""
     until_ns: int = 0
     valid: bool = True
     used: bool = False
@@ -57,13 +59,13 @@ class NearStore:
         self._lock = threading.Lock()
 
     def get(
-        self, key: str, is_raw: bool | None = None, read_clock: Callable[[], int] = clock.monotonic_ns
+        self, key: str, variant: bytes | None = None, read_clock: Callable[[], int] = clock.monotonic_ns
     ) -> Any:
-        """Return the value of a key, or :data:`MISSING`. The copy must match ``is_raw``, if given."""
+        """Return the value of a key, or :data:`MISSING`. The copy must match ``variant``, if given."""
         entry = self._entries.get(key)
         if entry is None or read_clock() >= entry.until_ns:
             return MISSING
-        if entry.is_raw is not is_raw and is_raw is not None:
+        if entry.variant != variant and variant is not None:
             return MISSING
         entry.used = True
         return entry.value if entry.factory is None else entry.factory()
@@ -73,11 +75,11 @@ class NearStore:
         entry = self._entries.get(key)
         return entry is not None and entry.used and entry.until_ns > since_ns
 
-    def reserve(self, keys: Sequence[str], is_raw: bool = False) -> NearEntry:
+    def reserve(self, keys: Sequence[str], variant: bytes = b"") -> NearEntry:
         """Register a placeholder before reading ``keys``, so that invalidations during the read are not
         missed.
         """
-        entry = NearEntry(keys, is_raw=is_raw)
+        entry = NearEntry(keys, variant=variant)
         with self._lock:
             for key in keys:
                 self._by_key.setdefault(key, set()).add(entry)

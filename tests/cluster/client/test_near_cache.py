@@ -58,6 +58,27 @@ def test_cached_function_is_served_from_the_near_cache(address: tuple[str, int])
             assert near.lookup(profile.key(1)) is MISSING
 
 
+@pytest.mark.parametrize("tags", [[], ["kinds"]])
+def test_list_and_tuple_arguments_share_a_key_but_not_a_result(
+    address: tuple[str, int], tags: list[str]
+) -> None:
+    calls = []
+
+    def kind(items: object) -> str:
+        calls.append(type(items).__name__)
+        return calls[-1]
+
+    with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0, bound=600) as near:
+        cache = Cache(cluster, prefix=f"kinds{len(tags)}:", near=near)
+        cached = cache.cached(ttl=600, tags=tags, early=0)(kind)
+        assert [cached(one) for one in ([1], [1], (1,), (1,))] == ["list", "list", "tuple", "tuple"]
+        assert calls == ["list", "tuple"]
+        assert cache.get(cached.key((1,)).removeprefix(cache.prefix)) == "tuple"
+        cached.invalidate([1])
+        assert (cached((1,)), cached([1])) == ("tuple", "list")
+        assert calls == ["list", "tuple", "tuple", "list"]
+
+
 def test_resp2_client_receives_invalidations(address: tuple[str, int]) -> None:
     with Cluster(*address, protocol=2) as cluster, NearCache(cluster, hot_reads=0, bound=600) as near:
         cluster.set("resp2", 1)

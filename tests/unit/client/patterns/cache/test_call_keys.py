@@ -229,3 +229,34 @@ def test_functions_that_share_a_key_log_a_warning(caplog: pytest.LogCaptureFixtu
     assert [record.message.count("Account.") for record in caplog.records] == [2]
     cache.cached(ttl=60, key="account:{self.id}")(vars(Account)["name"].__wrapped__)
     assert len(caplog.records) == 1
+
+
+OtherColour: Any = enum.Enum("Colour", {"RED": 1}, module="paint")
+Point = collections.namedtuple("Point", "x y")
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        ([1, 2], (1, 2), Point(1, 2)),
+        ([[1], [1]], [(1,), [1]], [[1], (1,)]),
+        (Colour.RED, OtherColour.RED),
+        ({Colour.RED}, {OtherColour.RED}),
+        ({Colour.RED: []}, {OtherColour.RED: []}, {Colour.RED: ()}),
+        (FrozenQuery([1]), FrozenQuery((1,))),
+    ],
+)
+def test_types_that_share_a_key_have_different_variants(values: tuple[Any, ...]) -> None:
+    keys, variants = zip(*(CallKeys(page, None, ()).identify((one,), {}) for one in values), strict=True)
+    assert (len(set(keys)), len(set(variants))) == (1, len(values))
+
+
+def test_bound_values_are_part_of_the_variant() -> None:
+    first, second = (CallKeys(functools.partial(product, one), None, ()) for one in ([1], (1,)))  # type: ignore[arg-type]
+    assert first.key((), {}) == second.key((), {})
+    assert first.identify((), {}) != second.identify((), {})
+
+
+def test_calls_without_tuples_or_enums_have_no_variant() -> None:
+    call = CallKeys(product, None, ()).identify(([1, {"a": {2}}], "en", 3, 4), {})
+    assert call == (f"{__name__}.product:[1,{{'a':{{2}}}}],'en',[3,4],False", b"")

@@ -23,6 +23,7 @@ from pycluster.client.patterns.cache.failures import (
     encode_absent_error,
     encode_failure,
 )
+from pycluster.client.patterns.cache.tags import encode_variant
 from pycluster.client.patterns.errors import LoadFailedError, SerializationError, UnreadableValueError
 
 
@@ -134,3 +135,11 @@ def test_serialization_error_releases_all_waiters() -> None:
     encoded = encode_failure(SerializationError(object(), "it is no JSON"))
     assert encoded == UNSHAREABLE_ERROR_MESSAGE
     assert isinstance(decode_failure(encoded), LoadFailedError)
+
+
+def test_exception_is_shared_only_with_waiters_of_the_same_variant() -> None:
+    variants = [encode_variant(marks) for marks in ("", "tuple", "enum")]
+    for holder in variants:
+        for waiter in variants:
+            error = decode_failure(encode_failure(KeyError("a"), holder), waiter)
+            assert type(error) is (KeyError if holder == waiter else LoadFailedError)

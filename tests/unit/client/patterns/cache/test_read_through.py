@@ -1,6 +1,7 @@
 """Simulates many processes on one cache: a single load, no stale read after a delete, and no deadlock."""
 
 import random
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +13,8 @@ from pycluster.client import Address, ConnectionFailedError
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
 from pycluster.client.patterns.cache.policy import Policy
+from pycluster.client.patterns.cache.single_flight import InFlightLoads, LoadOutcome
+from pycluster.client.patterns.cache.tags import Tags, encode_variant
 from pycluster.client.patterns.steps.steps import CallLoader, Sleep, Steps, WaitForEvent
 from pycluster.client.patterns.values.envelope import pack_envelope
 from pycluster.runtime import clock
@@ -259,3 +262,13 @@ def test_refresh_that_cannot_reach_the_cluster_does_not_fail_a_waiting_caller() 
     with pytest.raises(StopIteration):
         refresh.throw(outage)
     assert isinstance(caller.send(True), CallLoader)
+
+
+def test_load_in_progress_is_not_shared_with_another_variant() -> None:
+    flights, variant = InFlightLoads(threading.Event), encode_variant("tuple")
+    started_at = flights.tick()
+    flight, _ = flights.join("key", variant)
+    flight.loaded_at, outcome = flights.tick(), LoadOutcome()
+    flights.complete("key", flight, outcome)
+    assert flight.outcome_for(started_at, Tags("", (), variant)) is outcome
+    assert flight.outcome_for(started_at, Tags("", ())) is None
