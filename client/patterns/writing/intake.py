@@ -2,7 +2,8 @@
 
 Several callers may set the same key concurrently. The journal order decides which change is the latest and
 ends up in the database. Each cached value therefore carries its journal entry ID, and never replaces a value
-with a higher ID.
+with a higher ID. That value may be gone by the time a stalled caller continues, so a caller also checks the
+state of its change, before and after it updates the cache.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
-from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN, Entry, parse_envelope
-from pycluster.client.patterns.writing.journal import Journal
-from pycluster.client.patterns.writing.unwritten import EntryId, settle
+from pycluster.client.patterns.writing.journal import ChangeState, Journal
+from pycluster.client.patterns.writing.unwritten import LEASE_MS, EntryId, settle, withdraw
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -66,16 +67,26 @@ class ChangeIntake:
             never_split=True,  # parts could be evicted
         )
         store.flights.forget(full_key)
-        yield from self._put(full_key, encoded.head, entry_id)
+        check = self.journal.state_request(key, entry_id)
+        state, current = replies = yield SendAll([check, read_request("GET", full_key)], any_order=True)
+        for reply in replies:
+            if isinstance(reply, Exception):
+                raise reply
+        if ChangeState(state) is ChangeState.RETIRED:
+            return
+        yield from self._put(full_key, current, encoded.head, entry_id)
         store.flights.forget(full_key)
-        if not (yield from self.journal.contains(entry_id)):  # the writer was faster than this caller
+        state = ChangeState((yield Send(check)))
+        if state is ChangeState.LATEST_WRITTEN:  # the writer was faster than this caller
             yield from settle({full_key: entry_id})
+        elif state is ChangeState.RETIRED:
+            yield from withdraw(full_key, entry_id)
 
-    def _put(self, full_key: str, head: bytes, entry_id: EntryId) -> Steps[None]:
+    def _put(self, full_key: str, current: bytes | None, head: bytes, entry_id: EntryId) -> Steps[None]:
+        ttl_ms = self.ttl_ms + LEASE_MS
         for _ in range(CAS_ATTEMPTS_MAX):
-            current = yield Send(read_request("GET", full_key))
             if current is None:
-                request = write_request("SET", full_key, head, "NX", "PX", self.ttl_ms, repeatable=True)
+                request = write_request("SET", full_key, head, "NX", "PX", ttl_ms, repeatable=True)
                 if (yield Send(request)):
                     return
             elif (_entry_id_of(current) or (0, 0)) >= entry_id:
@@ -83,11 +94,12 @@ class ChangeIntake:
             else:
                 yield from preserve_lock(full_key, current)
                 try:
-                    if (yield from self._cas.replace(full_key, current, head, self.ttl_ms)):
+                    if (yield from self._cas.replace(full_key, current, head, ttl_ms)):
                         return
                 except ConnectionLostError as exc:
                     log.info("re-reading %s after a lost connection: %s", full_key, exc)
-        yield Send(write_request("SET", full_key, head, "PX", self.ttl_ms, repeatable=True))
+            current = yield Send(read_request("GET", full_key))
+        yield Send(write_request("SET", full_key, head, "PX", ttl_ms, repeatable=True))
 
 
 def _entry_id_of(raw: bytes) -> EntryId | None:

@@ -4,6 +4,7 @@ writes them.
 
 from __future__ import annotations
 
+import enum
 import logging
 from collections.abc import Sequence
 from typing import Any, Final
@@ -14,6 +15,7 @@ from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -27,7 +29,8 @@ from pycluster.client.patterns.steps.steps import (
     write_request,
 )
 from pycluster.client.patterns.values.serializers import Codec
-from pycluster.client.patterns.writing.unwritten import EntryId, settle
+from pycluster.client.patterns.writing.unwritten import LEASE_MS, EntryId, renew_leases, settle
+from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 
@@ -39,8 +42,42 @@ LOCK_RENEW_INTERVAL_MS: Final = 2_000
 POLL_INTERVAL_MS: Final = 100
 XREAD_BLOCK_MS: Final = 500
 RETRY_DELAY_MS_MAX: Final = 30_000
+LEASE_RENEW_INTERVAL_MS: Final = LEASE_MS // 4
+LEASE_RENEW_BATCH_ENTRIES: Final = 100
+RECEIPTS_TTL_MS: Final = 60_000
 
-_CONTAINS_SCRIPT: Final = Script("return #redis.call('XRANGE', KEYS[1], ARGV[1], ARGV[1])", read_only=True)
+# KEYS[2] is a hash of *receipts*: the ID of a key's latest written change, if its value was not cached yet. A
+# caller that the writer has overtaken needs a receipt, because a later change may have been written too.
+_STATE_SCRIPT: Final = Script(
+    """
+if #redis.call('XRANGE', KEYS[1], ARGV[1], ARGV[1]) == 1 then return 0 end
+return redis.call('HGET', KEYS[2], ARGV[2]) == ARGV[1] and 1 or 2
+""",
+    read_only=True,
+)
+# ARGV[1] is the number of entry IDs that follow. After them come pairs of a key and its receipt, or ''.
+_RETIRE_SCRIPT: Final = Script(
+    f"""
+local removed = 0
+for at = 2, ARGV[1] + 1 do removed = removed + redis.call('XDEL', KEYS[1], ARGV[at]) end
+for at = ARGV[1] + 2, #ARGV, 2 do
+    redis.call('HDEL', KEYS[2], ARGV[at])
+    if ARGV[at + 1] ~= '' and removed > 0 then redis.call('HSET', KEYS[2], ARGV[at], ARGV[at + 1]) end
+end
+redis.call('PEXPIRE', KEYS[2], {RECEIPTS_TTL_MS}, 'NX')
+""",
+    repeatable=True,
+)
+
+
+class ChangeState(enum.Enum):
+    """The progress of a change."""
+
+    PENDING = 0
+    LATEST_WRITTEN = 1
+    """The change is written, and no later change of its key is."""
+    RETIRED = 2
+    """The change has left the journal, and a later change of its key may be written."""
 
 
 @attrs.frozen
@@ -81,6 +118,8 @@ class Journal:
         self.closing = False
         self.failure: Exception | None = None
         self._key, self._codec, self._prefix = key, codec, prefix
+        self._receipts_key = same_slot_key(key, ":receipts")
+        self._renew_leases_at_ms = 0
         self._batch_size, self._pending_max = batch, pending_max
         self._interval_ms = to_milliseconds(interval, "interval", allow_zero=True)
         # Only the writer can shrink a journal that has filled the memory.
@@ -116,9 +155,9 @@ class Journal:
             )
         return _parse_entry_id(added)
 
-    def contains(self, entry_id: EntryId) -> Steps[bool]:
-        """Return whether a change is still in the journal."""
-        return bool((yield from _CONTAINS_SCRIPT.call([self._key], "{}-{}".format(*entry_id))))
+    def state_request(self, key: str, entry_id: EntryId) -> Request[Any]:
+        """Return the request whose reply is the value of a change's `ChangeState`."""
+        return _STATE_SCRIPT.request([self._key, self._receipts_key], _format_entry_id(entry_id), key)
 
     def run_flush_loop(self) -> Steps[None]:
         """Flush changes whenever this process holds the writer lock, until :attr:`closing` is set."""
@@ -157,7 +196,7 @@ class Journal:
     def _flush(self, held: Held) -> Steps[None]:
         backoff = ExponentialBackoff(POLL_INTERVAL_MS, RETRY_DELAY_MS_MAX)
         while True:
-            yield from self._writer_lock.renew(held)
+            yield from self._keep_alive(held)
             entries = yield from self._next_entries()
             if entries:
                 self.batch = self._latest_change_per_key(entries)
@@ -165,7 +204,7 @@ class Journal:
                     yield CallLoader(
                         self._key,
                         None,
-                        Renewal(lambda: self._writer_lock.renew(held), LOCK_RENEW_INTERVAL_MS),
+                        Renewal(lambda: self._keep_alive(held), LOCK_RENEW_INTERVAL_MS),
                     )
                 except Exception as exc:
                     log.warning(
@@ -185,12 +224,32 @@ class Journal:
             elif self.closing:
                 return
 
+    def _keep_alive(self, held: Held) -> Steps[None]:
+        """Renew the writer lock and, if they are due, the leases of all unwritten values."""
+        yield from self._writer_lock.renew(held)
+        now_ms, start = clock.monotonic_ms(), b"-"
+        while now_ms >= self._renew_leases_at_ms:
+            page = yield Send(
+                read_request("XRANGE", self._key, start, "+", "COUNT", LEASE_RENEW_BATCH_ENTRIES)
+            )
+            keys = {fields[1].decode("utf-8", "surrogateescape") for _, fields in page}
+            yield from renew_leases(self._prefix + key for key in keys)
+            if len(page) < LEASE_RENEW_BATCH_ENTRIES:
+                self._renew_leases_at_ms = now_ms + LEASE_RENEW_INTERVAL_MS
+                return
+            start = b"(" + page[-1][0]
+            yield from self._writer_lock.renew(held)
+
     def _retire(self, entries: Sequence[Any]) -> Steps[None]:
         """Settle the cached values of the written batch, and remove its ``entries`` from the journal."""
-        uncached = yield from settle({self._prefix + change.key: change.id for change in self.batch})
-        yield Send(write_request("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True))
+        written = {self._prefix + change.key: change.id for change in self.batch}
+        uncached = yield from settle(written)
+        args = [len(entries), *(entry[0] for entry in entries)]
+        for change in self.batch:
+            args += [change.key, _format_entry_id(change.id) if self._prefix + change.key in uncached else ""]
+        yield from _RETIRE_SCRIPT.call([self._key, self._receipts_key], *args)
         # A caller of `set` may have cached its value since, and still have found its change in the journal.
-        yield from settle(uncached)
+        yield from settle(written)
 
     def _next_entries(self) -> Steps[Sequence[Any]]:
         """Return the oldest journal entries. Waits briefly for the first entry, then for the batch to
@@ -242,6 +301,10 @@ class Journal:
             log.warning("%s: failed to count the unwritten changes: %s", self._key, exc)
         if pending:
             raise WriteBehindError(pending, self.failure) from self.failure
+
+
+def _format_entry_id(entry_id: EntryId) -> str:
+    return "{}-{}".format(*entry_id)
 
 
 def _parse_entry_id(stream_id: bytes) -> EntryId:

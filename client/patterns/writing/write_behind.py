@@ -33,8 +33,7 @@ class WriteBehind:
         name: The journal's name, which must be the same in all processes.
         write: Writes a batch of changes, the latest for each key, to the database. After an error it may
             receive the same change again.
-        ttl: How long values stay in the cache. If a value expires before its change is written, readers
-            get the database's old value until then.
+        ttl: How long values stay in the cache. A value stays longer if its change is not written yet.
         batch: The maximum number of changes per write.
         interval: How long to wait for a batch to fill.
         pending_max: The maximum number of unwritten changes.

@@ -222,9 +222,11 @@ def test_concurrent_write_behind_keeps_cache_and_database_consistent(
             assert cache.get(f"same{number}") == database.read(f"same{number}")
 
 
-def interrupted(steps: Steps[None], meanwhile: Callable[[], None]) -> Steps[None]:
-    """Run `steps`, and call `meanwhile` after the first step."""
-    reply = yield next(steps)
+def interrupted(steps: Steps[None], meanwhile: Callable[[], None], after_steps: int = 1) -> Steps[None]:
+    """Run `steps`, and call `meanwhile` after the first `after_steps` steps."""
+    reply = None
+    for _ in range(after_steps):
+        reply = yield steps.send(reply)
     meanwhile()
     with contextlib.suppress(StopIteration):
         while True:
@@ -243,6 +245,56 @@ def test_delayed_cache_update_does_not_overwrite_a_newer_change(
         assert cache.get("a") == 2
         cache.run(intake.accept("a", 3, ()))
         assert cache.get("a") == 3
+
+
+@pytest.mark.parametrize("after_steps", [1, 2])
+@pytest.mark.parametrize("is_superseded", [False, True])
+def test_stalled_set_caches_its_value_only_if_no_later_change_was_written(
+    scripted: tuple[str, int], database: Database, after_steps: int, is_superseded: bool
+) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix=f"stalled:{after_steps}:{is_superseded}:")
+        rows = WriteBehind(cache, "rows", database.write_all, ttl=600, interval=0)
+
+        def meanwhile() -> None:
+            if is_superseded:
+                rows.set("a", 2)
+            with rows:
+                pass
+            cache.delete("a")
+
+        cache.run(interrupted(rows._intake.accept("a", 1, ()), meanwhile, after_steps))
+        assert (cache.get("a"), database.read("a")) == ((None, 2) if is_superseded else (1, 1))
+        assert cluster.ttl(cache.prefix + "a") <= 600
+
+
+def test_unwritten_value_outlives_its_ttl(scripted: tuple[str, int], database: Database) -> None:
+    database.write("a", 1)
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix="outlives:")
+        rows = WriteBehind(cache, "rows", database.write_all, ttl=0.001)
+        rows.set("a", 2)
+        cache.set("later", 1, 0.002)
+        wait_until(lambda: cache.get("later") is None, "the TTL to pass")
+        assert cache.get_or_load("a", lambda: database.read("a"), 60) == 2
+        with rows:
+            pass
+        assert (cache.get("a"), database.read("a")) == (None, 2)
+
+
+def test_writer_renews_the_leases_of_unwritten_values(
+    scripted: tuple[str, int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pycluster.client.patterns.writing.journal.LEASE_RENEW_BATCH_ENTRIES", 2)
+    keys, ttls = [f"leased:{number}" for number in range(5)], list[int]()
+    with Cluster(*scripted) as cluster:
+        rows = WriteBehind(Cache(cluster), "leased", lambda _: ttls.extend(map(cluster.ttl, keys)), ttl=600)
+        for key in keys:
+            rows.set(key, 1)
+            cluster.expire(key, 600)
+        with rows:
+            pass
+        assert min(ttls) > 600 >= max(map(cluster.ttl, keys))
 
 
 def test_write_behind_loses_nothing_while_the_database_disk_is_full(
