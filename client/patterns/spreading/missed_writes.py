@@ -1,9 +1,13 @@
 """Records the writes that a server of a ring has missed, so that it serves no stale value when it returns.
 
-A client that writes a key to a fallback server adds the key to a set on the skipped server's *keeper*, which
-is the next server in address order. Every client uses a server only under a short lease, which it takes when
-it finds that set empty. Otherwise it deletes the listed keys first. A writer waits until all earlier leases
-have expired, which delays only the first writes of an outage.
+A client that writes a key to a fallback server adds the key to a set on each of the skipped server's *keepers*,
+which are the next servers in address order. Every client uses a server only under a short lease, which it
+takes when it finds those sets empty. Otherwise it deletes the listed keys first. A writer waits until all
+earlier leases have expired, which delays only the first writes of an outage.
+
+The sets can be evicted or lost in a restart, so a writer also retains its keys and adds a *marker* to the sets.
+A client that deletes the listed keys copies the marker to the server. If the writer later finds the sets empty
+and no marker on the server, it deletes its keys itself.
 """
 
 from __future__ import annotations
@@ -14,9 +18,9 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pycluster.client.address import Address
-from pycluster.client.errors import ClusterError, NodeError, NoNodeReachableError
+from pycluster.client.errors import ClusterError, ConnectionFailedError, NodeError, NoNodeReachableError
 from pycluster.client.patterns.spreading.ring import Ring
-from pycluster.client.protocol.resp import encode
+from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -26,6 +30,9 @@ LEASE_MS: Final = 250
 MISSED_KEYS_MAX: Final = 1_000_000
 DELETE_BATCH_KEYS: Final = 1_000
 BATCHES_PER_CALL_MAX: Final = 4
+LOST_BATCH_KEYS: Final = 10_000
+KEEPERS_MAX: Final = 3
+MARKER_TTL_S: Final = 24 * 3_600
 
 
 class MissedWrites:
@@ -47,26 +54,35 @@ class MissedWrites:
     ) -> None:
         self._ring, self._copies, self._execute, self._is_down = ring, copies, execute, is_down
         nodes = sorted(ring.weights)
-        self._keepers = dict(zip(nodes, nodes[1:] + nodes[:1], strict=True))
+        self._keepers = {
+            node: (nodes[index + 1 :] + nodes[:index])[:KEEPERS_MAX] for index, node in enumerate(nodes)
+        }
         self._lease_end_ms: dict[Address, int] = {}
         self._markers: dict[Address, tuple[str, int]] = {}
-        """A member that this client added to a server's set, and the time by which it was added."""
+        """A member that this client added to a server's sets, and the time by which it was added."""
+        self._recorded: dict[Address, dict[bytes, str]] = {node: {} for node in nodes}
+        """The keys that this client has recorded, each with the marker that was in the sets."""
+        self._behind: set[Address] = set()
+        """The servers whose sets were not empty when this client last read them."""
 
     def record(self, node: Address, key: bytes) -> None:
         """Record that ``node`` has missed a write of ``key``. Raises ClusterError if that is impossible."""
-        keeper, name = self._keepers[node], _set_name(node)
-        if self._execute(keeper, "SCARD", name) >= MISSED_KEYS_MAX:
+        name, recorded = _set_name(node), self._recorded[node]
+        sizes = self._on_keepers(node, "SCARD", name).values()
+        if max(len(recorded), *sizes) >= MISSED_KEYS_MAX:
             raise ClusterError(
                 f"{node} has missed writes of {MISSED_KEYS_MAX:,} keys; restart it or remove it from the ring"
             )
-        self._execute(keeper, "SADD", name, key)
-        # While the marker is in the set, no client has found the set empty.
+        self._on_keepers(node, "SADD", name, key)
+        # While the marker is in a set, no client has found that set empty.
         marker, added_ms = self._markers.get(node, ("", 0))
-        if not marker or not self._execute(keeper, "SISMEMBER", name, marker):
+        if not marker or not all(self._on_keepers(node, "SISMEMBER", name, marker).values()):
             marker = f"{name}:{clock.new_token()}"
-            self._execute(keeper, "SADD", name, marker)
+            self._on_keepers(node, "SADD", name, marker)
             added_ms = clock.monotonic_ms()
             self._markers[node] = marker, added_ms
+        recorded[key] = marker
+        self._behind.add(node)
         time.sleep(max(0, added_ms + LEASE_MS - clock.monotonic_ms()) / 1_000)
 
     def catch_up(self, node: Address) -> bool:
@@ -75,37 +91,72 @@ class MissedWrites:
             now_ms = clock.monotonic_ms()
             if now_ms < self._lease_end_ms.get(node, 0):
                 return True
-            keys = self._read_batch(node)
-            if not keys:
-                self._lease_end_ms[node] = now_ms + LEASE_MS
-                return True
             try:
+                keys = self._read_batch(node) or self._lost_batch(node)
+                if not keys:
+                    self._lease_end_ms[node] = now_ms + LEASE_MS
+                    return True
                 self._delete(node, keys)
             except UNREACHABLE_ERRORS as exc:
                 log.info("failed to delete the keys whose writes %s has missed: %s", node, exc)
                 return False
         return False
 
+    def _on_keepers(self, node: Address, *command: Argument) -> dict[Address, Any]:
+        """Run a command on the reachable keepers of ``node``. Raises NoNodeReachableError if there is none."""
+        replies, failed = {}, list[tuple[Address, Exception]]()
+        for keeper in self._keepers[node]:
+            try:
+                if self._is_down(keeper):
+                    raise ConnectionFailedError(keeper, "it was unreachable a moment ago")
+                replies[keeper] = self._execute(keeper, *command)
+            except UNREACHABLE_ERRORS as exc:
+                failed.append((keeper, exc))
+        if not replies:
+            raise NoNodeReachableError(failed)
+        return replies
+
     def _read_batch(self, node: Address) -> list[bytes]:
-        """Return some missed keys. A server stays in use without its keeper, and writers then get errors."""
-        keeper = self._keepers[node]
-        if keeper == node or self._is_down(keeper):
-            return []
+        """Return some missed keys. If no set is readable, raise unless they were last seen empty."""
         try:
-            return list(map(encode, self._execute(keeper, "SRANDMEMBER", _set_name(node), DELETE_BATCH_KEYS)))
+            batches = self._on_keepers(node, "SRANDMEMBER", _set_name(node), DELETE_BATCH_KEYS)
         except (ClusterError, TimeoutError) as exc:
-            log.info("cannot check which writes %s has missed: %s", node, exc)
+            if node in self._behind:
+                raise
+            log.debug("cannot check which writes %s has missed: %s", node, exc)
             return []
+        keys = list({encode(key) for batch in batches.values() for key in batch})
+        if keys:
+            self._behind.add(node)
+        else:
+            self._behind.discard(node)
+        return keys
+
+    def _lost_batch(self, node: Address) -> list[bytes]:
+        """Return some keys that this client has recorded, if their sets are gone without a catch-up."""
+        recorded = self._recorded[node]
+        snapshot = recorded.copy()
+        markers = set(snapshot.values())
+        lost_markers = {marker for marker in markers if self._execute(node, "GET", marker) is None}
+        for key, marker in snapshot.items():
+            if marker not in lost_markers and recorded.get(key) == marker:
+                recorded.pop(key, None)
+        return [key for key, marker in snapshot.items() if marker in lost_markers][:LOST_BATCH_KEYS]
 
     def _delete(self, node: Address, keys: list[bytes]) -> None:
         """Delete the keys on ``node``, and on the fallback servers, where the next outage would find them."""
+        name = _set_name(node)
         self._execute(node, "DEL", *keys)
+        for key in keys:
+            self._recorded[node].pop(key, None)
+            if key.startswith(f"{name}:".encode()):
+                self._execute(node, "SET", key, "", "EX", MARKER_TTL_S)
         # Before the fallback servers, so that a concurrent write to one of them is recorded again.
-        self._execute(self._keepers[node], "SREM", _set_name(node), *keys)
+        self._on_keepers(node, "SREM", name, *keys)
         homes = {key: self._ring.nodes(key, self._copies) for key in keys}
         for other in self._keepers:
             fallback_keys = [key for key in keys if other not in homes[key]]
-            if fallback_keys and not self._is_down(other):
+            if fallback_keys and other != node and not self._is_down(other):
                 self._execute(other, "DEL", *fallback_keys)
 
 

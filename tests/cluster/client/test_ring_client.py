@@ -1,11 +1,13 @@
 """`RingClient` shards keys over independent servers and survives the loss of one."""
 
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, nullcontext
 from unittest.mock import patch
 
 import pytest
 from client_servers.valkey import StandaloneValkey, send_command
 
+from pycluster.client import Address
 from pycluster.client.errors import ClusterError, ConnectionFailedError, NoNodeReachableError, UsageError
 from pycluster.client.patterns import RingClient
 
@@ -70,6 +72,63 @@ def test_no_client_reads_a_stale_value_after_a_server_returns() -> None:
             with outage():
                 assert writer.get(changed) is None
             assert send_command(first.address, "DBSIZE") == 0
+
+
+def unreachable(ring: RingClient, node: Address) -> AbstractContextManager[object]:
+    """Make a server unreachable for one client."""
+    return patch.object(
+        ring._clients[node], "execute", side_effect=ConnectionFailedError(node, "partitioned")
+    )
+
+
+@pytest.fixture(scope="module")
+def servers() -> Iterator[list[Address]]:
+    with StandaloneValkey() as first, StandaloneValkey() as second, StandaloneValkey() as third:
+        yield sorted(Address(*server.address) for server in (first, second, third))
+
+
+def miss_a_write(writer: RingClient, node: Address) -> str:
+    """Return a key that has an old value on `node`, because a later write has missed that server."""
+    for server in writer.ring.weights:
+        send_command(server, "FLUSHALL")
+    key = next(key for key in KEYS if writer.ring.node(key) == node)
+    writer.set(key, "old")
+    with unreachable(writer, node):
+        writer.set(key, "new")
+    writer._down_until_ms.clear()
+    return key
+
+
+@pytest.mark.parametrize("is_evicted", [True, False])
+def test_missed_write_survives_the_loss_of_one_set(servers: list[Address], is_evicted: bool) -> None:
+    with RingClient(servers) as writer, RingClient(servers) as reader:
+        key = miss_a_write(writer, servers[0])
+        if is_evicted:
+            send_command(servers[1], "DEL", f"ring:missed:{servers[0]}")
+        with nullcontext() if is_evicted else unreachable(reader, servers[1]):
+            assert reader.get(key) is None
+
+
+def test_writer_deletes_its_missed_keys_if_all_sets_are_evicted(servers: list[Address]) -> None:
+    with RingClient(servers) as writer, RingClient(servers) as reader:
+        key = miss_a_write(writer, servers[0])
+        for keeper in servers[1:]:
+            send_command(keeper, "DEL", f"ring:missed:{servers[0]}")
+        assert (writer.get(key), reader.get(key)) == (None, None)
+
+
+def test_writer_keeps_values_written_after_another_client_caught_up(servers: list[Address]) -> None:
+    with RingClient(servers) as writer, RingClient(servers) as other:
+        key = miss_a_write(writer, servers[0])
+        other.set(key, "latest")
+        assert writer.get(key) == b"latest"
+
+
+def test_server_with_missed_writes_is_not_used_while_its_sets_are_unreachable(servers: list[Address]) -> None:
+    with RingClient(servers[:2]) as writer:
+        key = miss_a_write(writer, servers[0])
+        with unreachable(writer, servers[1]), pytest.raises(NoNodeReachableError):
+            writer.get(key)
 
 
 def test_executed_write_changes_every_copy() -> None:
