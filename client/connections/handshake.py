@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 from pycluster.client.address import Address
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, ResponseError
 from pycluster.client.options import ClientOptions, ReadFrom
-from pycluster.client.protocol.tokens import SUPPORT_QUERY
+from pycluster.client.protocol.tokens import CONSISTENCY_QUERY, SUPPORT_QUERY
 from pycluster.client.unix_sockets import DISCOVERY_COMMAND
 from pycluster.runtime.member_login import INTERNAL_USER, new_login
 
@@ -69,6 +69,9 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
         options.tokens.handle_support_reply(replies[len(required)])
     if query_unix_socket:
         options.known_sockets.handle_discovery_reply(address, replies[-1], own_address)
+    if options.tokens.is_consistency_query_due():
+        (reply,) = yield [CONSISTENCY_QUERY]
+        options.tokens.handle_consistency_reply(reply)
     return protocol
 
 

@@ -103,14 +103,17 @@ class AsyncExecutor:
         """
         payload = pack(request.args)
         tokens, session = self.options.tokens, None
-        if (request.access is WRITE or request.use_token) and request.needs_token():
+        if ((request.access is WRITE or request.use_token) and request.needs_token()) or (
+            tokens.covers_overwrites and request.is_overwrite()
+        ):
             if not self.router.slots.loaded:  # the first handshake reveals whether the server supports tokens
                 deadline_ms = now_ms() + timeout_ms
                 await self.ensure_slots_loaded(deadline_ms)
                 timeout_ms = max(1, deadline_ms - now_ms())
             if request.block_ms > tokens.block_ms_max and tokens.is_usable():
                 return await self._call_in_rounds(request, timeout_ms, retries_max)
-            if (session := tokens.acquire()) is not None:
+            needs_token = tokens.covers_overwrites or request.needs_token()  # the handshake may change this
+            if needs_token and (session := tokens.acquire()) is not None:
                 payload = session.wrap(payload, session.acknowledged)
         try:
             can_multiplex = timeout_ms == self.options.timeout_ms or retries_max is not None

@@ -94,7 +94,9 @@ class Executor:
         router, tokens, session = self.router, self.options.tokens, None
         if not router.slots.loaded:
             self.ensure_slots_loaded(deadline_ms)
-        if (request.access is WRITE or request.use_token) and request.needs_token():
+        if ((request.access is WRITE or request.use_token) and request.needs_token()) or (
+            tokens.covers_overwrites and request.is_overwrite()
+        ):
             if request.block_ms > tokens.block_ms_max and tokens.is_usable():
                 return self._call_in_rounds(request, timeout_ms, retries_max)
             if (session := tokens.acquire()) is not None:

@@ -166,6 +166,11 @@ _NON_RETRYABLE_SET_SPEC: Final = CommandSpec(access=Access.WRITE, key_index=1)
 # SET may see or return a different value than the first attempt.
 _SET_RETRYABLE_OPTIONS: Final = {b"XX": 0, b"KEEPTTL": 0, b"EX": 1, b"PX": 1, b"EXAT": 1, b"PXAT": 1}
 
+OVERWRITING_COMMANDS: Final = frozenset(
+    {*_KEY_AT_INDEX_1[Access.IDEMPOTENT].split(), "SET", "GETEX", "EXPIRE", "PEXPIRE", "JSON.SET"}
+)
+"""The writes that can be idempotent. A retry still undoes another client's write between the attempts."""
+
 CACHED_SPECS_MAX: Final = 1_000
 """The maximum number of cached COMMAND INFO results, so that bogus command names cannot exhaust memory."""
 

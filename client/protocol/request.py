@@ -18,7 +18,7 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.command_table import OVERWRITING_COMMANDS, WRITE, Access, command_name
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.resp import Argument
 
@@ -103,6 +103,13 @@ class Request(Operation[R], accelerator.RequestFields[R]):
     def needs_token(self) -> bool:
         """Return whether the command gets a token. Without a key, a retry could reach another shard."""
         return (self.access is WRITE if self.use_token is None else self.use_token) and self.key is not None
+
+    def is_overwrite(self) -> bool:
+        """Return whether the command is an idempotent write, which needs a token to be linearizable."""
+        if self.access is not Access.IDEMPOTENT or self.use_token is False or self.key is None:
+            return False
+        name = self.args[0]
+        return (name.upper() if type(name) is str else command_name(self.args)) in OVERWRITING_COMMANDS
 
     def parts(self, topology: Topology) -> list[Part]:
         return [Part(self)]

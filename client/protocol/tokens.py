@@ -16,6 +16,8 @@ from pycluster.client.protocol import accelerator
 
 SUPPORT_QUERY: Final = ("ONCE",)
 """A server that supports tokens replies with its clock and the lifetime of a session."""
+CONSISTENCY_QUERY: Final = ("CONFIG", "GET", "consistency")
+CONSISTENCY_QUERY_INTERVAL_S: Final = 60
 UNSUPPORTED_PAUSE_S: Final = 60
 """How long no tokens are sent after a node has turned out not to support them, as during an upgrade."""
 
@@ -73,10 +75,14 @@ class TokenSource:
 
     Attributes:
         block_ms_max: How long a command with a token may block, so that its session outlives any retry.
+        covers_overwrites: Whether idempotent writes get tokens too. They do unless the servers are known to use
+            eventual consistency.
     """
 
     def __init__(self) -> None:
         self.block_ms_max = 0
+        self.covers_overwrites = True
+        self._consistency_due_s = 0.0
         self._idle: list[TokenSession] = []
         self._usable_from_s = float("inf")
         self._paused_until_s = 0.0
@@ -92,6 +98,17 @@ class TokenSource:
                 self._usable_from_s = self._paused_until_s
             case _:
                 self._pause()
+                self.covers_overwrites, self._consistency_due_s = False, 0.0
+
+    def is_consistency_query_due(self) -> bool:
+        """Return whether a new connection should send :data:`CONSISTENCY_QUERY`."""
+        return self.is_usable() and time.time() >= self._consistency_due_s
+
+    def handle_consistency_reply(self, reply: Any) -> None:
+        """Record a node's reply to :data:`CONSISTENCY_QUERY`."""
+        values = reply.values() if isinstance(reply, dict) else reply if isinstance(reply, list) else ()
+        self.covers_overwrites = not any(value in (b"eventual", "eventual") for value in values)
+        self._consistency_due_s = time.time() + CONSISTENCY_QUERY_INTERVAL_S
 
     def handle_rejection(self, session: TokenSession, error: ResponseError) -> None:
         """Record an error for which :func:`is_token_rejection` is true."""

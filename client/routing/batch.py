@@ -4,6 +4,7 @@ commands.
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
@@ -183,8 +184,13 @@ class Batch:
         """
         if not self._has_started:
             self._has_started = True
-            may_need_tokens = self._fan_out is None or self._fan_out.token_count > 0
-            if may_need_tokens and self.router.options.tokens.is_usable():
+            tokens, first = self.router.options.tokens, self._fan_out
+            may_need_tokens = (
+                first is None
+                or first.token_count > 0
+                or (tokens.covers_overwrites and first.common_access is not READ)
+            )
+            if may_need_tokens and tokens.is_usable():
                 self._assign_tokens()
         if self._fan_out is not None:
             fan_out, self._fan_out = self._fan_out, None
@@ -240,18 +246,22 @@ class Batch:
     def _assign_tokens(self) -> None:
         """Give a token to each command that needs one. Its sequence number follows from its position."""
         options, fan_out, count = self.router.options, self._fan_out, len(self)
-        reads_from_replicas = options.read_from is not ReadFrom.PRIMARY
+        find_positions = functools.partial(
+            token_positions,
+            reads_from_replicas=options.read_from is not ReadFrom.PRIMARY,
+            covers_overwrites=options.tokens.covers_overwrites,
+        )
         positions: Sequence[int]
         if fan_out is None:
             requests, slots = [item.request for item in self.pending], [item.slot for item in self.pending]
             if sum([request.block_ms for request in requests]) > options.tokens.block_ms_max:
                 return  # the session could expire before the last command runs
-            positions = token_positions(requests, slots, reads_from_replicas=reads_from_replicas)
+            positions = find_positions(requests, slots)
         elif fan_out.token_count == count:
             positions = range(count)
         else:
             requests, slots = list(map(fan_out.request_at, range(count))), fan_out.commands.slots()
-            positions = token_positions(requests, slots, reads_from_replicas=reads_from_replicas)
+            positions = find_positions(requests, slots)
         if not positions or count > TOKENS_PER_CALL_MAX or (session := options.tokens.acquire()) is None:
             return
         self._session, first = session, session.acknowledged
@@ -419,9 +429,11 @@ class Batch:
 
     def _is_repeatable(self, request: Request[Any]) -> bool:
         """Return whether a command may be retried without a token."""
-        return request.access is not WRITE or (
-            self.router.options.retry_lost_writes and not request.use_token
+        options = self.router.options
+        is_unsafe = request.access is WRITE or (
+            options.tokens.covers_overwrites and options.tokens.is_usable() and request.is_overwrite()
         )
+        return not is_unsafe or (options.retry_lost_writes and not request.use_token)
 
     def _replace_token(self, item: BatchItem, rejection: ResponseError, ambiguous: Exception | None) -> None:
         """Retry a command whose token was rejected, unless an earlier attempt may have been executed."""

@@ -13,6 +13,7 @@ from support.accelerator import both_implementations
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, ConnectionFailedError, ConnectionLostError
+from pycluster.client.events import Retried
 from pycluster.client.patterns import Cache, SlidingWindow, WriteBehind
 from pycluster.client.routing import redirects
 from pycluster.supervisor import LocalServer
@@ -248,3 +249,53 @@ def test_node_without_token_support_gets_plain_commands_on_a_new_connection(shel
         run(shell, scenario, server.address)
         assert [command[0] for command in server.received] == [b"MULTI", b"INCRBY"] * 2 + [b"EXEC"]
         assert server.connections == 2
+
+
+async def single_set(client):
+    await client.set("k", "first")
+
+
+async def raw_set(client):
+    await client.execute("set", "k", "first")
+
+
+async def multi_key_set(client):
+    await client.mset({"k": "first"})
+
+
+async def pipelined_set(client):
+    pipe = client.pipeline()
+    pipe.set("k", "first")
+    await pipe.execute()
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+@pytest.mark.parametrize("operation", [single_set, raw_set, multi_key_set, pipelined_set])
+def test_retried_set_keeps_a_later_write_unless_consistency_is_eventual(proxy, admin, shell, operation):
+    """The user cannot read the mode, so the client acts as in acknowledged mode."""
+    admin.execute_command("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-config")
+    seen = []
+
+    def write_in_between(event):
+        if isinstance(event, Retried):
+            seen.append(admin.set("k", "second", get=True))
+
+    async def scenario(client):
+        await client.ping()
+        proxy.cut("reply", 0)
+        await operation(client)
+
+    login = {"username": "app", "password": "secret"}
+    run(shell, scenario, proxy.address, unix_sockets=False, on_event=write_in_between, **login)
+    assert (seen[0], admin.get("k")) == (b"first", b"second")
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+def test_set_has_no_token_in_eventual_mode(running_server, admin, shell):
+    async def scenario(client):
+        for operation in (single_set, multi_key_set, pipelined_set):
+            await operation(client)
+
+    sessions = admin.info("stats")["once_sessions"]
+    run(shell, scenario, running_server.address)
+    assert admin.info("stats")["once_sessions"] <= sessions

@@ -88,7 +88,7 @@ def shop(scripted: tuple[str, int], request: pytest.FixtureRequest) -> Iterator[
             client.close()
         for node in admin.primaries:
             send_command(node, "ACL", "DELUSER", USER)
-    assert set(denied) <= {b"client|setinfo", b"client|unixsocket"}  # optional commands
+    assert set(denied) <= {b"client|setinfo", b"client|unixsocket", b"config|get"}  # optional commands
 
 
 def with_acl_for(*names: str) -> pytest.MarkDecorator:

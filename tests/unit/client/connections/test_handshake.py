@@ -62,8 +62,26 @@ def test_tokens_are_used_only_while_every_node_supports_them(reply: Any) -> None
     options = ClientOptions(protocol=2)
     assert not options.tokens.is_usable()
     for support, is_usable in (([1_800_000_000_000, 300_000], True), (reply, False)):
-        run_handshake(options, [support, b"OK"])
+        run_handshake(options, [support, b"OK"], [[]])
         assert options.tokens.is_usable() == is_usable
+
+
+@pytest.mark.parametrize(
+    ("reply", "covers_overwrites"),
+    [
+        ({b"consistency": b"eventual"}, False),
+        (["consistency", "eventual"], False),
+        ({b"consistency": b"acknowledged"}, True),
+        (error_from_reply("NOPERM no"), True),
+    ],
+)
+def test_idempotent_writes_get_tokens_unless_consistency_is_eventual(
+    reply: Any, covers_overwrites: bool
+) -> None:
+    options, support = ClientOptions(protocol=2), [[1_800_000_000_000, 300_000], b"OK"]
+    rounds, _ = run_handshake(options, support, [reply])
+    assert rounds[1] == [("CONFIG", "GET", "consistency")]
+    assert options.tokens.covers_overwrites == covers_overwrites
 
 
 def test_wrong_password_raises_authentication_error() -> None:
