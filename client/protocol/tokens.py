@@ -75,8 +75,8 @@ class TokenSource:
 
     Attributes:
         block_ms_max: How long a command with a token may block, so that its session outlives any retry.
-        covers_overwrites: Whether idempotent writes get tokens too. They do unless the servers are known to use
-            eventual consistency.
+        covers_overwrites: Whether idempotent writes get tokens too. They do unless the servers are known to
+            use eventual consistency.
     """
 
     def __init__(self) -> None:

@@ -32,9 +32,10 @@ class Tags:
     Attributes:
         prefix: Prepended to the tag keys.
         names: The tag names, without duplicates.
-        variant: The encoded variant of the call, or empty. Some different arguments have the same default key,
-            such as a list and a tuple, and clients of all releases must agree on keys to invalidate them. A
-            value is valid only for its own variant, which it stores like a tag without a name or a key.
+        variant: The encoded variant of the call, or empty. Some different arguments have the same default
+            key, such as a list and a tuple, and clients of all releases must agree on keys to invalidate
+            them. A value is valid only for its own variant, which it stores like a tag without a name or a
+            key.
     """
 
     prefix: str

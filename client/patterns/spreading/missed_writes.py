@@ -1,13 +1,13 @@
 """Records the writes that a server of a ring has missed, so that it serves no stale value when it returns.
 
-A client that writes a key to a fallback server adds the key to a set on each of the skipped server's *keepers*,
-which are the next servers in address order. Every client uses a server only under a short lease, which it
-takes when it finds those sets empty. Otherwise it deletes the listed keys first. A writer waits until all
-earlier leases have expired, which delays only the first writes of an outage.
+A client that writes a key to a fallback server adds the key to a set on each of the skipped server's
+*keepers*, which are the next servers in address order. Every client uses a server only under a short lease,
+which it takes when it finds those sets empty. Otherwise it deletes the listed keys first. A writer waits
+until all earlier leases have expired, which delays only the first writes of an outage.
 
-The sets can be evicted or lost in a restart, so a writer also retains its keys and adds a *marker* to the sets.
-A client that deletes the listed keys copies the marker to the server. If the writer later finds the sets empty
-and no marker on the server, it deletes its keys itself.
+The sets can be evicted or lost in a restart, so a writer also retains its keys and adds a *marker* to the
+sets. A client that deletes the listed keys copies the marker to the server. If the writer later finds the
+sets empty and no marker on the server, it deletes its keys itself.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class MissedWrites:
         return False
 
     def _on_keepers(self, node: Address, *command: Argument) -> dict[Address, Any]:
-        """Run a command on the reachable keepers of ``node``. Raises NoNodeReachableError if there is none."""
+        """Run a command on the reachable keepers of ``node``. Raises NoNodeReachableError if none is."""
         replies, failed = {}, list[tuple[Address, Exception]]()
         for keeper in self._keepers[node]:
             try:

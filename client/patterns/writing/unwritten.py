@@ -4,8 +4,8 @@ Without such a value, readers would load the old value from the database. It the
 protects it from eviction on a pycluster node (``node/engine/src/evict/coordination.rs``). Once the change is
 written, the value is *settled*: it loses the flag, and any older value under its key is deleted.
 
-Until then, the value has a lease in addition to its TTL, which the journal's writer renews. It does not simply
-lack an expiry, because it would remain forever if a failover lost its change.
+Until then, the value has a lease in addition to its TTL, which the journal's writer renews. It does not
+simply lack an expiry, because it would remain forever if a failover lost its change.
 """
 
 from __future__ import annotations
