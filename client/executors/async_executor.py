@@ -104,7 +104,7 @@ class AsyncExecutor:
         payload = pack(request.args)
         tokens, session = self.options.tokens, None
         if ((request.access is WRITE or request.use_token) and request.needs_token()) or (
-            tokens.covers_overwrites and request.is_overwrite()
+            tokens.covers_overwrites and self.router.slots.loaded and request.is_overwrite()
         ):
             if not self.router.slots.loaded:  # the first handshake reveals whether the server supports tokens
                 deadline_ms = now_ms() + timeout_ms
@@ -112,8 +112,7 @@ class AsyncExecutor:
                 timeout_ms = max(1, deadline_ms - now_ms())
             if request.block_ms > tokens.block_ms_max and tokens.is_usable():
                 return await self._call_in_rounds(request, timeout_ms, retries_max)
-            needs_token = tokens.covers_overwrites or request.needs_token()  # the handshake may change this
-            if needs_token and (session := tokens.acquire()) is not None:
+            if (session := tokens.acquire()) is not None:
                 payload = session.wrap(payload, session.acknowledged)
         try:
             can_multiplex = timeout_ms == self.options.timeout_ms or retries_max is not None
@@ -191,6 +190,9 @@ class AsyncExecutor:
         router = self.router
         if not router.slots.loaded:
             await self.ensure_slots_loaded(deadline_ms)
+            tokens = self.options.tokens
+            if tokens.covers_overwrites and tokens.is_usable() and request.is_overwrite():  # needs a token
+                return await AsyncExecutor.call(self, request, max(1, deadline_ms - now_ms()), retries_max)
         address = router.address_for_request(request)
         error: Exception | None = None
         if address is not None and address not in router.refresh.unresponsive:

@@ -282,6 +282,8 @@ def test_retried_set_keeps_a_later_write_unless_consistency_is_eventual(proxy, a
 
     async def scenario(client):
         await client.ping()
+        await operation(client)  # opens the connection that is cut
+        admin.delete("k")
         proxy.cut("reply", 0)
         await operation(client)
 

@@ -196,6 +196,7 @@ def test_write_with_a_lost_reply_does_not_follow_its_key_to_a_node_without_the_r
 
     replies = reply_sequence(None, f"-ASK 12182 {new.address}\r\n".encode())
     del old.handshake_replies[b"ONCE"]
+    old.handshake_replies[b"CONFIG"] = b"*2\r\n$11\r\nconsistency\r\n$8\r\neventual\r\n"
     old.script = lambda args: b"*2\r\n:1700000000000\r\n:300000\r\n" if args == [b"ONCE"] else replies(args)
     shells.run(shell, scenario, old.address)
     assert new.received == []

@@ -31,7 +31,7 @@ WRITERS: dict[str, Callable[[Cache, str], object]] = {
     "load": lambda cache, key: cache.get_or_load(key, lambda: 1, 60),
     "uncached-load": lambda cache, key: cache.get_or_load(key, lambda: None, 60, absent_ttl=0),
     "batch-load": lambda cache, key: cache.get_or_load_many([key], lambda _: {key: 1}, 60),
-    "write-through": lambda cache, key: WriteThrough(cache, lambda *_: None, 60).set(key, 1),
+    "write-through": lambda cache, key: WriteThrough[int](cache, lambda *_: None, 60).set(key, 1),
     "write-behind": lambda cache, key: WriteBehind(cache, key, len, ttl=60).set(key, 1),
 }
 

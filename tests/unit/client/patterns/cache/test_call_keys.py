@@ -231,7 +231,8 @@ def test_functions_that_share_a_key_log_a_warning(caplog: pytest.LogCaptureFixtu
     assert len(caplog.records) == 1
 
 
-OtherColour: Any = enum.Enum("Colour", {"RED": 1}, module="paint")
+make_enum: Any = enum.Enum
+OtherColour = make_enum("Colour", {"RED": 1}, module="paint")
 Point = collections.namedtuple("Point", "x y")
 
 
