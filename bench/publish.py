@@ -1,34 +1,28 @@
-"""``scripts/bench publish``: write saved results into the benchmarks page, its chart and the goals."""
+"""``scripts/bench publish``: write saved results into the complete report, the summary and the goals."""
 
 import itertools
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+import attrs
 import click
 
-from pycluster.bench import results_file
-from pycluster.bench.chart import draw_chart
+from pycluster.bench import pages, published_runs, results_file
 from pycluster.bench.definitions.kinds import COMMIT_PREFIX
 from pycluster.bench.definitions.report import HEADLINE_ROWS, RELEASE_RATIO_MAX
 from pycluster.bench.entry_point import run_command
-from pycluster.bench.results import (
-    Comparison,
-    format_estimate,
-    format_number,
-    judge,
-    markdown_table,
-    to_markdown,
-)
+from pycluster.bench.published_runs import Published, PublishedRun, summarize
+from pycluster.bench.results import Comparison, format_estimate, judge, markdown_table
 from pycluster.bench.servers import REPOSITORY_ROOT, BenchError
 
-PAGE, CHART, GOALS = "docs/benchmarks.md", "docs/images/cpu-per-operation.svg", "bench/goals.md"
+RUNS, SECTIONS = "bench/published/runs.json", "bench/published/sections.toml"
+GOALS, CHANGELOG = "bench/goals.md", "CHANGELOG.md"
+INPUTS = (RUNS, SECTIONS, GOALS, CHANGELOG, pages.PAGE)
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
-@click.argument(
-    "paths", metavar="FILE...", nargs=-1, required=True, type=click.Path(dir_okay=False, path_type=Path)
-)
+@click.argument("paths", metavar="[FILE]...", nargs=-1, type=click.Path(dir_okay=False, path_type=Path))
 @click.option(
     "--root", type=click.Path(file_okay=False, path_type=Path), default=REPOSITORY_ROOT, hidden=True
 )
@@ -36,22 +30,24 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
     """Write the results of `scripts/bench --json FILE` into the documentation.
 
     Each file gets its own table, even if files have rows in common. Rows that no file has keep their
-    published values. Goals are judged from the first file that can judge them. The headline, the chart and
+    published values. Goals are judged from the first file that can judge them. The CPU table, its chart and
     the comparison with the last release come from the first file that has all headline rows.
+
+    Without FILE, only regenerates the pages from bench/published/.
     """
     try:
         comparisons = [_load_publishable(path) for path in paths]
         headline = next(filter(_has_headline, comparisons), None)
-        page = update_page((root / PAGE).read_text(encoding="utf-8"), comparisons, headline)
-        goals = (root / GOALS).read_text(encoding="utf-8")
+        files = {name: (root / name).read_text(encoding="utf-8") for name in INPUTS}
+        published = published_runs.from_json(files[RUNS])
+        published = update_runs(published, comparisons, headline, _release_names(files[CHANGELOG]))
+        goals = files[GOALS]
         for comparison in reversed(comparisons):
             goals = update_goals(goals, comparison)
-        chart = draw_chart(headline) if headline else None
-        (root / PAGE).write_text(page, encoding="utf-8")
-        (root / GOALS).write_text(goals, encoding="utf-8")
-        if chart:
-            (root / CHART).write_text(chart, encoding="utf-8")
-    except (BenchError, OSError) as exc:
+        generated = pages.render(published, files[SECTIONS], files[pages.PAGE])
+        for name, text in {**generated, RUNS: published_runs.to_json(published), GOALS: goals}.items():
+            (root / name).write_text(text, encoding="utf-8")
+    except (BenchError, OSError, ValueError) as exc:
         raise click.ClickException(str(exc)) from exc
     for path, comparison in zip(paths, comparisons, strict=True):
         suffix = " and the headline" if comparison is headline else ""
@@ -70,15 +66,23 @@ def _load_publishable(path: Path) -> Comparison:
     return comparison
 
 
-def update_page(page: str, comparisons: Sequence[Comparison], headline: Comparison | None) -> str:
-    """Add a table for each comparison, and remove their rows from the tables that were published earlier."""
+def update_runs(
+    published: Published,
+    comparisons: Sequence[Comparison],
+    headline: Comparison | None,
+    peer_names: Mapping[str, str],
+) -> Published:
+    """Add a run for each comparison, and remove their rows from the runs that were published earlier."""
     names = {row.work.name for comparison in comparisons for row in comparison.rows}
-    tables = [to_markdown(comparison, with_goals=False).strip() for comparison in comparisons]
-    page = _replace_block(page, "results", lambda old: "\n\n".join((*tables, *_tables_without(old, names))))
-    if headline is not None:
-        page = _replace_block(page, "headline", lambda _: _headline(headline))
-        page = _replace_block(page, "goals", lambda _: _peer_goals(headline))
-    return page
+    earlier = (_with_rows(run, {row.name for row in run.rows} - names) for run in published.runs)
+    runs = (*(summarize(each, peer_names) for each in comparisons), *(run for run in earlier if run.rows))
+    if headline is None:
+        return attrs.evolve(published, runs=runs)
+    return Published(
+        runs=runs,
+        headline=_with_rows(summarize(headline, peer_names), set(pages.SUMMARIES[pages.CPU].rows)),
+        goals=tuple(_peer_goals(headline, peer_names).split("\n")),
+    )
 
 
 def update_goals(goals: str, comparison: Comparison) -> str:
@@ -101,23 +105,14 @@ def _has_headline(comparison: Comparison) -> bool:
     return {row.work.name for row in comparison.rows}.issuperset(HEADLINE_ROWS)
 
 
-def _replace_block(page: str, name: str, replace: Callable[[str], str]) -> str:
-    begin, end = f"<!-- generated: {name} -->", f"<!-- end: {name} -->"
-    before, _, rest = page.partition(begin)
-    old, found, after = rest.partition(end)
-    if not found:
-        raise BenchError(f"{PAGE} needs the markers {begin} and {end}")
-    return f"{before}{begin}\n\n{replace(old.strip())}\n\n{end}{after}"
+def _with_rows(run: PublishedRun, names: set[str]) -> PublishedRun:
+    return attrs.evolve(run, rows=tuple(row for row in run.rows if row.name in names))
 
 
-def _tables_without(block: str, names: set[str]) -> Iterator[str]:
-    """Yield each caption with its table, without the named rows. Tables that become empty are omitted."""
-    paragraphs = block.split("\n\n")
-    for caption, table in itertools.pairwise(paragraphs):
-        if table.startswith("|"):
-            kept = [line for name, line in _with_row_names(table.split("\n")) if name not in names]
-            if len(kept) > 2:
-                yield "\n".join((caption, "", *kept))
+def _release_names(changelog: str) -> dict[str, str]:
+    """Map the peer name of each release's commit to a name with its version."""
+    releases = re.findall(r"^## (\S+) \(([0-9a-f]{8})[0-9a-f]*\)$", changelog, re.MULTILINE)
+    return {f"{COMMIT_PREFIX}{commit}": f"pycluster {version}" for version, commit in releases}
 
 
 def _with_row_names(lines: list[str]) -> Iterator[tuple[str | None, str]]:
@@ -129,24 +124,7 @@ def _with_row_names(lines: list[str]) -> Iterator[tuple[str | None, str]]:
         yield name, line
 
 
-def _headline(comparison: Comparison) -> str:
-    rows = [row for row in comparison.rows if row.work.name in HEADLINE_ROWS]
-    ratios = [comparison.ratios(row.figures[0]) for row in rows]
-    peers = [name for name in comparison.peers if any(name in each for each in ratios)]
-    lines = [
-        [
-            row.work.title.rpartition(", ")[0],
-            f"{format_number(row.figures[0].value.median)} us",
-            *(format_estimate(by_peer.get(name), is_ratio=True) for name in peers),
-        ]
-        for row, by_peer in zip(rows, ratios, strict=True)
-    ]
-    headings = ["Workload", "CPU per operation", *(f"Ratio to {name}" for name in peers)]
-    table = markdown_table(headings, lines, text_columns=1)
-    return f"{table}\n\nMeasured on {comparison.date}: {comparison.machine}."
-
-
-def _peer_goals(comparison: Comparison) -> str:
+def _peer_goals(comparison: Comparison, peer_names: Mapping[str, str]) -> str:
     lines = []
     for row in comparison.rows:
         for result in row.figures:
@@ -165,10 +143,11 @@ def _peer_goals(comparison: Comparison) -> str:
     headings = ("Benchmark", "CPU time relative to", "Ratio", "Floor", "Target", "Reached")
     commits = (name for name in comparison.peers if name.startswith(COMMIT_PREFIX))
     table = markdown_table(headings, lines, text_columns=2)
-    return "\n\n".join((table, *(_release_summary(comparison, name) for name in commits)))
+    summaries = (_release_summary(comparison, name, peer_names.get(name, name)) for name in commits)
+    return "\n\n".join((table, *summaries))
 
 
-def _release_summary(comparison: Comparison, commit: str) -> str:
+def _release_summary(comparison: Comparison, commit: str, title: str) -> str:
     """Classify the rows by their first metric that has an interval, relative to `RELEASE_RATIO_MAX`."""
     within: list[str] = []
     undecided: list[str] = []
@@ -185,8 +164,8 @@ def _release_summary(comparison: Comparison, commit: str) -> str:
             else:
                 (beyond if best > RELEASE_RATIO_MAX else undecided).append(name)
     groups = {"Within the floor": within, "The interval includes the floor": undecided, "Missed": beyond}
-    items = (f"- **{title}:** {', '.join(names) or 'none'}." for title, names in groups.items())
-    return "\n".join((f"Every row has a floor of {RELEASE_RATIO_MAX}x the cost of {commit}:", "", *items))
+    items = (f"- **{group}:** {', '.join(names) or 'none'}." for group, names in groups.items())
+    return "\n".join((f"Every row has a floor of {RELEASE_RATIO_MAX}x the cost of {title}:", "", *items))
 
 
 if __name__ == "__main__":

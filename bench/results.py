@@ -233,10 +233,10 @@ def to_table(comparison: Comparison) -> Table:
     return table
 
 
-def to_markdown(comparison: Comparison, *, with_goals: bool = True) -> str:
+def to_markdown(comparison: Comparison) -> str:
     """Render the metrics that have limits or are documented as a caption and a Markdown table."""
     peers, lines = _measured_peers(comparison), []
-    with_goals = with_goals and _has_verdicts(comparison)
+    with_goals = _has_verdicts(comparison)
     for row in comparison.rows:
         shown = [each for each in row.figures if each.figure.floor is not None or each.figure.is_documented]
         for index, result in enumerate(shown or row.figures):

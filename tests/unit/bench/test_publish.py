@@ -10,11 +10,14 @@ from click.testing import CliRunner, Result
 from pycluster.bench import results_file
 from pycluster.bench.definitions.report import HEADLINE_ROWS, REPORT_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS
-from pycluster.bench.publish import CHART, GOALS, PAGE, main
+from pycluster.bench.pages import PAGE, RESULTS, SUMMARIES
+from pycluster.bench.publish import GOALS, INPUTS, main
 from pycluster.bench.results import Comparison, build_row_result
 from pycluster.bench.servers import REPOSITORY_ROOT
 
 COSTS = {"pycluster": 1.0, "valkey 9": 2.0, "redis-server 8": 1.6, "floor server": 0.8, "commit 1a2b": 0.9}
+CHARTS = tuple(f"docs/images/{name}.svg" for name, summary in SUMMARIES.items() if summary.chart_title)
+FILES = (*INPUTS, RESULTS, *CHARTS)
 
 
 def save_run(path: Path, names: tuple[str, ...], **fields: Any) -> Path:
@@ -34,7 +37,7 @@ def save_run(path: Path, names: tuple[str, ...], **fields: Any) -> Path:
 
 def run_publish(root: Path, *paths: Path) -> Result:
     """Publish the files into a copy of the documentation."""
-    for name in (PAGE, GOALS, CHART):
+    for name in FILES:
         if not (root / name).exists():
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(REPOSITORY_ROOT / name, root / name)
@@ -42,15 +45,34 @@ def run_publish(root: Path, *paths: Path) -> Result:
 
 
 def publish(root: Path, names: tuple[str, ...], machine: str) -> str:
-    """Publish constant results for the rows, and return the page."""
+    """Publish constant results for the rows, and return the complete report."""
     result = run_publish(root, save_run(root / "results.json", names, machine=machine))
     assert result.exit_code == 0, result.output
-    return (root / PAGE).read_text()
+    return (root / RESULTS).read_text()
 
 
-def generated_block(page: str, name: str) -> str:
-    """Return one generated block of the page. Tables in other sections use the same row names."""
-    return page[page.index(f"<!-- generated: {name} -->") : page.index(f"<!-- end: {name} -->")]
+def server_results(report: str) -> str:
+    """Return the tables of the published runs. Tables in other sections use the same row names."""
+    return report[report.index("## Server results") : report.index("## Speed goals")]
+
+
+def test_generated_files_are_current(tmp_path: Path) -> None:
+    assert run_publish(tmp_path).exit_code == 0
+    outdated = [
+        name for name in FILES if (tmp_path / name).read_text() != (REPOSITORY_ROOT / name).read_text()
+    ]
+    assert outdated == [], "run scripts/bench publish"
+
+
+def test_commit_of_a_release_is_published_under_its_version(tmp_path: Path) -> None:
+    peers = ("redis-server 8", "floor server", "commit 18d3e021")
+    assert (
+        run_publish(tmp_path, save_run(tmp_path / "run.json", HEADLINE_ROWS, further_peers=peers)).exit_code
+        == 0
+    )
+    report = (tmp_path / RESULTS).read_text()
+    assert "| Ratio to pycluster 0.4.0 |" in report
+    assert "18d3e021" not in report
 
 
 def test_headline_rows_update_the_goals_and_the_chart(tmp_path: Path) -> None:
@@ -60,13 +82,15 @@ def test_headline_rows_update_the_goals_and_the_chart(tmp_path: Path) -> None:
     assert "- **Missed:** `get-100-p16`, " in page
     goals = (tmp_path / GOALS).read_text()
     assert "| 1x | 0.65x | target |\n|  | throughput (op/s) | 1x | 1.3x | missed |" in goals
-    assert list(ElementTree.parse(tmp_path / CHART).getroot().itertext()).count("0.50") == len(HEADLINE_ROWS)
+    assert list(ElementTree.parse(tmp_path / CHARTS[0]).getroot().itertext()).count("0.50") == len(
+        HEADLINE_ROWS
+    )
 
 
 def test_rows_that_a_run_lacks_stay_under_their_own_machine(tmp_path: Path) -> None:
     publish(tmp_path, ("sadd-p16", "set-always"), "first machine")
     page = publish(tmp_path, ("set-always",), "second machine")
-    results = generated_block(page, "results")
+    results = server_results(page)
     positions = [
         results.index(text) for text in ("second machine", "| `set-always`", "first machine", "| `sadd-p16`")
     ]
@@ -95,7 +119,7 @@ def test_unpublishable_run_changes_no_file(tmp_path: Path, fields: dict[str, Any
     result = run_publish(tmp_path, valid, save_run(tmp_path / "invalid.json", HEADLINE_ROWS, **fields))
     assert result.exit_code == 1
     assert message in result.output
-    for name in (PAGE, GOALS, CHART):
+    for name in FILES:
         assert (tmp_path / name).read_text() == (REPOSITORY_ROOT / name).read_text()
 
 
@@ -106,9 +130,9 @@ def test_files_published_together_keep_their_common_rows(tmp_path: Path) -> None
         save_run(tmp_path / "other.json", (*HEADLINE_ROWS, "acknowledged-kill"), machine="second machine"),
     )
     assert run_publish(tmp_path, *paths).exit_code == 0
-    page = (tmp_path / PAGE).read_text()
-    assert generated_block(page, "results").count("| `set-100-p1` |") == 2
-    assert "first machine" in generated_block(page, "headline")
+    page = (tmp_path / RESULTS).read_text()
+    assert server_results(page).count("| `set-100-p1` |") == 2
+    assert "first machine" in (tmp_path / PAGE).read_text()
     assert "| median gap, one replica (ms) | 45 ms | 25 ms | target |" in (tmp_path / GOALS).read_text()
     assert run_publish(tmp_path, *paths).exit_code == 0
-    assert (tmp_path / PAGE).read_text() == page
+    assert (tmp_path / RESULTS).read_text() == page
