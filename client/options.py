@@ -81,7 +81,8 @@ class ClientOptions:
         password: The password, or None to skip authentication.
         database: The database number. In cluster mode it must be below the ``cluster-databases`` setting.
         client_name: The connection name shown by CLIENT LIST.
-        protocol: The RESP version, 2 or 3. Version 3 falls back to RESP2 if the server lacks RESP3.
+        protocol: The RESP version, 2 or 3. Version 3 falls back to RESP2 if the server lacks RESP3. With
+            version 2, a near cache's tracking connections and ``dedicated(protocol=3)`` still use RESP3.
         timeout_s: The timeout for a command, a pipeline or the wait for a connection, including redirects and
             retries.
         connect_timeout_s: The timeout for opening one connection, including its handshake.
@@ -93,13 +94,15 @@ class ClientOptions:
             have no idempotency token. Such a write may then run twice. Other commands are always retried.
         idempotency_tokens: Send non-idempotent writes with a token if the server supports it, so that a retry
             never executes them twice.
-        read_from: Which nodes serve reads.
+        read_from: Which nodes serve reads; see :class:`ReadFrom`. A replica that has just started has no keys
+            until its full sync completes.
         pipeline_depth_max: The maximum number of commands in one pipeline.
         ssl_context: The TLS context, or None for plaintext connections.
         unix_sockets: Connect to nodes on this machine over their Unix sockets, if they have any.
-        on_event: A callback for redirects, retries and reconnections.
+        on_event: A callback for redirects, retries and reconnections. It receives a :class:`Redirected`,
+            :class:`Retried` or :class:`Reconnected` event.
         decode_responses: Return strings as ``str`` instead of ``bytes``. They are decoded as UTF-8, and
-            undecodable bytes become surrogates.
+            undecodable bytes become surrogates, which are sent back unchanged.
         timeout_ms: ``timeout_s`` in whole milliseconds, at least 1.
         known_sockets: The Unix sockets that nodes have advertised.
         tokens: The sessions for idempotency tokens.

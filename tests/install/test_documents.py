@@ -8,7 +8,7 @@ import pytest
 CHECKOUT = Path(__file__).resolve().parents[2]
 README = CHECKOUT / "README.md"
 PAGES = sorted((CHECKOUT / "docs").rglob("*.md"))
-DOCUMENTS = [README, CHECKOUT / "CHANGELOG.md", *PAGES]
+DOCUMENTS = [README, CHECKOUT / "CHANGELOG.md", *sorted((CHECKOUT / "bench").glob("*.md")), *PAGES]
 
 
 def _prose(document: Path) -> str:
@@ -42,8 +42,13 @@ def test_links_point_to_existing_files_and_headings(document: Path) -> None:
     ] == []
 
 
-def test_readme_links_to_every_page() -> None:
-    assert set(PAGES) - {_target(README, link) for link in _relative_links(README)} == set()
+def test_every_page_is_reachable_from_the_readme() -> None:
+    """GitHub has no navigation, so links must lead to every page."""
+    reached = [README]
+    for document in reached:
+        targets = {_target(document, link) for link in _relative_links(document)}
+        reached += targets.intersection(PAGES).difference(reached)
+    assert set(PAGES) - set(reached) == set()
 
 
 def test_package_description_has_no_relative_links() -> None:

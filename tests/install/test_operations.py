@@ -11,7 +11,13 @@ from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 QUICK_START = CHECKOUT / "docs/getting-started/quickstart.md"
 PAGES = (
     "guides/operations.md",
-    "reference/commands.md",
+    "reference/cli/configuration.md",
+    "reference/cli/shell.md",
+    "reference/cli/status.md",
+    "reference/cli/processes.md",
+    "reference/cli/node.md",
+    "reference/cli/chaos.md",
+    "reference/cli/files.md",
     "guides/access.md",
     "concepts/reliability.md",
     "guides/import.md",

@@ -156,7 +156,7 @@ class AsyncCache:
                 key is derived from the function's name and all arguments.
             tags: Tag templates in the same format. See :meth:`invalidate`.
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
-            policy: See :class:`~pycluster.client.patterns.cache.policy.Policy`.
+            policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
 
         Raises:
             UsageError: the settings are invalid.
@@ -227,7 +227,7 @@ class AsyncCache:
             key: The template for cluster keys, with ``{}`` for the identifier, such as ``"user:{}"``.
             tags: Tags applied to all the values.
             guard: Identifiers that this guard rules out are omitted without being loaded.
-            policy: See :class:`~pycluster.client.patterns.cache.policy.Policy`.
+            policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
 
         Raises:
             UsageError: ``key`` has no placeholder for the identifier.

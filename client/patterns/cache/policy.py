@@ -14,7 +14,21 @@ from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN, Entry
 
 
 class PolicySettings(TypedDict, total=False):
-    """The policy keyword arguments, for type checkers. See :class:`Policy` for their meaning."""
+    """The keyword arguments that control how values are cached. Durations are seconds or timedeltas.
+
+    Attributes:
+        stale: How long an expired value is still served while one caller refreshes it. Default: 0.
+        refresh_ahead: A read within this time before expiry triggers a refresh. Default: 0.
+        early: How eagerly a value is refreshed at random before it expires (the XFetch algorithm). Values
+            with slower loaders are refreshed earlier. 0 disables early refresh. Default: 1.0.
+        absent_ttl: How long a None result is cached. 0 disables negative caching. Default: ``ttl``.
+        absent_errors: One or more exception classes that mean the value does not exist. They are cached like
+            None and raised again on a hit.
+        keep: A function that receives the value and returns True to cache it for ``ttl``, a duration to cache
+            it for that long, or False to skip caching.
+        load_timeout: A caller stops waiting for another caller's loader after twice this duration. If you set
+            the option explicitly, an async loader is also cancelled at that point. Default: 10 seconds.
+    """
 
     stale: Duration
     absent_ttl: Duration | None

@@ -1,0 +1,6 @@
+nav:
+  - reliability.md
+  - exactly-once.md
+  - eviction.md
+  - security.md
+  - glossary.md

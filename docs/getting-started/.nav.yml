@@ -1,0 +1,3 @@
+nav:
+  - quickstart.md
+  - install.md

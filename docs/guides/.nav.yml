@@ -1,0 +1,25 @@
+nav:
+  - Applications:
+      - client.md
+      - patterns.md
+      - semantic-caching.md
+      - django.md
+      - fastapi.md
+      - celery.md
+      - proxy.md
+      - plain-port.md
+      - memcached.md
+      - redis-server.md
+  - Deployment:
+      - hosts.md
+      - kubernetes.md
+      - sizing.md
+      - access.md
+      - import.md
+      - production-checklist.md
+  - Operations:
+      - operations.md
+      - monitoring.md
+      - backup.md
+      - upgrading.md
+      - troubleshooting.md

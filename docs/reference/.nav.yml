@@ -1,0 +1,15 @@
+nav:
+  - Command line: cli
+  - settings.md
+  - redis-commands.md
+  - compatibility.md
+  - Data types:
+      - json.md
+      - search.md
+      - search-queries.md
+      - probabilistic.md
+  - Python client:
+      - client.md
+      - client-search.md
+      - patterns.md
+  - Python API: api

@@ -1,0 +1,13 @@
+nav:
+  - Overview: index.md
+  - client.md
+  - commands.md
+  - pipelines.md
+  - search.md
+  - probabilistic.md
+  - cache.md
+  - locks.md
+  - writing.md
+  - django.md
+  - testing.md
+  - errors.md

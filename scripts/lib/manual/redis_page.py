@@ -1,0 +1,61 @@
+"""Generates the list of supported Redis commands from the `COMMAND DOCS` reply of a temporary node."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from manual import markup
+from pycluster.client import Cluster
+from pycluster.supervisor import LocalServer
+
+INTRODUCTION: Final = """\
+A node supports the commands on this page. `COMMAND DOCS NAME` returns the arguments of a command.
+[Compatibility](compatibility.md) lists the unsupported commands and the differences from Redis and Valkey."""
+
+# The section titles, by the group that `COMMAND DOCS` reports, or by a built-in module's command prefix.
+SECTIONS: Final = {
+    "generic": "Keys",
+    "string": "Strings",
+    "hash": "Hashes",
+    "list": "Lists",
+    "set": "Sets",
+    "sorted-set": "Sorted sets",
+    "stream": "Streams",
+    "bitmap": "Bitmaps",
+    "hyperloglog": "HyperLogLog",
+    "geo": "Geospatial indexes",
+    "json": "JSON",
+    "ft": "Search",
+    "v": "Vector sets",
+    "bf": "Bloom filters",
+    "cf": "Cuckoo filters",
+    "cms": "Count-min sketches",
+    "topk": "Top-k",
+    "tdigest": "t-digest",
+    "pubsub": "Pub/sub",
+    "transactions": "Transactions",
+    "scripting": "Scripts and functions",
+    "connection": "Connections",
+    "server": "Server",
+    "cluster": "Cluster",
+    "sentinel": "Sentinel discovery",
+}
+
+
+def generate() -> str:
+    """Return the page."""
+    with LocalServer() as server, Cluster.from_url(server.url, decode_responses=True) as client:
+        commands: dict[str, Any] = client.execute("COMMAND", "DOCS")
+    rows: dict[str, list[tuple[str, str]]] = {key: [] for key in SECTIONS}
+    for name, docs in sorted(commands.items()):
+        module = name.partition(".")[0] if "." in name else name[0]
+        rows[module if docs["group"] == "module" else docs["group"]] += _rows(name, docs)
+    blocks = [INTRODUCTION]
+    for key, title in SECTIONS.items():
+        blocks += (f"## {title}", markup.table(("Command", "Description"), rows[key]))
+    return markup.page("the engine's command table", "Supported Redis commands", blocks)
+
+
+def _rows(name: str, docs: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    for full_name, each in sorted(docs.get("subcommands", {name: docs}).items()):
+        if not full_name.endswith("|help"):
+            yield f"`{full_name.upper().replace('|', ' ')}`", markup.escape(each["summary"])
