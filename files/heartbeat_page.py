@@ -1,4 +1,4 @@
-"""Reads the heartbeat page that a node writes to shared memory; see `Engine.life_page`."""
+"""Reads the heartbeat page that a node writes to shared memory; see `Engine.heartbeat_page`."""
 
 import os
 import sys

@@ -279,8 +279,7 @@ class Engine:
 
         The engine keeps ownership of the descriptor. Raises `EngineError`.
 
-        The page starts with three native-endian 64-bit integers: the event-loop iteration counter (odd during
-        an iteration), the index of the last started command plus one (or 0), and the replication offset. The
+        The page starts with five native-endian 64-bit integers, which `files/heartbeat_page.py` reads. The
         names of all commands follow from byte 64, one per line.
         """
 

@@ -99,6 +99,7 @@ pub fn execute_with(
     }
     keyspace.stats.dirty += dirty;
     server.dispatch_changes(keyspace);
+    server.monitoring.heartbeat.end_command();
     if server.defers_read_replies() {
         server.record_access(session, ExecutedCommand { spec, args, first_key, has_written });
     }

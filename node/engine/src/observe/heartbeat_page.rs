@@ -27,6 +27,8 @@ struct Heartbeat {
     stream_end: AtomicU64,
     /// The offset that a replica must have reached to be up to date.
     up_to_date_offset: AtomicU64,
+    /// 1 if the most recently started command has finished, and otherwise 0.
+    is_command_finished: AtomicU64,
 }
 
 /// The size of the fields. The names of all commands follow them in the file, one per line.
@@ -102,7 +104,15 @@ impl HeartbeatPage {
     /// Publishes the id of the command that is starting.
     #[inline]
     pub fn begin_command(&self, id: usize) {
-        self.heartbeat().command.store(id as u64 + 1, Relaxed);
+        let heartbeat = self.heartbeat();
+        heartbeat.command.store(id as u64 + 1, Relaxed);
+        heartbeat.is_command_finished.store(0, Relaxed);
+    }
+
+    /// Marks the most recently started command as finished, so that a later crash is not attributed to it.
+    #[inline]
+    pub fn end_command(&self) {
+        self.heartbeat().is_command_finished.store(1, Relaxed);
     }
 }
 
