@@ -50,11 +50,11 @@ from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import WatchSettings
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.view import UnknownNodeError
-from pycluster.files.history import HISTORY_FILE_NAME, HistoryFile
-from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.history import HISTORY_FILE_NAME, HistoryFile
+from pycluster.shared_state.state_file import StateFile
 
 log = logging.getLogger(__name__)
 

@@ -25,14 +25,14 @@ from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.host_requests import ExecRequest
 from pycluster.cluster.rules import FailoverRules
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage, remove_page
-from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import StateFileError, to_persistent_state
 from pycluster.runtime import clock
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.sockets.private_socket import listen_privately
 from pycluster.runtime.sockets.shared_sockets import offer_socket_path, offer_sockets
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage, remove_page
+from pycluster.shared_state.state_file import StateFile, load
+from pycluster.shared_state.state_format import StateFileError, to_persistent_state
 
 log = logging.getLogger(__name__)
 

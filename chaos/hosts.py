@@ -15,10 +15,10 @@ from pycluster.chaos.timeline import wait_for_health
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.map.voters import desired_voter_count
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import load
-from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime.polling import poll
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.state_file import load
+from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError

@@ -279,7 +279,7 @@ class Engine:
 
         The engine keeps ownership of the descriptor. Raises `EngineError`.
 
-        The page starts with five native-endian 64-bit integers, which `files/heartbeat_page.py` reads. The
+        The page starts with five native-endian 64-bit integers, which `shared_state/heartbeat_page.py` reads. The
         names of all commands follow from byte 64, one per line.
         """
 

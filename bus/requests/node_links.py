@@ -28,11 +28,11 @@ from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHel
 from pycluster.cluster.messages.pubsub import FromNode
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.view import ClusterView, NodeId
-from pycluster.files.heartbeat_page import HeartbeatPage
-from pycluster.files.lease_page import PAGE_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream, encode_frame
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.heartbeat_page import HeartbeatPage
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME
 
 log = logging.getLogger(__name__)
 

@@ -23,10 +23,10 @@ from pycluster.cluster.messages.host_requests import (
 )
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
-from pycluster.files.history import HISTORY_FILE_NAME, read_recent_history_lines
-from pycluster.files.restarts import RESTARTS_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError
+from pycluster.shared_state.history import HISTORY_FILE_NAME, read_recent_history_lines
+from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 
 log = logging.getLogger(__name__)
 

@@ -6,9 +6,9 @@ from pathlib import Path
 from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.view import Health, NodeId
-from pycluster.files.history import HistoryFile
-from pycluster.files.restarts import KILLED, RESTARTS_FILE_NAME, RESUMED, SPARED, HangRecord
 from pycluster.runtime import clock
+from pycluster.shared_state.history import HistoryFile
+from pycluster.shared_state.restarts import KILLED, RESTARTS_FILE_NAME, RESUMED, SPARED, HangRecord
 
 
 class HangLog:

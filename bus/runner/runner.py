@@ -31,15 +31,15 @@ from pycluster.cluster.messages.published_view import (
     switchover_participants,
 )
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
-from pycluster.files.final_positions import load_final_position
-from pycluster.files.heartbeat_page import HeartbeatPage
-from pycluster.files.history import FailoverRecord, HistoryFile, failover_record
-from pycluster.files.history_loss import may_have_lost_writes
-from pycluster.files.history_text import describe_failover
-from pycluster.files.pending_history import PendingHistory
-from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.final_positions import load_final_position
+from pycluster.shared_state.heartbeat_page import HeartbeatPage
+from pycluster.shared_state.history import FailoverRecord, HistoryFile, failover_record
+from pycluster.shared_state.history_loss import may_have_lost_writes
+from pycluster.shared_state.history_text import describe_failover
+from pycluster.shared_state.pending_history import PendingHistory
+from pycluster.shared_state.state_file import StateFile
 
 log = logging.getLogger(__name__)
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from pycluster.cluster.controller.deposed import DeposedPrimaries
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
-from pycluster.files.lease_page import LeasePage
+from pycluster.shared_state.lease_page import LeasePage
 
 SHORT_ID_DIGITS = 8
 """The number of host id digits to display."""

@@ -7,9 +7,9 @@ import attrs
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import FinalPosition
 from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS
-from pycluster.files.heartbeat_page import HeartbeatPage, HeartbeatSample
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.heartbeat_page import HeartbeatPage, HeartbeatSample
 
 
 @attrs.frozen

@@ -11,9 +11,9 @@ import attrs
 import click
 
 from pycluster.cli.options.common import directory_option
-from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord
-from pycluster.files.history_text import describe_failover
 from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.shared_state.history import HISTORY_BYTES_MAX, FailoverRecord
+from pycluster.shared_state.history_text import describe_failover
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.diagnostics.history import collect_history
 from pycluster.supervisor.directory.opening import open_cluster

@@ -93,7 +93,7 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
             that granted it.
     """
     from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
-    from pycluster.files.lease_page import read_page
+    from pycluster.shared_state.lease_page import read_page
 
     started_ms = clock.boottime_ms()
     while (until_ms := read_page(path)[0]) is not None:

@@ -20,7 +20,6 @@ from pycluster.cluster.topology import (
     reachable_host,
 )
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRecord, Role, ShardId
-from pycluster.files.lease_page import PAGE_FILE_NAME
 from pycluster.node._engine import Engine
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
@@ -33,6 +32,7 @@ from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.sockets.client_sockets import socket_path
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,6 @@ import trio
 
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.cached_view import CachedView
-from pycluster.files.view_file import saved_shard_id
 from pycluster.node._engine import EngineError
 from pycluster.node.commands.acl import AclFileCommands
 from pycluster.node.commands.cluster import ClusterCommands, ClusterState
@@ -51,6 +50,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.sockets.shared_sockets import offer_socket_path, offer_sockets
+from pycluster.shared_state.view_file import saved_shard_id
 
 log = logging.getLogger(__name__)
 

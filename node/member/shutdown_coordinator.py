@@ -13,11 +13,11 @@ import trio
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import CleanShutdown, FinalPosition
-from pycluster.files.final_positions import save_final_position
 from pycluster.node._engine import Engine
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.runtime.lifecycle.shutdown_marker import is_cluster_shutdown
+from pycluster.shared_state.final_positions import save_final_position
 
 log = logging.getLogger(__name__)
 

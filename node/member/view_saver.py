@@ -7,7 +7,7 @@ import trio
 
 from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.view import ClusterView
-from pycluster.files.view_file import save_view
+from pycluster.shared_state.view_file import save_view
 
 log = logging.getLogger(__name__)
 

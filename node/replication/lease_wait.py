@@ -11,8 +11,8 @@ from pathlib import Path
 
 import trio
 
-from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
+from pycluster.shared_state.lease_page import read_page
 
 NO_LEASE_MESSAGE = "this host is still waiting for a lease from the voters"
 FAST_POLL_INTERVAL_S = 0.01

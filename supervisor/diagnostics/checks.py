@@ -7,12 +7,12 @@ import attrs
 import trio
 
 from pycluster.cluster.controller.view_builder import build_view
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.view_file import VIEW_FILE_NAME, load_view
 from pycluster.runtime.parsing.text import split_lines
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.sockets.client_sockets import socket_directory, socket_path
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
 from pycluster.supervisor.diagnostics.cluster_checks import (
     check_open_slots,
     check_replies,

@@ -6,10 +6,14 @@ import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.host_requests import HistoryReply
-from pycluster.files.history import HISTORY_FILE_NAME, parse_failover_records, read_recent_history_lines
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.restarts import RESTARTS_FILE_NAME, parse_hangs, parse_restarts
 from pycluster.runtime import clock
+from pycluster.shared_state.history import (
+    HISTORY_FILE_NAME,
+    parse_failover_records,
+    read_recent_history_lines,
+)
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, parse_hangs, parse_restarts
 from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.diagnostics.events import (
     ClusterEvent,

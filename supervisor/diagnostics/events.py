@@ -7,9 +7,9 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.slots import from_bitset, to_bitset
-from pycluster.files.history import FailoverRecord
-from pycluster.files.history_loss import is_loss_unknown
-from pycluster.files.restarts import KILLED, RESUMED, SPARED, HangRecord, RestartRecord
+from pycluster.shared_state.history import FailoverRecord
+from pycluster.shared_state.history_loss import is_loss_unknown
+from pycluster.shared_state.restarts import KILLED, RESUMED, SPARED, HangRecord, RestartRecord
 
 
 @attrs.frozen(kw_only=True)

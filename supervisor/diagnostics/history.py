@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.files.history import (
+from pycluster.runtime import clock
+from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
     FailoverRecord,
     HistoryFile,
     parse_failover_records,
     read_history,
 )
-from pycluster.files.history_loss import is_loss_unknown, may_have_lost_writes
-from pycluster.files.pending_history import PendingHistory
-from pycluster.runtime import clock
+from pycluster.shared_state.history_loss import is_loss_unknown, may_have_lost_writes
+from pycluster.shared_state.pending_history import PendingHistory
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory

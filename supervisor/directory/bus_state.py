@@ -26,7 +26,7 @@ def write_initial_state(
     Raises:
         SupervisorError: the directory cannot be written.
     """
-    from pycluster.files.initial_state import create_state
+    from pycluster.shared_state.initial_state import create_state
 
     try:
         nodes = to_planned_nodes(config, config.nodes)
@@ -48,7 +48,7 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
         SupervisorError: the state file cannot be written.
     """
     from pycluster.cluster.map.cluster_settings import ClusterSetting
-    from pycluster.files.initial_state import (
+    from pycluster.shared_state.initial_state import (
         STATE_FILE_NAME,
         MultiHostClusterError,
         NoSavedViewError,
@@ -100,11 +100,11 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     Raises:
         OSError: the state file cannot be read or written.
     """
-    from pycluster.files.initial_state import STATE_FILE_NAME
-    from pycluster.files.state_file import load
-    from pycluster.files.state_format import StateFileError, to_persistent_state
-    from pycluster.files.view_file import saved_map_version
     from pycluster.runtime import clock
+    from pycluster.shared_state.initial_state import STATE_FILE_NAME
+    from pycluster.shared_state.state_file import load
+    from pycluster.shared_state.state_format import StateFileError, to_persistent_state
+    from pycluster.shared_state.view_file import saved_map_version
 
     path = directory.path / STATE_FILE_NAME
     # Read the nodes' versions first: the state file is always written before a node receives its version.
@@ -144,8 +144,8 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
         StartError: the state file cannot be read or written.
     """
     from pycluster.cluster.plan import PlanError
-    from pycluster.files import initial_state
-    from pycluster.files.state_format import StateFileError
+    from pycluster.shared_state import initial_state
+    from pycluster.shared_state.state_format import StateFileError
 
     try:
         initial_state.add_members(directory.path, to_planned_nodes(config, config.active_nodes))
@@ -173,8 +173,8 @@ def lease_error(directory: ClusterDirectory) -> str | None:
     Raises:
         OSError: the lease page cannot be read.
     """
-    from pycluster.files.lease_page import read_page
     from pycluster.runtime import clock
+    from pycluster.shared_state.lease_page import read_page
 
     until_ms, text = read_page(directory.path)
     return text if until_ms is not None and until_ms <= clock.boottime_ms() else None
@@ -205,9 +205,9 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     """
     from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.consensus.recovery import state_without_lost_hosts
-    from pycluster.files.initial_state import STATE_FILE_NAME
-    from pycluster.files.state_file import load
-    from pycluster.files.state_format import StateFileError
+    from pycluster.shared_state.initial_state import STATE_FILE_NAME
+    from pycluster.shared_state.state_file import load
+    from pycluster.shared_state.state_format import StateFileError
 
     path = directory.path / STATE_FILE_NAME
     try:
@@ -268,10 +268,10 @@ def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
 
 def load_persistent_state(directory: ClusterDirectory) -> "PersistentState":
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
-    from pycluster.files.initial_state import STATE_FILE_NAME
-    from pycluster.files.state_file import load
-    from pycluster.files.state_format import StateFileError, to_persistent_state
     from pycluster.runtime import clock
+    from pycluster.shared_state.initial_state import STATE_FILE_NAME
+    from pycluster.shared_state.state_file import load
+    from pycluster.shared_state.state_format import StateFileError, to_persistent_state
 
     try:
         _state_file, saved = load(directory.path / STATE_FILE_NAME)

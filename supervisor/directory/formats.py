@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from pycluster.files.state_format import FORMAT_VERSION
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.shared_state.state_format import FORMAT_VERSION
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 
 RDB_VERSION = 80

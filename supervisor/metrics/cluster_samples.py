@@ -6,9 +6,14 @@ from collections import Counter
 import attrs
 
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
-from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
-from pycluster.files.history_loss import is_loss_unknown
 from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.shared_state.history import (
+    HISTORY_FILE_NAME,
+    FailoverRecord,
+    parse_failover_records,
+    read_history,
+)
+from pycluster.shared_state.history_loss import is_loss_unknown
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory

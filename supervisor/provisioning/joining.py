@@ -277,8 +277,8 @@ def write_joined_state(
         SupervisorError: the directory cannot be written.
     """
     from pycluster.cluster.consensus.persistent_state import initial_state
-    from pycluster.files.initial_state import STATE_FILE_NAME
-    from pycluster.files.state_file import StateFile
+    from pycluster.shared_state.initial_state import STATE_FILE_NAME
+    from pycluster.shared_state.state_file import StateFile
 
     try:
         StateFile(directory.path / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.messages.host_requests import ExecRequest
 from pycluster.cluster.messages.requests import RequestDone
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import load
-from pycluster.files.state_format import StateFileError
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.state_file import load
+from pycluster.shared_state.state_format import StateFileError
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 from pycluster.supervisor.directory import adoption

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.files.history import HistoryFile
-from pycluster.files.restarts import RESTARTS_FILE_NAME, RestartRecord
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.history import HistoryFile
+from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, RestartRecord
 from pycluster.supervisor.connections.bus_watchdog import watch_bus
 from pycluster.supervisor.connections.exchange import ProbeError
 from pycluster.supervisor.connections.probe import Target

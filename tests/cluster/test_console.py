@@ -15,8 +15,8 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.files.history import read_last_lines
-from pycluster.files.restarts import RESTARTS_FILE_NAME, SPARED, parse_hangs
+from pycluster.shared_state.history import read_last_lines
+from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, SPARED, parse_hangs
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.provisioning.ports import find_free_port_range

@@ -14,7 +14,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.files.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.diagnostics.checks import run_checks
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.directory import adoption

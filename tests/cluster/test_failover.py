@@ -16,7 +16,7 @@ from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster, key_slot
-from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, read_history
+from pycluster.shared_state.history import HISTORY_FILE_NAME, FailoverRecord, read_history
 from pycluster.supervisor.connections.bus_watchdog import query_bus_status
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map

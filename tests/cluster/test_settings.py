@@ -12,7 +12,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.files.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.provisioning.ports import find_free_port_range

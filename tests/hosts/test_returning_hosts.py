@@ -8,7 +8,7 @@ from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
-from pycluster.files.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.directory import adoption
 
 MANY_KEYS, BATCH_SIZE = 200_000, 20_000

@@ -6,7 +6,7 @@ from pathlib import Path
 from pycluster.runtime.lifecycle import release
 
 NEXT_VERSION = "99.0"
-PACKAGES = ("bus", "cli", "cluster", "files", "node", "runtime", "supervisor")
+PACKAGES = ("bus", "cli", "cluster", "shared_state", "node", "runtime", "supervisor")
 
 MESSAGE = """
 

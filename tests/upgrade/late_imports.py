@@ -55,7 +55,7 @@ def main(process: str, checkout: Path) -> None:
     for name in (LOADED_AT_START_36CF50A3 if is_36cf50a3 else LOADED_AT_START)[process]:
         importlib.import_module(f"pycluster.{name}")
     deferred = list(IMPORTED_LATE_36CF50A3[process].items() if is_36cf50a3 else deferred_imports())
-    for package in ("bus", "cluster", "files", "node", "runtime", "supervisor"):
+    for package in ("bus", "cluster", "node", "runtime", "supervisor"):
         importlib.import_module(f"pycluster.{package}")
     for name, module in sys.modules.items():
         if name.startswith("pycluster.") and hasattr(module, "__path__"):

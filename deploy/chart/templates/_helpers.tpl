@@ -87,7 +87,7 @@ upgrades. The result is cached for the render, because the pods' checksum annota
 {{- end -}}
 
 {{/* The files that pods read at startup. */}}
-{{- define "pycluster.files" -}}
+{{- define "pycluster.shared_state" -}}
 start.py: |
   {{- .Files.Get "files/start.py" | nindent 2 }}
 pycluster.conf: |
@@ -115,10 +115,10 @@ acl.conf: |
   {{- ternary .Values.auth.aclConfig "" .Values.auth.enabled | nindent 2 }}
 {{- end -}}
 
-{{/* The files of "pycluster.files" that may contain a password or its hash, as YAML; empty if there are none. They go into a
+{{/* The files of "pycluster.shared_state" that may contain a password or its hash, as YAML; empty if there are none. They go into a
 Secret instead of the ConfigMap. The patterns are broad on purpose: a harmless file in the Secret costs nothing. */}}
 {{- define "pycluster.secretFiles" -}}
-{{- $files := include "pycluster.files" . | fromYaml -}}
+{{- $files := include "pycluster.shared_state" . | fromYaml -}}
 {{- $secret := dict -}}
 {{- if trim (get $files "acl.conf") -}}
   {{- $_ := set $secret "acl.conf" (get $files "acl.conf") -}}

@@ -8,7 +8,7 @@ data:
   # Pods read this only on their first start, so changing it does not restart running pods.
   replicas: {{ .Values.replicas | quote }}
   {{- $secret := include "pycluster.secretFiles" . | fromYaml }}
-  {{- range $name, $text := include "pycluster.files" . | fromYaml }}
+  {{- range $name, $text := include "pycluster.shared_state" . | fromYaml }}
   {{- if not (hasKey $secret $name) }}
   {{- dict $name $text | toYaml | nindent 2 }}
   {{- end }}

@@ -29,7 +29,7 @@ spec:
         {{- end }}
       annotations:
         # Trigger a rolling restart when the files or passwords that pods read at startup change.
-        checksum/files: {{ include "pycluster.files" . | sha256sum }}
+        checksum/files: {{ include "pycluster.shared_state" . | sha256sum }}
         checksum/passwords: {{ $passwords | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}

@@ -9,7 +9,7 @@ from unit.cluster.bus_clients import NODE_PIDS
 from unit.cluster.plans import CLUSTER_ID, plan
 
 from pycluster.bus.spec import BusSpec
-from pycluster.files.initial_state import create_state
+from pycluster.shared_state.initial_state import create_state
 
 
 @pytest.fixture

@@ -41,10 +41,10 @@ from pycluster.cluster.messages.local import NodeExited, encode
 from pycluster.cluster.messages.requests import RequestDone, TransferSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
-from pycluster.files.initial_state import STATE_FILE_NAME, create_state
-from pycluster.files.lease_page import PAGE_FILE_NAME, read_page
-from pycluster.files.state_file import load
 from pycluster.runtime.frames import FrameStream
+from pycluster.shared_state.initial_state import STATE_FILE_NAME, create_state
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, read_page
+from pycluster.shared_state.state_file import load
 
 pytestmark = pytest.mark.usefixtures("fake_node_process")
 

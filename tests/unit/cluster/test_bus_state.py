@@ -18,9 +18,9 @@ from pycluster.bus.process import BusError, serve
 from pycluster.bus.runner import runner as host_runner
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import PersistentState
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import StateFile, load
 from pycluster.runtime.sockets.private_socket import listen_privately
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.state_file import StateFile, load
 
 pytestmark = pytest.mark.usefixtures("fake_node_process")
 

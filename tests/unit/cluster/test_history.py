@@ -10,7 +10,7 @@ from unit.cluster.plans import run_id
 from pycluster.bus.runner.runner import primary_change_reason
 from pycluster.cli.commands.history import format_failover
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.files.history import (
+from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
     LEGACY_HISTORY_FILE_NAME,
     HistoryFile,
@@ -19,7 +19,7 @@ from pycluster.files.history import (
     read_history,
     read_recent_history_lines,
 )
-from pycluster.files.pending_history import PendingHistory
+from pycluster.shared_state.pending_history import PendingHistory
 
 OBSERVED: dict[str, Any] = {
     "unix_ms": 0,

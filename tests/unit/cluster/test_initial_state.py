@@ -10,7 +10,7 @@ from pycluster.cluster.consensus.persistent_state import PersistentState, initia
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import Role
-from pycluster.files.initial_state import (
+from pycluster.shared_state.initial_state import (
     STATE_FILE_NAME,
     MultiHostClusterError,
     NoSavedViewError,
@@ -18,8 +18,8 @@ from pycluster.files.initial_state import (
     create_state,
     rebuild_state,
 )
-from pycluster.files.state_file import load
-from pycluster.files.view_file import VIEW_FILE_NAME, load_view, save_view
+from pycluster.shared_state.state_file import load
+from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view, save_view
 
 
 def promoted_view():

@@ -13,8 +13,8 @@ from pycluster.cluster.messages.local import TopologyUpdate, encode
 from pycluster.cluster.messages.membership import AddNodesRequest, MembershipReply, RemoveNodesRequest
 from pycluster.cluster.plan import PlannedNode
 from pycluster.cluster.view import Role
-from pycluster.files.initial_state import create_state
 from pycluster.runtime.frames import FrameStream
+from pycluster.shared_state.initial_state import create_state
 
 pytestmark = pytest.mark.usefixtures("fake_node_process")
 

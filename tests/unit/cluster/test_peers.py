@@ -21,10 +21,10 @@ from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.state_file import StateFile, load
+from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.connections.bus_watchdog import query_bus
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 

@@ -29,9 +29,9 @@ from pycluster.cluster.messages.requests import (
     TransferSlots,
 )
 from pycluster.cluster.slots import SlotRange
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import StateFile
 from pycluster.runtime.frames import FrameStream
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.state_file import StateFile
 
 pytestmark = pytest.mark.usefixtures("fake_node_process")
 

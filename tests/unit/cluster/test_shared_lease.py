@@ -19,7 +19,7 @@ from pycluster.cluster.map.changes import PromotePrimary, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, Incarnation
 from pycluster.cluster.messages.incarnations import ReplicationState
 from pycluster.cluster.rules import FailoverRules
-from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage, read_page
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage, read_page
 
 VOTER = "b" * 40
 

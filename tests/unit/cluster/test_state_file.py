@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
 from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
-from pycluster.files import state_format
-from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import HEADER_BYTES, LegacyState, StateFileError, parse
+from pycluster.shared_state import state_format
+from pycluster.shared_state.state_file import StateFile, load
+from pycluster.shared_state.state_format import HEADER_BYTES, LegacyState, StateFileError, parse
 
 FIRST = initial_state(planned_cluster_map(), HOST_ID)
 

@@ -11,8 +11,8 @@ from support.waiting import wait_until
 from unit.cluster.plans import incarnation_of
 
 from pycluster.bus.runner.watched_process import WatchedProcess
-from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.heartbeat_page import HeartbeatPage
 
 COMMAND_NAMES = b"get\nset\ndebug\n"
 

@@ -3,9 +3,9 @@
 from contextlib import closing
 from pathlib import Path
 
-from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.node.replication.lease_wait import has_lease
 from pycluster.runtime import clock
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 
 OPEN = b"user default on nopass ~* &* +@all\n"
 GUARDED = b"user default on #0123 ~* &* +@all\n"

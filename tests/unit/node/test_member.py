@@ -15,11 +15,11 @@ from pycluster.cluster.messages.local import MessageError, TopologyUpdate, decod
 from pycluster.cluster.messages.published_view import PublishedView
 from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET_ERROR, build_topology
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
-from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.node.commands.cluster_replies import LinkCounters
 from pycluster.node.member.member import FULL_COVERAGE_SETTING, Member
 from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.runtime.frames import HEADER_BYTES, decode_body
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 
 COUNTERS = LinkCounters()
 STANDING_BY = PrimaryAddress("", 0)

@@ -18,7 +18,6 @@ from unit.node.specs import node_spec
 
 from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
-from pycluster.files.initial_state import create_state
 from pycluster.node._engine import EngineError, key_slot
 from pycluster.node.member import process as member_server
 from pycluster.node.member.process import serve_member
@@ -27,6 +26,7 @@ from pycluster.node.standalone.main import open_standalone
 from pycluster.node.standalone.server import serve_standalone
 from pycluster.node.standalone.spec import ListeningNode, StandaloneSpec
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
+from pycluster.shared_state.initial_state import create_state
 
 HOST = "127.0.0.1"
 

@@ -12,7 +12,6 @@ from unit.node.fake_engine import EngineStandIn
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import CleanShutdown, FinalPosition
-from pycluster.files.final_positions import FINAL_POSITIONS_DIRECTORY_NAME, load_final_position
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.node.member.shutdown_coordinator import (
     CATCH_UP_TIMEOUT_S,
@@ -23,6 +22,7 @@ from pycluster.node.member.shutdown_coordinator import (
     ShutdownCoordinator,
 )
 from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker
+from pycluster.shared_state.final_positions import FINAL_POSITIONS_DIRECTORY_NAME, load_final_position
 
 LOADING, NO_REPLICA = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
 INCARNATION = Incarnation(node_id="b" * 40, run_id="c" * 40)

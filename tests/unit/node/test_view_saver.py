@@ -6,8 +6,8 @@ from trio.testing import wait_all_tasks_blocked
 from unit.cluster.plans import planned_view
 
 from pycluster.cluster.messages.cached_view import CachedView
-from pycluster.files.view_file import load_view
 from pycluster.node.member.view_saver import ViewSaver
+from pycluster.shared_state.view_file import load_view
 
 
 async def test_newest_view_is_saved_on_shutdown(tmp_path, mock_clock):

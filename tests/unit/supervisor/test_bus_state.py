@@ -8,9 +8,9 @@ import pytest
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import load
-from pycluster.files.view_file import save_view
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.state_file import load
+from pycluster.shared_state.view_file import save_view
 from pycluster.supervisor.directory.bus_state import (
     load_cluster_map,
     nodes_missing_from_config,

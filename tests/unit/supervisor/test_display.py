@@ -7,7 +7,7 @@ import attrs
 import pytest
 from unit.supervisor.test_table import PRIMARY
 
-from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory

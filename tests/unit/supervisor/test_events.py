@@ -4,7 +4,7 @@ import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.files.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.diagnostics import event_watcher
 from pycluster.supervisor.diagnostics.events import events_between
 from pycluster.supervisor.directory.layout import ClusterDirectory

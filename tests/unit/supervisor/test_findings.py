@@ -7,8 +7,8 @@ import attrs
 import pytest
 
 from pycluster.cli.commands.doctor import repair
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.view_file import VIEW_FILE_NAME
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.view_file import VIEW_FILE_NAME
 from pycluster.supervisor.diagnostics.checks import read_cluster_files, run_checks
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files, persistent_findings
 from pycluster.supervisor.diagnostics.remedies import Remedy, redis_cli_command

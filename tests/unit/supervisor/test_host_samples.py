@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.files import lease_page
+from pycluster.shared_state import lease_page
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
 from pycluster.supervisor.metrics.exposition import MetricsPage

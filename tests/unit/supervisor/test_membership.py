@@ -16,11 +16,11 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
-from pycluster.files.initial_state import STATE_FILE_NAME
-from pycluster.files.state_file import load
-from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.state_file import load
+from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan

@@ -4,8 +4,8 @@ import pytest
 
 from pycluster.cli.commands import recover
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS, RENEW_INTERVAL_MS
-from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.runtime import clock
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 
 
 class FakeTime:

@@ -4,7 +4,7 @@ These are not methods of the record, because a metrics process of release 0.4.0 
 `FailoverRecord`.
 """
 
-from pycluster.files.history import FailoverRecord
+from pycluster.shared_state.history import FailoverRecord
 
 
 def is_loss_unknown(failover: FailoverRecord) -> bool:

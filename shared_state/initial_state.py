@@ -14,10 +14,10 @@ from pycluster.cluster.consensus.persistent_state import (
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import NodeId
-from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import to_persistent_state
-from pycluster.files.view_file import load_view
 from pycluster.runtime import clock
+from pycluster.shared_state.state_file import StateFile, load
+from pycluster.shared_state.state_format import to_persistent_state
+from pycluster.shared_state.view_file import load_view
 
 STATE_FILE_NAME = "bus.state"
 

@@ -8,7 +8,7 @@ import logging
 
 import attrs
 
-from pycluster.files.history import (
+from pycluster.shared_state.history import (
     HISTORY_BYTES_MAX,
     FailoverRecord,
     HistoryFile,

@@ -1,7 +1,7 @@
 """Formats the records of `history.jsonl` for people."""
 
-from pycluster.files.history import FailoverRecord
-from pycluster.files.history_loss import is_loss_unknown
+from pycluster.shared_state.history import FailoverRecord
+from pycluster.shared_state.history_loss import is_loss_unknown
 
 
 def describe_failover(failover: FailoverRecord) -> str:

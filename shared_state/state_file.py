@@ -4,7 +4,8 @@ import os
 from pathlib import Path
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
-from pycluster.files.state_format import (
+from pycluster.runtime.files import sync_directory
+from pycluster.shared_state.state_format import (
     LegacyState,
     ParsedStateFile,
     area_bytes_for,
@@ -15,7 +16,6 @@ from pycluster.files.state_format import (
     format_version_for,
     parse,
 )
-from pycluster.runtime.files import sync_directory
 
 
 class StateFile:
