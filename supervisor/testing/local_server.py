@@ -122,7 +122,7 @@ class LocalServer:
             "unixsocket": str(self._directory / "redis.sock"),
         }
         self._process, self._lifeline = start_with_lifeline(
-            lambda lifeline: ["pycluster.server.companion", lifeline],
+            lambda lifeline: ["pycluster.cli.redis_server.companion", lifeline],
             {**self._settings, **own},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from differential.server import Server
 
+from pycluster.cli.redis_server.configuration import Configuration
 from pycluster.node._engine import Engine
 from pycluster.runtime.redis_conf import ConfigFileError, format_line
-from pycluster.server.configuration import Configuration
 
 OMITTED_WHEN_EMPTY = {"replicaof", "slaveof"}
 """Settings that must be omitted from the file when they are empty, in Redis too."""

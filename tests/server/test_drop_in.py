@@ -244,7 +244,7 @@ timeout 0
 
 def test_startup_does_not_import_heavy_modules() -> None:
     heavy = {"attr", "hashlib", "trio", "pycluster.cluster"}
-    code = f"import sys, pycluster.server.start; print({heavy} & {{*sys.modules}})"
+    code = f"import sys, pycluster.cli.redis_server.start; print({heavy} & {{*sys.modules}})"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
 
 

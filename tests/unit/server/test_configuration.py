@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from differential.server import oracle_binary
 
+from pycluster.cli.redis_server.arguments import Arguments, parse_arguments
+from pycluster.cli.redis_server.configuration import Configuration
+from pycluster.cli.redis_server.start import read_configuration
 from pycluster.runtime.redis_conf import ConfigFileError
-from pycluster.server.arguments import Arguments, parse_arguments
-from pycluster.server.configuration import Configuration
-from pycluster.server.start import read_configuration
 
 
 def read(directory: Path, data: bytes, *args: str) -> Configuration:

@@ -1,4 +1,4 @@
-"""``python -m pycluster.server.companion FD ...``: a `pycluster-server` that exits with its parent.
+"""``python -m pycluster.cli.redis_server.companion FD ...``: a `pycluster-server` that exits with its parent.
 
 ``FD`` is a connected socket. The server shuts down gracefully when the other end closes, which happens at the
 latest when the parent dies.
@@ -9,8 +9,8 @@ import signal
 import sys
 import threading
 
+from pycluster.cli.redis_server.main import main
 from pycluster.node.standalone.main import DEFERRED_SIGNALS
-from pycluster.server.main import main
 
 
 def _terminate_on_eof(parent_fd: int) -> None:

@@ -1,5 +1,5 @@
 """``python -m pycluster.server``, equivalent to ``pycluster-server``."""
 
-from pycluster.server.main import main
+from pycluster.cli.redis_server.main import main
 
 main()

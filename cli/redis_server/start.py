@@ -9,6 +9,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NoReturn
 
+from pycluster.cli.redis_server.arguments import Arguments, parse_arguments
+from pycluster.cli.redis_server.config_rewrite import ConfigFile
+from pycluster.cli.redis_server.configuration import Configuration, UnreadableFileError
 from pycluster.node._engine import REDIS_VERSION, EngineError
 from pycluster.node.process.listening import ListenError
 from pycluster.node.standalone.main import run_standalone
@@ -19,9 +22,6 @@ from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.escaping import escape_text
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
-from pycluster.server.arguments import Arguments, parse_arguments
-from pycluster.server.config_rewrite import ConfigFile
-from pycluster.server.configuration import Configuration, UnreadableFileError
 
 log = logging.getLogger(__name__)
 

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
+from pycluster.cli.redis_server.redis_values import nearest_supported_value
 from pycluster.node._engine import command_names, read_setting
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.node.settings.units import to_engine_units
@@ -15,7 +16,6 @@ from pycluster.runtime.parsing.text_files import expand_include
 from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, MULTI_VALUE_SETTINGS, Directive, decode, parse
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_option
 from pycluster.runtime.user_lines import USERS, add_user, each_line, user_line, user_name
-from pycluster.server.redis_values import nearest_supported_value
 
 log = logging.getLogger(__name__)
 

@@ -4,12 +4,12 @@ import contextlib
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
+from pycluster.cli.redis_server.configuration import Configuration
 from pycluster.node._engine import read_setting
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.node.settings.baseline import SettingsBaseline
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.redis_conf import decode, parse, rewrite
-from pycluster.server.configuration import Configuration
 
 UNITS = {"gb": 1 << 30, "mb": 1 << 20, "kb": 1 << 10}
 

@@ -35,6 +35,6 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
         print(USAGE, end="")
         sys.exit(0)
 
-    from pycluster.server.start import start
+    from pycluster.cli.redis_server.start import start
 
     start(args)
