@@ -22,9 +22,9 @@ from pycluster.node.commands.replication import ReplicationCommands
 from pycluster.node.commands.sentinel import SentinelCommands, client_independent_address, master_names
 from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.commands.slots import SlotCommands
-from pycluster.node.kept_settings import SettingOverrides
 from pycluster.node.member.bus_link import BusLink
 from pycluster.node.member.cluster_users import ClusterUsers
+from pycluster.node.member.engine_setup import create_member_engine
 from pycluster.node.member.member import Member
 from pycluster.node.member.peer_links import PeerLinks, link_path
 from pycluster.node.member.plain_port import PlainPort
@@ -32,7 +32,6 @@ from pycluster.node.member.pubsub_link import NoPubSubLink, PubSubLink
 from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
 from pycluster.node.member.switch_master import SwitchMasterNotifier
 from pycluster.node.member.view_saver import ViewSaver
-from pycluster.node.opening import create_member_engine
 from pycluster.node.process import loading
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.listening import ListenError, listen, listen_local_socket
@@ -45,6 +44,7 @@ from pycluster.node.replication.shard_state import ShardState
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.server import Server, prepare_process
 from pycluster.node.settings.baseline import current_settings
+from pycluster.node.settings.override_file import SettingOverrides
 from pycluster.node.spec import STATUS_UNSAVED, NodeSpec
 from pycluster.runtime import clock
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError

@@ -43,9 +43,11 @@ def settings_at_startup(directory: ClusterDirectory, config: ClusterConfig, plan
 
     Raises `ConfigFileError` or `OSError`.
     """
-    from pycluster.node.kept_settings import read_kept
+    from pycluster.node.settings.override_file import read_overrides
 
-    return resolve_node(shard_settings(config, plan.plain_port), read_kept(directory.node_directory(plan)))
+    return resolve_node(
+        shard_settings(config, plan.plain_port), read_overrides(directory.node_directory(plan))
+    )
 
 
 def eviction_policy(config: ClusterConfig, plain_port: int) -> str:

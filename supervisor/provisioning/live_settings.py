@@ -67,7 +67,7 @@ def apply_to_running_nodes(
     """Apply the changed settings to all running nodes. Blocks until each has replied or timed out.
 
     `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged, because
-    their per-node overrides were removed (`drop_kept`) or their files have new contents. If `dropped` names
+    their per-node overrides were removed (`drop_overrides`) or their files have new contents. If `dropped` names
     individual users (`user NAME`), all other users are left untouched.
     """
     # A node reports its address to the bus only once, when it joins.
@@ -147,7 +147,7 @@ def drop_node_overrides(
     """
     if not any((directory.node_directory(plan) / KEPT_NAME).exists() for plan in config.nodes):
         return {}
-    from pycluster.node.kept_settings import drop_kept, follow_password
+    from pycluster.node.settings.override_file import drop_overrides, update_password
 
     dropped: dict[str, str] = {}
     for plan in config.nodes:
@@ -156,9 +156,9 @@ def drop_node_overrides(
         for name in [*given, *([USERS] if given.get("aclfile") else [])]:
             folder = directory.node_directory(plan)
             try:
-                found = bool(drop_kept(folder, [name]))
+                found = bool(drop_overrides(folder, [name]))
                 if name == "requirepass":
-                    found |= follow_password(folder, given[name])
+                    found |= update_password(folder, given[name])
             except ConfigFileError as exc:
                 raise InputError(f"{folder / KEPT_NAME}: {exc}") from exc
             except OSError as exc:

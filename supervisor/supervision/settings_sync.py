@@ -155,7 +155,7 @@ class SettingsSync:
 
     def _drop_node_overrides(self, after: ClusterConfig, names: Collection[str]) -> None:
         """Remove the per-node overrides that nodes have saved for their next start."""
-        from pycluster.node.kept_settings import follow_users
+        from pycluster.node.settings.override_file import update_users
 
         settings = [name for name in names if not name.startswith(USER_SETTING_PREFIX)]
         drop_node_overrides(
@@ -170,6 +170,6 @@ class SettingsSync:
         for plan in after.nodes if rules else ():
             folder = self._directory.node_directory(plan)
             try:
-                follow_users(folder, rules)
+                update_users(folder, rules)
             except ConfigFileError as exc:
                 raise InputError(f"{folder / KEPT_NAME}: {exc}") from exc

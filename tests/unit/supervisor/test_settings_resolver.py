@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pycluster.node.opening import create_member_engine
+from pycluster.node.member.engine_setup import create_member_engine
 from pycluster.node.settings.layers import Source, resolve_node
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.own_certificate import passing_certificate

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pycluster.node._engine import Engine
-from pycluster.node.kept_settings import drop_kept, follow_password, read_kept, save
 from pycluster.node.settings.baseline import SettingsBaseline
+from pycluster.node.settings.override_file import drop_overrides, read_overrides, save, update_password
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 
 
@@ -28,35 +28,35 @@ def test_only_config_set_changes_count_as_overrides() -> None:
 
 def test_settings_file_tracks_changes_by_name_or_alias(tmp_path: Path) -> None:
     path = tmp_path / KEPT_NAME
-    assert read_kept(tmp_path) == {}
+    assert read_overrides(tmp_path) == {}
     save(tmp_path, {})
     assert not path.exists()
     save(tmp_path, {"maxmemory": "100", "replica-priority": "7", "save": ""})
     assert path.stat().st_mode & 0o077 == 0
     path.write_text("# mine\n" + path.read_text())
     save(tmp_path, {"replica-priority": "8", "save": "60 1"})
-    assert read_kept(tmp_path) == {"replica-priority": "8", "save": "60 1"}
-    assert drop_kept(tmp_path, ["maxmemory", "slave-priority"]) == ["replica-priority"]
-    assert read_kept(tmp_path) == {"save": "60 1"}
+    assert read_overrides(tmp_path) == {"replica-priority": "8", "save": "60 1"}
+    assert drop_overrides(tmp_path, ["maxmemory", "slave-priority"]) == ["replica-priority"]
+    assert read_overrides(tmp_path) == {"save": "60 1"}
     assert path.read_text().startswith("# mine\n")
 
 
 def test_persisted_default_user_takes_a_new_password_and_keeps_its_rules(
     tmp_path: Path,
 ) -> None:
-    assert not follow_password(tmp_path, "new")
+    assert not update_password(tmp_path, "new")
     users = "default on nopass ~a* +@read\nada off"
     save(tmp_path, {"user": users})
     for password, refused in (("new", "old"), ("newer", "new")):
-        assert follow_password(tmp_path, password)
-        engine = Engine(config=read_kept(tmp_path))
+        assert update_password(tmp_path, password)
+        engine = Engine(config=read_overrides(tmp_path))
         default, _ada = sorted(engine.users_text().decode().splitlines(), reverse=True)
         assert default.startswith("user default on #")
         assert sha256(password.encode()).hexdigest() in default
         assert sha256(refused.encode()).hexdigest() not in default
         assert default.endswith("~a* resetchannels -@all +@read")
-    assert follow_password(tmp_path, "")
-    assert "user default on nopass ~a*" in Engine(config=read_kept(tmp_path)).users_text().decode()
+    assert update_password(tmp_path, "")
+    assert "user default on nopass ~a*" in Engine(config=read_overrides(tmp_path)).users_text().decode()
 
 
 @pytest.mark.parametrize(
@@ -70,6 +70,6 @@ def test_persisted_default_user_takes_a_new_password_and_keeps_its_rules(
 def test_invalid_line_is_reported_in_redis_format(tmp_path: Path, line: str, reason: str) -> None:
     (tmp_path / KEPT_NAME).write_text(f"hz 10\n{line}\n")
     with pytest.raises(ConfigFileError) as caught:
-        read_kept(tmp_path)
+        read_overrides(tmp_path)
     shown = f">>> '{line}'"
     assert str(caught.value).splitlines() == ["Reading the configuration file, at line 2", shown, reason]

@@ -7,14 +7,11 @@ from functools import partial
 
 from pycluster.node._engine import Engine
 from pycluster.node.acl_file import load_acl_file, log_ignored_rules
-from pycluster.node.kept_settings import read_kept
 from pycluster.node.settings.baseline import SettingsBaseline, current_settings
 from pycluster.node.settings.layers import Resolved, Source, resolve_node
+from pycluster.node.settings.override_file import read_overrides
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.redis_conf import KEPT_NAME
-
-# A supervisor of release 36cf50a3 imports this name from here.
-from pycluster.node.settings.layers import member_settings as member_settings  # isort: skip
 
 log = logging.getLogger(__name__)
 
@@ -36,7 +33,7 @@ def create_member_engine(spec: NodeSpec) -> tuple[Engine, SettingsBaseline]:
     new_engine = partial(Engine, cluster=has_slots, member=True, node_id=spec.node_id, run_id=spec.run_id)
     engine = new_engine(config=resolve_node(given, {}).values)
     assigned = current_settings(engine)
-    if overrides := read_kept(spec.directory):
+    if overrides := read_overrides(spec.directory):
         log.info("%s overrides %s", KEPT_NAME, ", ".join(overrides))
         engine.close()
         engine = new_engine(config=resolve_node(given, overrides).values)

@@ -16,7 +16,7 @@ from pycluster.runtime.redis_conf import KEPT_NAME, Directive, decode, parse, re
 from pycluster.runtime.user_lines import USERS, each_line, with_password, with_rules
 
 
-def read_kept(directory: Path) -> dict[str, str]:
+def read_overrides(directory: Path) -> dict[str, str]:
     """Read the overrides saved in a node's directory.
 
     Raises:
@@ -39,7 +39,7 @@ def save(directory: Path, overrides: Mapping[str, str]) -> None:
         replace_file(path, rewrite(old, overrides, removed=removed), mode=0o600)
 
 
-def drop_kept(directory: Path, names: Iterable[str]) -> list[str]:
+def drop_overrides(directory: Path, names: Iterable[str]) -> list[str]:
     """Remove the overrides with these names or their aliases, and return the names that were present.
 
     Raises `ConfigFileError` or `OSError`.
@@ -53,7 +53,7 @@ def drop_kept(directory: Path, names: Iterable[str]) -> list[str]:
     return found
 
 
-def follow_password(directory: Path, password: str) -> bool:
+def update_password(directory: Path, password: str) -> bool:
     """Update the default user's password in the file, if the file stores users. Return whether the file
     changed.
 
@@ -69,7 +69,7 @@ def follow_password(directory: Path, password: str) -> bool:
     return new != lines
 
 
-def follow_users(directory: Path, rules: Mapping[str, str]) -> bool:
+def update_users(directory: Path, rules: Mapping[str, str]) -> bool:
     """Replace the rules of the given users in the file. Return False if the file does not store users.
 
     A user with empty rules is deleted. Raises `ConfigFileError` or `OSError`.
