@@ -279,8 +279,8 @@ class Engine:
 
         The engine keeps ownership of the descriptor. Raises `EngineError`.
 
-        The page starts with five native-endian 64-bit integers, which `shared_state/heartbeat_page.py` reads. The
-        names of all commands follow from byte 64, one per line.
+        The page starts with five native-endian 64-bit integers, which `shared_state/heartbeat_page.py`
+        reads. The names of all commands follow from byte 64, one per line.
         """
 
     def set_lease_file(self, fd: int | None) -> None:

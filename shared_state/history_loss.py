@@ -1,8 +1,4 @@
-"""Classifies the data loss of a failover record.
-
-These are not methods of the record, because a metrics process of release 0.4.0 may use them with its own
-`FailoverRecord`.
-"""
+"""Classifies the data loss of a failover record."""
 
 from pycluster.shared_state.history import FailoverRecord
 

@@ -67,8 +67,8 @@ def apply_to_running_nodes(
     """Apply the changed settings to all running nodes. Blocks until each has replied or timed out.
 
     `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged, because
-    their per-node overrides were removed (`drop_overrides`) or their files have new contents. If `dropped` names
-    individual users (`user NAME`), all other users are left untouched.
+    their per-node overrides were removed (`drop_overrides`) or their files have new contents. If `dropped`
+    names individual users (`user NAME`), all other users are left untouched.
     """
     # A node reports its address to the bus only once, when it joins.
     address_changed = before.public_host != after.public_host

@@ -16,7 +16,6 @@ MAY_IMPORT = {
     "shared_state": ("cluster", "runtime"),
     "bus": ("shared_state", "cluster", "runtime"),
     "node": ("shared_state", "cluster", "runtime"),
-    "server": ("node", "runtime"),
     "client": ("runtime",),
     "supervisor": ("node", "bus", "shared_state", "cluster", "runtime"),
     "transfer": ("client", "supervisor", "node", "cluster", "runtime"),
@@ -57,6 +56,12 @@ def test_no_package_imports_one_above_it():
         if is_ours(module) and module.split(".")[1] not in (package, *allowed)
     }
     assert violations == RELEASED_ENTRY_POINT
+
+
+def test_redis_server_command_line_imports_only_the_node():
+    modules = {module for path in files("cli.redis_server") for module in imported(path) if is_ours(module)}
+    others = {module.split(".")[1] for module in modules if not is_ours(module, "cli.redis_server.")}
+    assert others == {"node", "runtime"}
 
 
 def test_every_package_has_a_layer():

@@ -7,7 +7,6 @@ defers. The new modules then have to work with the old ones that are already in 
 
 import ast
 import importlib
-import importlib.util
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,26 +14,6 @@ from pathlib import Path
 LOADED_AT_START = {
     "supervisor": ("cli.commands.up", "supervisor.supervision.run"),
     "bus": ("supervisor.nursery", "bus.process", "node.member.process"),
-}
-LOADED_AT_START_36CF50A3 = {
-    "supervisor": ("supervisor.commands.up", "supervisor.tree.run"),
-    "bus": ("supervisor.nursery", "supervisor.processes.forking", "bus.process", "node.member.process"),
-}
-IMPORTED_LATE_36CF50A3: dict[str, dict[str, tuple[str, ...]]] = {
-    "supervisor": {
-        "bus.peers.handshake": ("PeerError", "PeerIdentity"),
-        "bus.peers.stream": ("call", "call_as_guest", "reason_of"),
-        "bus.peers.tls": ("ONLY_TLS", "HostTls"),
-        "cluster.messages.versions": ("Versions", "VersionsQuestion"),
-        "node._engine": ("Engine", "EngineError", "check_rdb", "read_setting"),
-        "node.acl_file": ("load_acl_file",),
-        "node.kept_settings": ("drop_kept", "follow_password", "follow_users", "read_kept"),
-        "node.opening": ("member_settings",),
-        "node.setting_facts": ("facts_by_name",),
-        "runtime.certificates": ("CertificateError", "TlsFiles"),
-        "runtime.own_certificate": ("OwnCertificate", "is_certifiable", "passing_certificate"),
-    },
-    "bus": {"bus.certificate_care": ("keep_new",)},
 }
 
 
@@ -51,19 +30,21 @@ def deferred_imports() -> Iterator[tuple[str, tuple[str, ...]]]:
 
 
 def main(process: str, checkout: Path) -> None:
-    is_36cf50a3 = importlib.util.find_spec("pycluster.supervisor.tree") is not None
-    for name in (LOADED_AT_START_36CF50A3 if is_36cf50a3 else LOADED_AT_START)[process]:
+    for name in LOADED_AT_START[process]:
         importlib.import_module(f"pycluster.{name}")
-    deferred = list(IMPORTED_LATE_36CF50A3[process].items() if is_36cf50a3 else deferred_imports())
+    deferred = list(deferred_imports())
     for package in ("bus", "cluster", "node", "runtime", "supervisor"):
         importlib.import_module(f"pycluster.{package}")
+    loaded = set(sys.modules)
     for name, module in sys.modules.items():
-        if name.startswith("pycluster.") and hasattr(module, "__path__"):
-            module.__path__ = [str(checkout.joinpath(*name.split(".")[1:]))]
+        if name.partition(".")[0] == "pycluster" and hasattr(module, "__path__"):
+            module.__path__ = [str(checkout.joinpath(*name.split(".")[1:] or ["package"]))]
     for name, attributes in deferred:
         module = __import__(f"pycluster.{name}", fromlist=attributes)
         for attribute in attributes:
             getattr(module, attribute)
+        # An editable install falls back to the release's own files, which a real upgrade has replaced.
+        assert module.__name__ in loaded or Path(module.__file__ or "").is_relative_to(checkout), name
         print(module.__file__)
 
 

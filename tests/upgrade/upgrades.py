@@ -37,8 +37,8 @@ CLUSTER_SETTINGS_MODULES = ("cluster/charter/common_settings.py", "cluster/map/c
 def test_running_process_can_import_the_new_modules_after_an_in_place_upgrade(
     before: Path, process: str
 ) -> None:
-    if not any((before / f"supervisor/{name}/run.py").exists() for name in ("tree", "supervision")):
-        pytest.skip("the modules that this release loads at its start are unknown")
+    if not (before / "node/opening.py").exists() or not (before / "supervisor/supervision").exists():
+        pytest.skip("only release 0.4.0 both defers imports and can be upgraded online")
     script = Path(__file__).with_name("late_imports.py")
     command: list[str | Path] = [before / ".venv/bin/python", script, process, CHECKOUT]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
