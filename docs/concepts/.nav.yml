@@ -1,6 +1,10 @@
 nav:
   - reliability.md
-  - exactly-once.md
+  - failover.md
+  - persistence.md
   - eviction.md
+  - eviction-policies.md
+  - exactly-once.md
+  - once-protocol.md
   - security.md
   - glossary.md

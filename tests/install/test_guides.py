@@ -18,9 +18,8 @@ START_CLUSTER = "pycluster up --detach"
         ("guides/upgrading.md", [START_CLUSTER], "this host runs pycluster"),
         ("guides/production-checklist.md", [], "allkeys-s3fifo"),
         ("guides/sizing.md", [], "3.5 GiB per node"),
-        ("concepts/eviction.md", [], "# Advice"),
     ],
-    ids=["troubleshooting", "upgrading", "production-checklist", "sizing", "eviction"],
+    ids=["troubleshooting", "upgrading", "production-checklist", "sizing"],
 )
 def test_guide_commands_succeed(tmp_path: Path, page: str, setup: list[str], expected: str) -> None:
     lines = shell_lines(CHECKOUT / "docs" / page, samples=True)

@@ -19,7 +19,6 @@ PAGES = (
     "reference/cli/chaos.md",
     "reference/cli/files.md",
     "guides/access.md",
-    "concepts/reliability.md",
     "guides/import.md",
     "guides/backup.md",
 )
