@@ -1,15 +1,26 @@
 nav:
-  - Applications:
-      - client.md
-      - patterns.md
-      - semantic-caching.md
+  - Connect an application:
+      - choose-a-port.md
       - django.md
       - fastapi.md
       - celery.md
       - proxy.md
+      - proxy-differences.md
       - plain-port.md
+      - sentinel.md
       - memcached.md
       - redis-server.md
+      - testing.md
+  - Python client and patterns:
+      - client.md
+      - redis-py.md
+      - patterns.md
+      - locks.md
+      - rate-limits.md
+      - database-writes.md
+      - hot-keys.md
+      - cache-penetration.md
+      - semantic-caching.md
   - Deployment:
       - hosts.md
       - kubernetes.md

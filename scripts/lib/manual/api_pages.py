@@ -50,7 +50,6 @@ class Page:
 
 def _pages() -> dict[str, Page]:
     errors = sorted(name for name in _exported(CLIENT) if name.endswith("Error"))
-    guide = "See the [cache patterns guide](../../guides/patterns.md) for examples."
     return {
         "client.md": Page(
             "Clients and options",
@@ -85,7 +84,7 @@ def _pages() -> dict[str, Page]:
         ),
         "cache.md": Page(
             "Caches",
-            guide,
+            "See the [caching guide](../../guides/patterns.md) for examples.",
             {
                 PATTERNS: "Cache AsyncCache Cached AsyncCached NearCache AsyncNearCache PenetrationGuard "
                 "AsyncPenetrationGuard SemanticCache AsyncSemanticCache SemanticHit Serializer",
@@ -95,7 +94,8 @@ def _pages() -> dict[str, Page]:
         ),
         "locks.md": Page(
             "Locks and rate limiters",
-            guide,
+            "See [locks](../../guides/locks.md) and [rate limiting](../../guides/rate-limits.md) "
+            "for examples.",
             {
                 PATTERNS: "Lock AsyncLock Held TokenBucket AsyncTokenBucket "
                 "SlidingWindow AsyncSlidingWindow Permit"
@@ -103,7 +103,8 @@ def _pages() -> dict[str, Page]:
         ),
         "writing.md": Page(
             "Write patterns and key spreading",
-            guide,
+            "See [database writes](../../guides/database-writes.md) and "
+            "[hot keys](../../guides/hot-keys.md) for examples.",
             {
                 PATTERNS: "WriteThrough AsyncWriteThrough WriteBehind AsyncWriteBehind "
                 "Change Changes AsyncChanges SpreadKeys AsyncSpreadKeys Ring RingClient"
@@ -116,7 +117,7 @@ def _pages() -> dict[str, Page]:
         ),
         "testing.md": Page(
             "Test servers and pytest fixtures",
-            "See [tests and replacing redis-server](../../guides/redis-server.md) for examples.",
+            "See the [testing guide](../../guides/testing.md) for examples.",
             {"pycluster.supervisor": "LocalCluster LocalServer"},
         ),
         "errors.md": Page(

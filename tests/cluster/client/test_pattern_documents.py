@@ -15,6 +15,14 @@ from pycluster.supervisor import LocalCluster
 
 DOCUMENTED_ADDRESS = re.compile(r'127\.0\.0\.1(:|", )(\d+)')
 TIMEOUT_S = 120
+PATTERN_PAGES = (
+    "patterns.md",
+    "locks.md",
+    "rate-limits.md",
+    "database-writes.md",
+    "hot-keys.md",
+    "cache-penetration.md",
+)
 
 
 def examples(page: str) -> list[str]:
@@ -56,11 +64,13 @@ def ports() -> Iterator[dict[int, int]]:
         }
 
 
-@pytest.mark.parametrize("number", range(len(examples("patterns.md"))))
+@pytest.mark.parametrize(
+    ("page", "number"), [(page, number) for page in PATTERN_PAGES for number in range(len(examples(page)))]
+)
 def test_pattern_example_runs(
-    scripted: tuple[str, int], pycluster_cluster: LocalCluster, number: int
+    scripted: tuple[str, int], pycluster_cluster: LocalCluster, page: str, number: int
 ) -> None:
-    example = examples("patterns.md")[number]
+    example = examples(page)[number]
     # Valkey has no Bloom filters.
     address = pycluster_cluster.address if "PenetrationGuard" in example else scripted
     names = run(example, {7000: address[1]})
@@ -151,13 +161,13 @@ def test_memcached_example_stores_a_value() -> None:
 
 
 def test_pytest_fixture_example_passes(tmp_path: Path) -> None:
-    page = (CHECKOUT / "docs/guides/redis-server.md").read_text()
+    page = (CHECKOUT / "docs/guides/testing.md").read_text()
     (ini,) = re.findall(r"^```ini\n(.*?)^```", page, re.M | re.S)
     (tmp_path / "pytest.ini").write_text(ini)
-    (tmp_path / "test_example.py").write_text(examples("redis-server.md")[0])
+    (tmp_path / "test_example.py").write_text(examples("testing.md")[0])
     assert "2 passed" in run_python(tmp_path, "-m", "pytest", "-p", "no:pytest_redis", "--strict-config")
 
 
-@pytest.mark.parametrize("number", range(1, len(examples("redis-server.md"))))
+@pytest.mark.parametrize("number", range(1, len(examples("testing.md"))))
 def test_local_server_and_cluster_examples_run(number: int) -> None:
-    run(examples("redis-server.md")[number], {})
+    run(examples("testing.md")[number], {})
