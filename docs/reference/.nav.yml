@@ -2,12 +2,20 @@ nav:
   - Command line: cli
   - settings.md
   - redis-commands.md
-  - compatibility.md
+  - additional-commands.md
+  - Compatibility:
+      - compatibility.md
+      - compatibility-cluster.md
+      - compatibility-settings.md
+      - compatibility-files.md
+      - compatibility-memcached.md
   - Data types:
       - json.md
       - search.md
+      - search-syntax.md
       - search-queries.md
       - probabilistic.md
+      - vector-sets.md
   - Python client:
       - client.md
       - client-search.md

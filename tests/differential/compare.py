@@ -1,4 +1,4 @@
-"""Compares two servers' replies to a command, by the rules table in docs/reference/compatibility.md."""
+"""Compares two servers' replies to a command, and reads the tables of docs/reference/compatibility.md."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -132,23 +132,37 @@ class Within:
         return Within(round(self.tolerance * (1 + skew_s)))
 
 
-def comparison_named(name: str) -> Comparison:
-    """Return the comparison called ``name`` in the rules table. Raises ValueError if it is unknown."""
-    if (tolerance := re.fullmatch(r"within (\d+)", name)) is not None:
-        return Within(int(tolerance[1]))
-    named: dict[str, Comparison] = {
-        "unordered": unordered,
-        "pairs": by_pairs,
-        "type": by_type,
-        "shape": by_shape,
-        "keys": by_keys,
-        "fields": by_fields,
-        "rows": by_rows,
-        "times": ignoring_times,
-    }
-    if name not in named:
-        raise ValueError(f"docs/reference/compatibility.md names an unknown comparison: {name!r}")
-    return named[name]
+_WEAKER_COMPARISONS: dict[str, Comparison] = {
+    # The order is unspecified. test_hashes.py and test_sets.py check the order of compact encodings.
+    "KEYS, HKEYS, HVALS, SMEMBERS, SINTER, SUNION, SDIFF": unordered,
+    "CLIENT TRACKINGINFO, CONFIG GET, FUNCTION LIST": unordered,
+    "HGETALL": by_pairs,
+    # The generated sequences pop either no members or all of them.
+    "SPOP": unordered,
+    # The reply is random.
+    "RANDOMKEY, ACL GENPASS": by_type,
+    "HRANDFIELD, SRANDMEMBER, ZRANDMEMBER": by_shape,
+    # The servers execute a command at slightly different times.
+    "TTL, EXPIRETIME, HTTL, HEXPIRETIME": Within(2),
+    "PTTL, PEXPIRETIME, HPTTL, HPEXPIRETIME": Within(2000),
+    "XPENDING, XINFO STREAM, XINFO CONSUMERS": ignoring_times,
+    "TIME, LASTSAVE": by_shape,
+    # The values depend on timing, the allocator or the connection. test_acl.py and test_info.py compare the
+    # fields of ACL LOG and INFO.
+    "OBJECT IDLETIME, OBJECT FREQ, MEMORY USAGE, CLIENT ID, ACL LOG, INFO": by_type,
+    "SLOWLOG GET, SLOWLOG LEN, COMMANDLOG GET, COMMANDLOG LEN": by_type,
+    "LATENCY LATEST, LATENCY HISTORY, LATENCY RESET": by_type,
+    "CLIENT INFO, CLIENT LIST": by_fields,
+    # pycluster has its own name, help texts, modules and additional commands. test_command_table.py and
+    # test_acl.py compare the commands and categories that both servers have.
+    "HELLO": by_keys,
+    "HELP, XGROUP HELP, XINFO HELP, MODULE LIST, ACL CAT": by_type,
+    "COMMAND, COMMAND COUNT, COMMAND LIST, COMMAND DOCS": by_type,
+    "COMMAND INFO": by_rows,
+    # The payload has RDB version 10, so that Redis 7.0 can restore it.
+    "FUNCTION DUMP": by_type,
+}
+"""The comparisons for replies that cannot be compared byte for byte, by comma-separated command names."""
 
 
 @attrs.frozen
@@ -191,13 +205,15 @@ class Difference:
     reason: str
 
 
-def load_rules(page: Path = COMPATIBILITY_PAGE) -> Rules:
-    """Parse the table after the ``rules`` marker."""
-    rules: dict[bytes, Comparison] = {}
-    for commands, comparison, _reason in _table(page.read_text(), "rules"):
-        for command in commands.replace("`", "").split(","):
-            rules[command.strip().encode()] = comparison_named(comparison)
-    return Rules(rules)
+def load_rules() -> Rules:
+    """Return the rules that apply unless a test needs its own."""
+    return Rules(
+        {
+            command.encode(): comparison
+            for commands, comparison in _WEAKER_COMPARISONS.items()
+            for command in commands.split(", ")
+        }
+    )
 
 
 def load_differences(page: Path = COMPATIBILITY_PAGE) -> list[Difference]:

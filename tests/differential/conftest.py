@@ -35,7 +35,7 @@ def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="session")
 def pair(subject: Server, oracle: Server) -> Pair:
-    """Both servers, with the comparison rules from docs/reference/compatibility.md."""
+    """Both servers, with the standard comparison rules."""
     return Pair(subject, oracle, load_rules())
 
 

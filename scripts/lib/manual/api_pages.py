@@ -80,7 +80,8 @@ def _pages() -> dict[str, Page]:
             {f"{CLIENT}.search": " ".join(_exported(f"{CLIENT}.search"))},
         ),
         "probabilistic.md": Page(
-            "Filters, sketches and vector sets", "See [the data types](../probabilistic.md) for examples."
+            "Filters, sketches and vector sets",
+            "See [filters and sketches](../probabilistic.md) and [vector sets](../vector-sets.md).",
         ),
         "cache.md": Page(
             "Caches",

@@ -8,11 +8,11 @@ import pytest
 from pycluster.node._engine import settings
 from pycluster.node.settings.noop_settings import NoOpSettingsWarner
 
-COMPATIBILITY = Path(__file__).parents[3] / "docs/reference/compatibility.md"
+COMPATIBILITY = Path(__file__).parents[3] / "docs/reference/compatibility-settings.md"
 
 
 def test_settings_without_effect_are_documented() -> None:
-    section = COMPATIBILITY.read_text().partition("### Settings without effect\n")[2].partition("\n## ")[0]
+    section = COMPATIBILITY.read_text().partition("## Settings without effect\n")[2].partition("\n## ")[0]
     documented = re.findall(r"`([^`]+)`", section)
     assert documented == sorted(facts["name"] for facts in settings() if not facts["has_effect"])
 
