@@ -16,22 +16,18 @@ mod sampling;
 mod slot_import;
 
 pub use eviction::evict_for_input;
-pub use memcached::{is_noreply, prepare_memcached, request_key, run_memcached};
-pub use memcached_binary::{
-    is_allowed_before_login, prepare_memcached_binary, rejection_status, run_memcached_binary,
-};
-pub use memcached_login::{parse_credentials, parse_sasl_plain};
+pub use memcached::{prepare_memcached, run_memcached};
+pub use memcached_binary::{prepare_memcached_binary, run_memcached_binary};
 pub use prepared::{PreparedRequest, prefetch_cells, prefetch_entry, prepare};
-pub use reject::is_http_request;
 pub use replay::replay;
-pub use resolve::resolve_and_check_arity;
 pub use sampling::{count_keys, count_memcached_keys};
 
 use crate::clients::{Session, SessionFlags, WaitReason};
+use crate::command_table::proxy_link::SHARED_BYTES_MAX;
 use crate::command_table::{CommandError, CommandSpec, Entry, FirstKey, Flags};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::once::run_and_record;
-use crate::commands::{Outcome, execute, execute_with, handler};
+use crate::commands::{Outcome, execute, execute_with, handler, registry};
 use crate::keyspace::ExpiryMode;
 use crate::memory_limit;
 use crate::ownership::{check_transaction_slot, cluster_slot};
@@ -126,7 +122,7 @@ pub fn resume(
     prepared: &PreparedRequest,
 ) -> Outcome {
     let (args, inner) = if prepared.has_token { prepared.unwrap_token(args) } else { (args, *prepared) };
-    let Ok(entry) = resolve_and_check_arity(inner.entry, args) else { return Outcome::Done };
+    let Ok(entry) = registry().resolve_and_check_arity(inner.entry, args) else { return Outcome::Done };
     let start = ReplyStart::of(reply);
     let request = session.token_request.take();
     let run = |call: &mut Call<'_>| match request {
@@ -171,7 +167,7 @@ fn finish(
         if session.flags.contains(SessionFlags::ASKING) {
             clear_asking(session, outcome, prepared);
         }
-        if reply.queue.len().saturating_sub(start.bytes) > proxy_link::SHARED_BYTES_MAX {
+        if reply.queue.len().saturating_sub(start.bytes) > SHARED_BYTES_MAX {
             proxy_link::withhold_large_reply(session, reply, start.mark, prepared);
         }
         if session.flags.intersects(NO_REPLY_FLAGS) {

@@ -354,7 +354,7 @@ impl Engine {
             server.persistence.aof.drain(&server.stream.log);
             server.release_deferred_replies();
             self.reactor.close_answered_clients(&mut self.core);
-            self.core.stop_aof();
+            crate::loading::stop_aof(&mut self.core);
             // Cancel a running save. The disk thread removes the partial file before it exits.
             let Core { keyspace, server, .. } = &mut self.core;
             cancel_snapshot(keyspace, server, Purpose::Save);

@@ -21,8 +21,10 @@ pub mod dispatch;
 pub mod engine;
 pub mod evict;
 pub mod export;
+pub mod extension_types;
 mod geo;
 pub mod glob;
+mod hashing;
 pub mod hot_keys;
 mod hyperloglog;
 pub mod keyspace;
@@ -62,6 +64,7 @@ pub mod tls;
 pub mod tracking;
 mod value_types;
 mod version;
+pub mod waker;
 
 /// Tracks the number of allocated bytes, against which `maxmemory` is enforced.
 #[global_allocator]

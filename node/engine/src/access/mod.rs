@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use crate::acl::{AclLog, DenialRecord, User, Users, superuser};
-use crate::clients::Clients;
-use crate::clients::{
-    ClientInfo, Session, SessionFlags, SubscriptionKind, WaitReason, proxy_token, relay_token,
-};
+use crate::clients::{ClientInfo, Clients, Session, SessionFlags, WaitReason};
 use crate::clock::Now;
+use crate::command_table::{INTERNAL_USER, SubscriptionKind, proxy_token, relay_token};
 use crate::config::Config;
 
 /// The ACL users, the ACL log and the denial counters.
@@ -23,10 +21,6 @@ pub struct AccessControl {
     /// The `requirepass` value that was last applied to the default user.
     password: Vec<u8>,
 }
-
-/// The user name with which a cluster's nodes and supervisor log in. It contains a space, so no ACL user can
-/// have it.
-pub const INTERNAL_USER: &[u8] = b"internal connection";
 
 /// The ACL denial counters that INFO reports.
 #[derive(Clone, Copy, Debug, Default)]

@@ -30,4 +30,4 @@ pub use request::Request;
 pub use rules::RuleContext;
 pub use selector::Selector;
 pub use user::User;
-pub use users::{DEFAULT_USER, Users, superuser};
+pub use users::{Users, superuser};

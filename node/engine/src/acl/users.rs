@@ -6,9 +6,7 @@ use std::sync::{Arc, OnceLock};
 use super::ignored_rules::IgnoredRules;
 use super::rules::{RuleContext, is_valid_name, merge_selectors};
 use super::user::User;
-
-/// The default user, which applies to clients until they log in. It always exists.
-pub const DEFAULT_USER: &[u8] = b"default";
+use crate::command_table::DEFAULT_USER;
 
 /// Returns the unrestricted user for the node itself and the cluster's own processes. It is not in the user
 /// table.

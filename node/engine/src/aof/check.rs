@@ -11,8 +11,7 @@ use super::reader::ReplayError;
 use super::scan::Scan;
 use super::{has_rdb_magic, truncate};
 use crate::config::Config;
-use crate::rdb::read as rdb;
-use crate::rdb::read::{LoadOptions, RdbError};
+use crate::rdb::read::{self as rdb, RdbError};
 use crate::rdb::write::ReplicationInfo;
 
 /// The result of checking one AOF file.
@@ -153,7 +152,7 @@ fn rdb_preamble_bytes(path: &Path, file: &mut File) -> Result<u64, Corruption> {
     if !has_rdb_magic(&magic[..count]) {
         return Ok(0);
     }
-    let options = LoadOptions::from_config(&Config::default(), i64::MIN);
+    let options = Config::default().load_options(i64::MIN);
     let snapshot = File::open(path).and_then(|file| rdb::check(file, options, 0)).map_err(Corruption::Io)?;
     match snapshot.error {
         Some(error) if !snapshot.has_trailing_data => Err(Corruption::Rdb(error)),

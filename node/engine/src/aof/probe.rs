@@ -15,7 +15,7 @@ use crate::clock::random_seeds;
 use crate::config::Config;
 use crate::keyspace::Keyspace;
 use crate::rdb::opcode;
-use crate::rdb::read::{LoadOptions, Loader};
+use crate::rdb::read::Loader;
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::loaded_position;
 
@@ -38,7 +38,7 @@ pub fn rdb_file_position(path: &Path) -> io::Result<Option<ReplicationInfo>> {
     File::open(path)?.take(HEADER_BYTES).read_to_end(&mut header)?;
     let config = Config::default();
     let (mut loader, mut keyspace) =
-        (Loader::new(LoadOptions::from_config(&config, i64::MIN)), Keyspace::new(random_seeds(), 1));
+        (Loader::new(config.load_options(i64::MIN)), Keyspace::new(random_seeds(), 1));
     // Ignore errors: the keys after the header may be corrupt or belong to databases that this scratch
     // keyspace lacks.
     let _ = loader.feed(&header, &mut keyspace);

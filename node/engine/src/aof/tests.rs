@@ -22,7 +22,7 @@ fn try_start(scratch: &TempDir, settings: &[(&str, &str)]) -> Result<Node, Start
     let dir = scratch.path().to_str().unwrap();
     let always = [("dir", dir), ("appendonly", "yes")];
     node.core.server.config.set_at_start(always.iter().chain(settings).copied()).unwrap();
-    node.core.start_aof()?;
+    crate::loading::start_aof(&mut node.core)?;
     Ok(node)
 }
 
@@ -105,7 +105,7 @@ fn restart_restores_all_data_from_the_aof() {
     let mut first = start_node(&scratch);
     append(&mut first, COMMANDS);
     let expected = dump_keyspace(&mut first);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     let mut second = start_node(&scratch);
     assert_eq!(dump_keyspace(&mut second), expected);
     append(&mut second, &["SELECT 1", "SET more 1"]);
@@ -131,7 +131,7 @@ fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
         first.session.db = db;
     }
     let path = incremental_path(&first, 1);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     let complete = fs::read(&path).unwrap();
     for length in (0..=complete.len()).rev().step_by(offset_step()) {
         // A power failure can leave zeros in place of unwritten bytes. Test that only at every fifth length,
@@ -166,7 +166,7 @@ fn startup_fails_on_a_damaged_or_missing_aof() {
     let mut first = start_node(&scratch);
     append(&mut first, &["SET a 1", "SET b 2"]);
     let path = incremental_path(&first, 1);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     let mut bytes = fs::read(&path).unwrap();
     // Work on the commands between the position markers.
     let start = bytes.iter().position(|byte| *byte == b'*').unwrap();
@@ -200,7 +200,7 @@ fn legacy_aof_is_adopted_as_the_base() {
     fs::write(&old, "*3\r\n$3\r\nSET\r\n$3\r\nold\r\n$1\r\n1\r\n").unwrap();
     let mut first = start_node(&scratch);
     append(&mut first, &["SET new 2"]);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     assert!(!old.exists());
     let mut second = start_node(&scratch);
     second.expect(&[("GET old", "$1\r\n1\r\n"), ("GET new", "$1\r\n2\r\n")]);
@@ -212,7 +212,7 @@ fn load_errors_from_corrupt_bytes_include_the_offset() {
     let mut first = start_node(&scratch);
     append(&mut first, &["SET key value", "RPUSH list a b c"]);
     let path = incremental_path(&first, 1);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     let bytes = fs::read(&path).unwrap();
     for at in 0..bytes.len() {
         let mut damaged = bytes.clone();
@@ -252,7 +252,7 @@ proptest! {
             current.core.server.flush_aof();
             if restarts.contains(&index) {
                 let expected = dump_keyspace(&mut current);
-                current.core.stop_aof();
+                crate::loading::stop_aof(&mut current.core);
                 current = start_node(&scratch);
                 prop_assert_eq!(dump_keyspace(&mut current), expected);
             }
@@ -328,7 +328,7 @@ fn rewrite_replaces_old_files_and_preserves_data() {
     );
     let expected = dump_keyspace(&mut first);
     assert!(expected.contains("1 after"));
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 
@@ -373,7 +373,7 @@ fn enabling_the_aof_at_runtime_includes_existing_data() {
     first.run("SET newer 4");
     let expected = dump_keyspace(&mut first);
     first.core.server.flush_aof();
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     assert_eq!(
         file_names(&scratch),
         ["appendonly.aof.1.base.rdb", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
@@ -416,7 +416,7 @@ fn rewrite_inside_a_transaction_starts_after_exec() {
     assert_eq!(first.run("EXEC"), "*3\r\n:1\r\n+Background append only file rewriting scheduled\r\n:2\r\n");
     rewrite(&mut first);
     let expected = dump_keyspace(&mut first);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 

@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
-use super::{Client, Interest, Session, SessionFlags, SubscriptionKind};
+use super::{Client, Interest, Session, SessionFlags};
 use crate::clock::Now;
-use crate::command_table::CommandSpec;
+use crate::command_table::{CommandSpec, SubscriptionKind};
 use crate::resp::{Args, Protocol, Reply, truncate_at_nul};
 
 /// The data for one line of CLIENT LIST: the session plus buffer and socket state.

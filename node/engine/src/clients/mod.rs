@@ -5,7 +5,6 @@
 
 mod blocked;
 mod buffers;
-mod challenge;
 mod client;
 mod control;
 mod deferred;
@@ -27,7 +26,6 @@ mod transaction;
 
 pub use blocked::{BlockedState, WakeCondition};
 pub use buffers::{BufferTotal, ClientBufferUsage};
-pub use challenge::{Challenge, proxy_token, relay_token};
 pub use client::{CHUNK_CLOSE_COST, Client, ClientKey, Interest};
 pub use control::{ControlQueue, ControlRequest, ReplyValue, Requester};
 pub use deferred::{DeferredReplies, DeferredReply};
@@ -39,7 +37,7 @@ pub use pause::{ClientPause, Pauses, WritePause};
 pub use replica_link::{ReplicaLink, ReplicaState};
 pub use session::{ClientKind, KeyListingState, Session, SessionFlags, WaitReason, host_of};
 pub use sleepers::SleepingClients;
-pub use subscriptions::{ChannelName, SubscriptionKind, Subscriptions};
+pub use subscriptions::{ChannelName, Subscriptions};
 pub use table::Clients;
 pub use token_request::TokenRequest;
 pub use tracking::{ClientTracking, Redirection, TrackingId, TrackingMode};

@@ -7,12 +7,12 @@ use bitflags::bitflags;
 use super::deferred::DeferredReplies;
 use super::subscriptions::Subscriptions;
 use super::{
-    BlockedState, Challenge, ClientBufferUsage, ClientKey, ClientTracking, PartialReply, ReplicaLink,
-    SubscriptionKind, TrackingMode, Transaction, UnconfirmedWrites,
+    BlockedState, ClientBufferUsage, ClientKey, ClientTracking, PartialReply, ReplicaLink, TrackingMode,
+    Transaction, UnconfirmedWrites,
 };
 use crate::acl::{User, superuser};
 use crate::clock::Now;
-use crate::command_table::CommandSpec;
+use crate::command_table::{Challenge, CommandSpec, SubscriptionKind};
 use crate::resp::{Protocol, Reply};
 
 bitflags! {

@@ -2,41 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::command_table::SubscriptionKind;
 use crate::segmented::{Hashed, SegmentedTable};
-
-/// The kind of a subscription.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SubscriptionKind {
-    Channel,
-    Pattern,
-    /// A channel whose messages stay within the shard that serves its slot.
-    Shard,
-}
-
-impl SubscriptionKind {
-    /// Parses the topic name used in bus messages.
-    pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Channel, Self::Pattern, Self::Shard].into_iter().find(|topic| topic.name() == name)
-    }
-
-    /// Returns the topic name used in bus messages.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Channel => "channel",
-            Self::Pattern => "pattern",
-            Self::Shard => "shard",
-        }
-    }
-
-    /// Returns the message types that confirm subscribing and unsubscribing.
-    pub fn confirmation_types(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Channel => ("subscribe", "unsubscribe"),
-            Self::Pattern => ("psubscribe", "punsubscribe"),
-            Self::Shard => ("ssubscribe", "sunsubscribe"),
-        }
-    }
-}
 
 /// The name of a channel or a pattern, with its hash.
 #[derive(Clone, Debug)]

@@ -1,12 +1,12 @@
 //! The interface of extension types: value types that Redis implements in modules, such as JSON documents and
 //! Bloom filters. They share one type tag, and the engine handles their values only through
-//! [`ExtensionValue`]. The types themselves are in `value_types/`.
+//! [`ExtensionValue`]. The types themselves are in `extension_types/`.
 
 use std::any::Any;
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 
-use crate::value_types::REGISTERED;
+use crate::extension_types;
 
 /// The description of an extension type. Define it as a `static`, because its address identifies the type.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub type Unpack = fn(&[u8]) -> Box<dyn ExtensionValue>;
 impl ExtensionType {
     /// Returns the registered types.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        REGISTERED.iter().map(|registration| registration.value_type)
+        extension_types::ALL.iter().copied()
     }
 
     /// Returns the byte that precedes the type's packed values: its index among the registered types.

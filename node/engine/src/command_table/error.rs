@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use crate::keyspace::WrongType;
 use crate::resp::truncate_at_nul;
 
 /// Maximum number of bytes of a subcommand name that an error message quotes.
@@ -49,12 +48,6 @@ errors! {
     NO_AUTH = "NOAUTH Authentication required.";
     WRONG_PASS = "WRONGPASS invalid username-password pair or user is disabled.";
     NO_PROTO = "NOPROTO unsupported protocol version";
-}
-
-impl From<WrongType> for CommandError {
-    fn from(_: WrongType) -> Self {
-        Self::WRONG_TYPE
-    }
 }
 
 impl CommandError {

@@ -82,6 +82,17 @@ impl Registry {
         subcommands.find(|entry| entry.spec.short_name().as_bytes().eq_ignore_ascii_case(name))
     }
 
+    /// Looks up `name` or `container|name`, ignoring case.
+    pub fn find_by_full_name(&self, name: &[u8]) -> Option<Entry> {
+        let mut parts = name.split(|byte| *byte == b'|');
+        let entry = self.find(parts.next()?)?;
+        match (parts.next(), parts.next()) {
+            (None, _) => Some(entry),
+            (Some(subcommand), None) => self.find_subcommand(entry, subcommand),
+            (Some(_), Some(_)) => None,
+        }
+    }
+
     /// Returns the subcommands of a container, or an empty slice for any other command.
     pub fn subcommands(&self, container: Entry) -> &[Entry] {
         let first = container.id + 1;

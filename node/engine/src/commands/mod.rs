@@ -10,7 +10,6 @@ pub mod command;
 mod execute;
 pub mod once;
 pub mod string_value;
-pub mod timeout;
 
 mod comparison;
 mod control;
@@ -47,16 +46,13 @@ mod stream;
 mod string;
 mod transaction;
 
-pub use client::identity::{validate_library_info, validate_name};
 pub use command::{Command, Handler, handler};
 pub use execute::{Outcome, execute, execute_with};
-pub use scan_options::parse_cursor;
 
 use std::sync::OnceLock;
 
-use crate::command_table::{Entry, Registry};
-use crate::resp::Args;
-use crate::value_types::REGISTERED;
+use crate::command_table::{CommandTables, Registry};
+use crate::value_types;
 
 /// The command tables of all subfolders.
 const TABLES: &[&[&[Command]]] = &[
@@ -91,7 +87,7 @@ const TABLES: &[&[&[Command]]] = &[
 const fn folder_tables(index: usize) -> Option<&'static [&'static [Command]]> {
     match index.checked_sub(TABLES.len()) {
         None => Some(TABLES[index]),
-        Some(index) if index < REGISTERED.len() => Some(REGISTERED[index].tables),
+        Some(index) if index < value_types::TABLES.len() => Some(value_types::TABLES[index]),
         Some(_) => None,
     }
 }
@@ -109,13 +105,11 @@ pub fn registry() -> &'static Registry {
     REGISTRY.get_or_init(|| Registry::new(rows().map(|row| &row.spec)))
 }
 
-/// Resolves a request's subcommand if `entry` is a container; otherwise returns `entry`. Returns `None` for
-/// an unknown subcommand.
-#[inline]
-pub fn resolve_subcommand(entry: Entry, args: Args<'_>) -> Option<Entry> {
-    if entry.spec.subcommands_count > 0 && args.len() > 1 {
-        registry().find_subcommand(entry, args.get(1))
-    } else {
-        Some(entry)
+/// Returns the metadata of all Redis and memcached commands.
+pub fn command_tables() -> CommandTables {
+    CommandTables {
+        registry: registry(),
+        text_verb: |name| memcached::find(name).map(|verb| &verb.spec),
+        binary_verb: |operation| memcached::binary::command(operation).map(|command| &command.verb.spec),
     }
 }

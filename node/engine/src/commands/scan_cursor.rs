@@ -5,8 +5,7 @@
 //! collection, or the current slot. Cursors have at most 53 bits, for clients that parse them as doubles.
 
 use super::call::{Call, CommandResult};
-use super::scan_options::parse_cursor;
-use crate::command_table::CommandError;
+use crate::command_table::{CommandError, parse_cursor};
 use crate::keyspace::KeyPosition;
 use crate::slot::{SLOT_COUNT, SlotIndex};
 

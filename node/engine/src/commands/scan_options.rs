@@ -90,25 +90,6 @@ fn parse_type(name: &[u8]) -> Result<&'static str, CommandError> {
         .ok_or_else(|| CommandError::new([b"ERR unknown type name '", truncate_at_nul(name), b"'"].concat()))
 }
 
-/// Parses a cursor. Like Redis, falls back to the rules of C's `strtoull` if the text is not a canonical
-/// integer.
-pub fn parse_cursor(text: &[u8]) -> Option<u64> {
-    if let Some(value) = parse_i64(text) {
-        return u64::try_from(value).ok();
-    }
-    let text = truncate_at_nul(text).trim_ascii_start();
-    let (negative, digits) = match text {
-        [b'-', rest @ ..] => (true, rest),
-        [b'+', rest @ ..] => (false, rest),
-        _ => (false, text),
-    };
-    if !digits.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    let value: u64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
-    Some(if negative { value.wrapping_neg() } else { value })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,13 +11,13 @@ const STRING_BYTES_MAX: u64 = (1 << 31) - 1;
 /// setting.
 const STRING_BYTES_MIN: u64 = 512 << 20;
 
-impl LoadLimits {
-    /// Returns the limits that the configuration specifies.
-    pub fn from_config(config: &Config) -> Self {
-        let packed = &config.packed;
+impl Config {
+    /// Returns the limits for loaded values.
+    pub fn load_limits(&self) -> LoadLimits {
+        let packed = &self.packed;
         let entries = |setting: i64| usize::try_from(setting).unwrap_or(0);
         let bytes = |setting: u64| usize::try_from(setting).unwrap_or(usize::MAX);
-        Self {
+        LoadLimits {
             hash: HashLimits {
                 entries: entries(packed.hash_max_listpack_entries),
                 value_bytes: bytes(packed.hash_max_listpack_value),
@@ -30,19 +30,17 @@ impl LoadLimits {
             list: Fill::new(packed.list_max_listpack_size),
             zset_entries: entries(packed.zset_max_listpack_entries),
             zset_value_bytes: bytes(packed.zset_max_listpack_value),
-            string_bytes: config.proto_max_bulk_len.clamp(STRING_BYTES_MIN, STRING_BYTES_MAX),
+            string_bytes: self.proto_max_bulk_len.clamp(STRING_BYTES_MIN, STRING_BYTES_MAX),
         }
     }
-}
 
-impl LoadOptions {
-    /// Returns the options that the configuration specifies. Keys and fields that expired before
+    /// Returns the options for loading. Keys and fields that expired before
     /// `expired_before_ms` are skipped.
-    pub fn from_config(config: &Config, expired_before_ms: i64) -> Self {
-        Self {
-            limits: LoadLimits::from_config(config),
+    pub fn load_options(&self, expired_before_ms: i64) -> LoadOptions {
+        LoadOptions {
+            limits: self.load_limits(),
             expired_before_ms,
-            allow_newer_versions: config.rdb_later_versions,
+            allow_newer_versions: self.rdb_later_versions,
         }
     }
 }

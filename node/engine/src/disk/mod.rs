@@ -9,7 +9,6 @@
 mod file;
 mod lock;
 mod thread;
-mod waker;
 
 use std::io;
 use std::path::PathBuf;
@@ -20,9 +19,9 @@ use std::thread::JoinHandle;
 
 use crate::rdb::Piece;
 
+use crate::waker::Waker;
 pub use file::sync_directory;
 pub use lock::{DirectoryLockedError, FileLocks};
-pub use waker::Waker;
 
 /// Identifies a file. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 
 use super::file::OutputFile;
-use super::{DiskError, FileId, FileOptions, Job, JobReport, Outcome, Waker, WritePayload};
+use super::{DiskError, FileId, FileOptions, Job, JobReport, Outcome, WritePayload};
+use crate::waker::Waker;
 
 /// Added to the data thread's nice value, which gives this thread a third of the data thread's scheduling
 /// weight.

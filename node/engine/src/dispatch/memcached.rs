@@ -2,17 +2,17 @@
 
 use std::borrow::Cow;
 
-use base64ct::{Base64, Encoding};
+use crate::command_table::memcached::{decoded_key, has_base64_key, is_noreply, request_key};
 
 use super::memcached_login::{is_login, log_in};
 use super::prepared::PreparedRequest;
-use super::reject;
-use super::{Invocation, ReplyStart, check_and_run, finish, run_slow_path};
+use super::{Invocation, ReplyStart, check_and_run, finish, reject, run_slow_path};
 use crate::clients::{KeyListingState, Session, SessionFlags, WaitReason};
+use crate::command_table::memcached::Kind;
 use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::Outcome;
 use crate::commands::call::Call;
-use crate::commands::memcached::{Kind, Verb, find};
+use crate::commands::memcached::{Verb, find};
 use crate::commands::once::run_or_replay;
 use crate::keyspace::ValueType;
 use crate::resp::{Args, Reply, TOO_LARGE_ERROR};
@@ -37,12 +37,6 @@ pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prep
     PreparedRequest { entry, first_key, is_truncated: false, has_token: false }
 }
 
-/// Returns whether a meta command's key is base64-encoded.
-#[inline]
-fn has_base64_key(args: Args<'_>, verb: &Verb) -> bool {
-    args.iter_from(verb.args_len).any(|arg| arg == b"b")
-}
-
 /// Runs one memcached text request.
 #[inline]
 pub fn run_memcached(
@@ -63,7 +57,7 @@ pub fn run_memcached(
         run_verb(core, session, reply, verb, args, prepared)
     };
     session.is_before_first_request &= outcome == Outcome::Postponed;
-    if is_noreply(verb, args) && outcome == Outcome::Done {
+    if is_noreply(verb.map(|verb| &verb.spec), args) && outcome == Outcome::Done {
         reply.truncate(start.mark);
     }
     finish(core, session, reply, start, outcome, prepared);
@@ -113,20 +107,6 @@ fn continue_listing(session: &mut Session) -> Outcome {
     }
     session.waiting = WaitReason::Output;
     Outcome::Postponed
-}
-
-/// Returns whether a request has the `noreply` option. As in memcached, an unknown command or a wrong
-/// argument count always gets a reply.
-#[inline]
-pub fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
-    let ends_with_noreply = || args.get(args.len() - 1) == b"noreply";
-    match verb {
-        Some(verb) => {
-            args.len() > verb.noreply_from && ends_with_noreply() && verb.accepts_arg_count(args.len())
-        }
-        // The parser has replaced the name of a malformed storage command with the error message.
-        None => args.get(0).contains(&b' ') && ends_with_noreply(),
-    }
 }
 
 /// Builds the dispatcher's request. `args` are the arguments of the equivalent Redis command.
@@ -185,19 +165,6 @@ fn check_extra_permissions(
 ) -> Result<(), CommandError> {
     verb.extra_permissions(extra_args)
         .try_for_each(|entry| core.server.authorize(AclRequest { session, reply, entry, args }))
-}
-
-/// Returns the key of a single-key or meta request, or `None` if its base64 encoding is invalid.
-#[inline]
-pub fn request_key<'a>(args: Args<'a>, verb: &Verb) -> Option<Cow<'a, [u8]>> {
-    let is_encoded = verb.kind == Kind::Meta && has_base64_key(args, verb);
-    if is_encoded { decoded_key(args).map(Cow::Owned) } else { Some(Cow::Borrowed(args.get(1))) }
-}
-
-/// Decodes a request's base64 key.
-fn decoded_key(args: Args<'_>) -> Option<Vec<u8>> {
-    let key = std::str::from_utf8(args.get(1)).ok()?;
-    Base64::decode_vec(key).ok().filter(|key| !key.is_empty())
 }
 
 /// Runs a request whose key is base64-encoded.

@@ -1,15 +1,15 @@
 //! Dispatches memcached binary requests, which pass the same checks as their text equivalents.
 
 use super::memcached::{build_invocation, reject_oversized, run};
-use super::memcached_login::{authenticate, parse_sasl_plain};
+use super::memcached_login::authenticate;
 use super::prepared::PreparedRequest;
 use super::{ReplyStart, finish};
 use crate::clients::{Session, SessionFlags};
+use crate::command_table::memcached::{Kind, is_allowed_before_login, parse_sasl_plain, rejection_status};
 use crate::command_table::{CommandError, FirstKey};
 use crate::commands::Outcome;
-use crate::commands::memcached::Kind;
 use crate::commands::memcached::binary::command;
-use crate::resp::memcached_binary::{Header, HeaderError, Operation, Response, Status};
+use crate::resp::memcached_binary::{Header, Response, Status};
 use crate::resp::{Args, Reply};
 use crate::server::Core;
 
@@ -85,12 +85,6 @@ pub(super) fn run_operation(
     run(core, session, reply, verb, invocation, args)
 }
 
-/// Returns whether an unauthenticated client may send this request.
-pub fn is_allowed_before_login(header: &Header) -> bool {
-    use Operation::{SaslAuth, SaslListMechanisms, SaslStep, Version};
-    matches!(header.operation, Some(SaslListMechanisms | SaslAuth | SaslStep | Version))
-}
-
 /// Runs a SASL PLAIN exchange (RFC 4616). The authorization identity is ignored: the client becomes the user
 /// that it authenticates as.
 #[cold]
@@ -124,18 +118,6 @@ fn disconnect(
 ) -> Outcome {
     session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     rejection_status(header, needs_login).map_or(Outcome::Done, |status| reject(core, reply, status))
-}
-
-/// Returns the response to a malformed or unauthenticated request, if it gets one.
-pub fn rejection_status(header: &Header, needs_login: bool) -> Option<Status> {
-    match header.validation_error() {
-        Some(HeaderError::Magic) => None,
-        Some(HeaderError::Lengths) => Some(Status::UnknownCommand),
-        Some(HeaderError::Arguments) if !needs_login || is_allowed_before_login(header) => {
-            Some(Status::InvalidArguments)
-        }
-        Some(HeaderError::Arguments) | None => Some(Status::AuthFailure),
-    }
 }
 
 /// Counts an error and responds with `status`.

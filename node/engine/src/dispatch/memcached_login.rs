@@ -3,8 +3,8 @@
 use super::{Invocation, check_and_run};
 use crate::clients::Session;
 use crate::command_table::CommandError;
+use crate::command_table::memcached::parse_credentials;
 use crate::commands::{Outcome, handler, registry};
-use crate::resp::memcached_binary::{Header, Operation, Status};
 use crate::resp::{Arg, Args, Reply};
 use crate::server::Core;
 
@@ -66,26 +66,4 @@ pub(super) fn authenticate(
         confirm(call.reply);
         Ok(())
     })
-}
-
-/// Splits the value of a `set` into user name and password.
-pub fn parse_credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
-    let value = args.get(2);
-    let space = memchr::memchr(b' ', value)?;
-    Some((&value[..space], &value[space + 1..]))
-}
-
-/// Returns the user name and password of a binary SASL request.
-///
-/// # Errors
-/// The status with which to respond if the request has no PLAIN credentials.
-pub fn parse_sasl_plain<'a>(header: &Header, args: Args<'a>) -> Result<(&'a [u8], &'a [u8]), Status> {
-    let mut fields = args.get(2).splitn(3, |byte| *byte == 0).skip(1);
-    match (args.get(1), fields.next(), fields.next()) {
-        (b"PLAIN", Some(name), Some(password)) => Ok((name, password)),
-        (b"PLAIN", ..) if args.get(2).is_empty() && header.operation == Some(Operation::SaslAuth) => {
-            Err(Status::AuthContinue)
-        }
-        _ => Err(Status::AuthFailure),
-    }
 }

@@ -2,10 +2,10 @@
 
 use super::proxy_link;
 use crate::clients::{Session, SessionFlags};
-use crate::command_table::{CommandError, Entry, FirstKey};
-use crate::commands::{Outcome, resolve_subcommand};
+use crate::command_table::{CommandError, Entry, FirstKey, is_http_request};
+use crate::commands::{Outcome, registry};
 use crate::ownership::cluster_slot;
-use crate::resp::{Args, Reply, truncate_at_nul};
+use crate::resp::{Args, Reply};
 use crate::server::Core;
 
 /// Rejects a command without running it. `id` is its command table id, if it is known.
@@ -58,14 +58,9 @@ pub(super) fn reject_unresolved(
         core.server.record_unapplied(session, args, &error);
         let name = entry.map_or("", |entry| entry.spec.name);
         // Statistics are kept per subcommand; an unknown subcommand is not counted.
-        let counted = entry.and_then(|entry| resolve_subcommand(entry, args));
+        let counted = entry.and_then(|entry| registry().resolve_subcommand(entry, args));
         reject(core, session, reply, name, counted.map(|entry| entry.id), error);
     }
-}
-
-/// Returns whether an unresolved request is a line of an HTTP request.
-pub fn is_http_request(args: Args<'_>) -> bool {
-    [&b"POST"[..], b"Host:"].iter().any(|arg| args.get(0).eq_ignore_ascii_case(arg))
 }
 
 /// Rejects a request that was too large to buffer, with the redirect or OOM error that the request would have
@@ -118,32 +113,4 @@ pub(super) fn redirect(
     // Do not pass the name "exec": the client must see the error itself rather than EXECABORT.
     reject(core, session, reply, "", Some(entry.id), error);
     Outcome::Done
-}
-
-/// Maximum number of argument bytes quoted in an error message.
-const QUOTED_BYTES_MAX: usize = 128;
-
-/// Truncates an argument for an error message, at its first NUL or at `bytes_max`.
-pub(super) fn truncate_for_error(arg: &[u8], bytes_max: usize) -> &[u8] {
-    let arg = truncate_at_nul(arg);
-    &arg[..arg.len().min(bytes_max)]
-}
-
-#[cold]
-pub(super) fn unknown_command_error(args: Args<'_>) -> CommandError {
-    let mut list: Vec<u8> = Vec::new();
-    for arg in args.iter_from(1) {
-        if list.len() >= QUOTED_BYTES_MAX {
-            break;
-        }
-        let remaining = QUOTED_BYTES_MAX - list.len();
-        list.push(b'\'');
-        list.extend_from_slice(truncate_for_error(arg, remaining));
-        list.extend_from_slice(b"' ");
-    }
-    let mut text = b"ERR unknown command '".to_vec();
-    text.extend_from_slice(truncate_for_error(args.get(0), QUOTED_BYTES_MAX));
-    text.extend_from_slice(b"', with args beginning with: ");
-    text.extend(list);
-    CommandError::new(text)
 }

@@ -1,10 +1,9 @@
 //! Replays commands from the AOF. They were already checked when they first ran.
 
-use super::resolve::resolve_and_check_arity;
 use crate::clients::{Session, WaitReason};
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
-use crate::commands::handler;
+use crate::commands::{handler, registry};
 use crate::keyspace::Keys;
 use crate::resp::{Args, Reply};
 use crate::server::Core;
@@ -19,7 +18,7 @@ pub fn replay(
     reply: &mut Reply,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
-    let entry = resolve_and_check_arity(core.server.commands.find_stored(args.get(0)), args)?;
+    let entry = registry().resolve_and_check_arity(core.server.commands.find_stored(args.get(0)), args)?;
     let Core { keyspace, server, .. } = core;
     let now = server.now;
     let mark = reply.mark();

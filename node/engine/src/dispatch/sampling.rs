@@ -1,10 +1,11 @@
 //! Counts the keys of sampled requests for hot-key detection.
 
 use super::prepared::PreparedRequest;
-use super::resolve::resolve_and_check_arity;
 use crate::clients::{Session, SessionFlags};
+use crate::command_table::memcached::Kind;
 use crate::command_table::{FirstKey, Flags, KeyFlags, for_each_key};
-use crate::commands::memcached::{Kind, find};
+use crate::commands::memcached::find;
+use crate::commands::registry;
 use crate::hot_keys::AccessType;
 use crate::keyspace::HashedKey;
 use crate::resp::Args;
@@ -20,7 +21,7 @@ pub fn count_keys(
     weight: f64,
 ) {
     let (args, prepared) = if prepared.has_token { prepared.unwrap_token(args) } else { (args, *prepared) };
-    let Ok(entry) = resolve_and_check_arity(prepared.entry, args) else { return };
+    let Ok(entry) = registry().resolve_and_check_arity(prepared.entry, args) else { return };
     let mut keys: Vec<(AccessType, usize)> = Vec::new();
     let found = for_each_key(entry.spec, args, |flags, index| {
         if !flags.contains(KeyFlags::NOT_KEY) {

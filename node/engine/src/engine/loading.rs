@@ -5,7 +5,6 @@ use std::path::Path;
 use super::{Engine, EngineError};
 use crate::clock::Now;
 use crate::loading::{AofStartupJob, RdbFile};
-use crate::rdb::read::LoadOptions;
 use crate::server::{Job, LoadError, LoadErrorCause, Progress};
 
 impl Engine {
@@ -20,7 +19,7 @@ impl Engine {
         let now_ms = server.now.unix_ms();
         let is_primary = !server.identity.cluster && !server.replication.is_replica();
         let expired_before_ms = if is_primary { now_ms } else { i64::MIN };
-        let job = RdbFile::open(path, LoadOptions::from_config(&server.config, expired_before_ms))?;
+        let job = RdbFile::open(path, server.config.load_options(expired_before_ms))?;
         self.load(Box::new(job))
     }
 

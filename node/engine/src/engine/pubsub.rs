@@ -4,7 +4,7 @@
 use std::os::fd::BorrowedFd;
 
 use super::{Engine, EngineError};
-use crate::clients::SubscriptionKind;
+use crate::command_table::SubscriptionKind;
 use crate::links::ClosedLink;
 use crate::pubsub::AnnouncementBatch;
 

@@ -16,12 +16,12 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags};
 
-use crate::disk::Waker;
 use crate::replication::{Chunk, ZERO_COPY_BYTES_MIN};
 use crate::tcp_liveness::{
     CHECK_INTERVAL, enable_probes, is_transfer_stalled, limit_backoff, reset_on_close,
 };
 use crate::tls::TlsStream;
+use crate::waker::Waker;
 
 /// Maximum number of pieces per `sendmsg` call.
 const PIECES_PER_SEND_MAX: usize = 64;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::clients::SubscriptionKind;
+use crate::command_table::SubscriptionKind;
 
 /// The kind byte and two little-endian 32-bit lengths.
 const HEADER_BYTES: usize = 9;

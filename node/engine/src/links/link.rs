@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::PeerSubscriptions;
 use super::frame::batch_header;
-use crate::clients::SubscriptionKind;
+use crate::command_table::SubscriptionKind;
 use crate::resp::{Mark, SendQueue};
 
 /// Default limit of a link's send queue, overridden by `cluster-link-sendbuf-limit`. A link that exceeds the

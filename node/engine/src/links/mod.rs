@@ -8,7 +8,7 @@ mod name_table;
 mod peer_subscriptions;
 mod peers;
 
-pub use crate::clients::SubscriptionKind;
+pub use crate::command_table::SubscriptionKind;
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, HELLO_BYTES_MAX, encode_hello, parse};
 pub use link::{Link, LinkState, QUEUE_BYTES_MAX};
 pub use name_table::{NameTable, SEGMENT_COUNT, name_hasher};

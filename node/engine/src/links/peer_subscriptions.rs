@@ -6,7 +6,7 @@ use super::NameTable;
 use super::name_table::SEGMENT_COUNT;
 use crate::glob;
 
-pub use crate::clients::SubscriptionKind;
+pub use crate::command_table::SubscriptionKind;
 
 /// Number of patterns freed per step.
 const PATTERNS_PER_STEP: usize = 1_000;

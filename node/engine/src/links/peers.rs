@@ -6,7 +6,7 @@ use super::PeerSubscriptions;
 use super::frame::message_header;
 use super::link::{Link, LinkState, Peer, PublishedMessage, QUEUE_BYTES_MAX};
 use super::name_table::name_hasher;
-use crate::clients::SubscriptionKind;
+use crate::command_table::SubscriptionKind;
 use crate::keyspace::KeyHasher;
 
 /// Messages of at least this size are shared between the link queues instead of being copied into each.

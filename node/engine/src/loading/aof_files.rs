@@ -258,5 +258,5 @@ fn read(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
 
 /// Returns the options for loading an RDB base. Expired keys are kept until a later command deletes them.
 fn rdb_load_options(core: &Core) -> LoadOptions {
-    LoadOptions::from_config(&core.server.config, i64::MIN)
+    core.server.config.load_options(i64::MIN)
 }

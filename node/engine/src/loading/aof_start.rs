@@ -6,9 +6,8 @@ use super::aof_files::{AofLoad, LoadedPosition};
 use crate::aof::{DataOrigin, Directory, StartError, aof_paths};
 use crate::config::Config;
 use crate::log_lines;
-use crate::server::aof;
 use crate::server::snapshots::cancel_snapshot;
-use crate::server::{Core, Job, LoadError, LoadErrorCause, Progress};
+use crate::server::{Core, Job, LoadError, LoadErrorCause, Progress, aof};
 use crate::snapshot::Purpose;
 
 /// The startup job that loads the AOF's files and then starts the writer thread.
@@ -100,38 +99,36 @@ impl Job for AofStartupJob {
     }
 }
 
-impl Core {
-    /// Loads the AOF synchronously, without serving clients, and then resumes appending to it.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    pub fn start_aof(&mut self) -> Result<(), StartError> {
-        let mut start = AofStartupJob::open(&self.server.config, false, None)?;
-        while !start.advance(self)? {}
-        Ok(())
-    }
+/// Loads the AOF synchronously, without serving clients, and then resumes appending to it.
+///
+/// # Errors
+/// See [`StartError`].
+pub fn start_aof(core: &mut Core) -> Result<(), StartError> {
+    let mut start = AofStartupJob::open(&core.server.config, false, None)?;
+    while !start.advance(core)? {}
+    Ok(())
+}
 
-    /// Flushes the AOF and reloads the keyspace from it (`DEBUG LOADAOF`).
-    ///
-    /// # Errors
-    /// See [`StartError`]. The data loaded before the error remains, and appending stays off.
-    pub fn reload_aof(&mut self) -> Result<(), StartError> {
-        let Self { keyspace, server, .. } = self;
-        aof::abort_rewrite(keyspace, server);
-        cancel_snapshot(keyspace, server, Purpose::Save);
-        server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
-        let expiry_mode = keyspace.expiry_mode;
-        keyspace.clear_for_reload();
-        server.scripting.libraries.clear();
-        let result = self.start_aof();
-        self.keyspace.expiry_mode = expiry_mode;
-        result
-    }
+/// Flushes the AOF and reloads the keyspace from it (`DEBUG LOADAOF`).
+///
+/// # Errors
+/// See [`StartError`]. The data loaded before the error remains, and appending stays off.
+pub fn reload_aof(core: &mut Core) -> Result<(), StartError> {
+    let Core { keyspace, server, .. } = core;
+    aof::abort_rewrite(keyspace, server);
+    cancel_snapshot(keyspace, server, Purpose::Save);
+    server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
+    let expiry_mode = keyspace.expiry_mode;
+    keyspace.clear_for_reload();
+    server.scripting.libraries.clear();
+    let result = start_aof(core);
+    core.keyspace.expiry_mode = expiry_mode;
+    result
+}
 
-    /// Flushes and fsyncs the AOF, then stops appending.
-    pub fn stop_aof(&mut self) {
-        let Self { keyspace, server, .. } = self;
-        server.persistence.aof.cancel_task();
-        server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
-    }
+/// Flushes and fsyncs the AOF, then stops appending.
+pub fn stop_aof(core: &mut Core) {
+    let Core { keyspace, server, .. } = core;
+    server.persistence.aof.cancel_task();
+    server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
 }

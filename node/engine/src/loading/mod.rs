@@ -5,5 +5,7 @@ mod aof_start;
 mod rdb_file;
 mod replay;
 
-pub use aof_start::AofStartupJob;
+#[cfg(test)]
+pub use aof_start::start_aof;
+pub use aof_start::{AofStartupJob, reload_aof, stop_aof};
 pub use rdb_file::RdbFile;

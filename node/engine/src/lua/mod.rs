@@ -23,4 +23,3 @@ mod to_reply;
 
 pub use context::YieldReason;
 pub use interpreter::{CompiledRef, Interpreter};
-pub use server_table::sha1_hex;

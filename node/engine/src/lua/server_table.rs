@@ -1,11 +1,10 @@
 //! The `server` table (alias `redis`), and its functions other than those that run commands.
 
-use sha1::{Digest, Sha1};
-
 use super::error::push_error_table;
 use super::function::{NativeFunction, NativeResult};
 use super::server_call::{acl_check_cmd, call, pcall};
 use super::stack::{GLOBALS_INDEX, LuaType, Stack};
+use crate::hashing::sha1_hex;
 use crate::log_lines;
 use crate::resp::Protocol;
 use crate::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Version};
@@ -133,17 +132,6 @@ fn sha1hex(stack: &mut Stack<'_>) -> NativeResult {
     let digest = sha1_hex(stack.bytes(1).unwrap_or_default());
     stack.push_bytes(&digest);
     Ok(1)
-}
-
-/// Returns the SHA-1 digest of `text` as 40 lowercase hex digits.
-pub fn sha1_hex(text: &[u8]) -> [u8; 40] {
-    const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut hex = [0; 40];
-    for (pair, byte) in hex.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
-        pair[1] = HEX_DIGITS[usize::from(byte & 15)];
-    }
-    hex
 }
 
 /// `server.error_reply(text)`: builds a table that becomes an error reply when the script returns it.

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use crate::clients::{ClientKey, Watch};
-use crate::disk::Waker;
 use crate::keyspace::HashedKey;
 use crate::segmented::KeyTable;
+use crate::waker::Waker;
 
 pub use transfer::{Outcome, Transfer};
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::redaction;
 use crate::clients::Session;
-use crate::command_table::CommandSpec;
+use crate::command_table::{CommandSpec, Registry};
 use crate::config::{Config, LogLimits};
 use crate::resp::Args;
 
@@ -70,14 +70,14 @@ impl CommandLog {
         unix_s: i64,
         value: u64,
         session: &Session,
-        spec: &CommandSpec,
+        (registry, spec): (&Registry, &CommandSpec),
         args: Args<'_>,
     ) {
         self.entries.push_front(LogEntry {
             id: self.next_id,
             unix_s,
             value,
-            args: loggable_args(spec, args),
+            args: loggable_args(registry, spec, args),
             address: session.address.clone(),
             client_name: session.name.clone(),
         });
@@ -133,11 +133,11 @@ impl CommandLogs {
 }
 
 /// Returns the arguments redacted and truncated, with the same truncation markers as Redis.
-fn loggable_args(spec: &CommandSpec, args: Args<'_>) -> Vec<Vec<u8>> {
+fn loggable_args(registry: &Registry, spec: &CommandSpec, args: Args<'_>) -> Vec<Vec<u8>> {
     let count = args.len();
     let kept_count = if count > ARGS_MAX { ARGS_MAX - 1 } else { count };
     let mut kept: Vec<Vec<u8>> =
-        redaction::redacted_args(spec, args).take(kept_count).map(truncate_arg).collect();
+        redaction::redacted_args(registry, spec, args).take(kept_count).map(truncate_arg).collect();
     if kept_count < count {
         kept.push(format!("... ({} more arguments)", count - kept_count).into_bytes());
     }

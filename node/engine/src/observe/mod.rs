@@ -15,4 +15,4 @@ pub use digest::Digest;
 pub use heartbeat_page::HeartbeatPage;
 pub use latency::{LatencyEvent, LatencyMonitor, LatencySample, LatencySeries};
 pub use latency_histogram::LatencyHistogram;
-pub use stats::{CommandStats, FILTERS_LOADED, HitCounts, Stats};
+pub use stats::{CommandStats, HitCounts, Stats};

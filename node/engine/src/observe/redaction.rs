@@ -1,7 +1,6 @@
 //! Redacts passwords from command arguments before they are logged or monitored.
 
-use crate::command_table::CommandSpec;
-use crate::commands::{registry, resolve_subcommand};
+use crate::command_table::{CommandSpec, Registry};
 use crate::config::is_sensitive;
 use crate::once::TOKEN_ARGS;
 use crate::resp::Args;
@@ -10,8 +9,12 @@ use crate::resp::Args;
 pub const REDACTED: &[u8] = b"(redacted)";
 
 /// Iterates over a command's name and arguments, with secrets redacted.
-pub fn redacted_args<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-    let (name, begin) = innermost_command(spec.name, args);
+pub fn redacted_args<'a>(
+    registry: &Registry,
+    spec: &CommandSpec,
+    args: Args<'a>,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let (name, begin) = innermost_command(registry, spec.name, args);
     let mut secrets_left = 0_usize;
     let mut is_past_options = false;
     (0..args.len()).map(move |at| {
@@ -65,7 +68,7 @@ fn secret_count_after(name: &str, index: usize, arg: &[u8]) -> usize {
 
 /// Unwraps commands that take another command as arguments, such as ACL DRYRUN. Returns the name of the
 /// innermost command and its index in `args`.
-fn innermost_command(name: &'static str, args: Args<'_>) -> (&'static str, usize) {
+fn innermost_command(registry: &Registry, name: &'static str, args: Args<'_>) -> (&'static str, usize) {
     let (mut name, mut begin) = (name, 0);
     loop {
         begin += match name {
@@ -76,7 +79,7 @@ fn innermost_command(name: &'static str, args: Args<'_>) -> (&'static str, usize
             _ => return (name, begin),
         };
         let inner = args.skip(begin);
-        let entry = registry().find(inner.get(0)).and_then(|entry| resolve_subcommand(entry, inner));
+        let entry = registry.find(inner.get(0)).and_then(|entry| registry.resolve_subcommand(entry, inner));
         let Some(entry) = entry else { return ("", begin) };
         name = entry.spec.name;
     }
@@ -87,6 +90,7 @@ mod tests {
     use std::collections::HashSet;
 
     use super::*;
+    use crate::commands::registry;
     use crate::resp::Arg;
 
     /// Commands and their redacted forms, where `*` replaces anything that may be a secret.
@@ -132,8 +136,8 @@ mod tests {
     fn redact_command(tokens: &str) -> (&'static str, String) {
         let tokens: Vec<Arg> = tokens.split(' ').map(|token| token.as_bytes().to_vec().into()).collect();
         let args = Args::from_owned(&tokens);
-        let entry = resolve_subcommand(registry().find(args.get(0)).unwrap(), args).unwrap();
-        let redacted: Vec<&[u8]> = redacted_args(entry.spec, args)
+        let entry = registry().resolve_subcommand(registry().find(args.get(0)).unwrap(), args).unwrap();
+        let redacted: Vec<&[u8]> = redacted_args(registry(), entry.spec, args)
             .map(|token| if token == REDACTED { b"*" } else { token })
             .collect();
         (entry.spec.name, String::from_utf8(redacted.join(&b' ')).unwrap())

@@ -1,14 +1,9 @@
 //! The counters reported by INFO.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
 
 use super::LatencyHistogram;
 use crate::clock::Now;
-
-/// How many filters this process has loaded from RDB data or from chunks. A client's penetration guard uses
-/// the count to detect that an older copy may have replaced its filter.
-pub static FILTERS_LOADED: AtomicU64 = AtomicU64::new(0);
 
 /// Counters since startup or the last CONFIG RESETSTAT.
 #[derive(Debug, Default)]

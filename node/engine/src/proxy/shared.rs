@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::backend::ScriptCache;
 use super::routes::Routes;
+use crate::command_table::CommandTables;
 use crate::config::Config;
-use crate::disk::Waker;
 use crate::tls::TlsSetup;
+use crate::waker::Waker;
 
 /// The options of a port, which do not change while the proxy runs.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +26,7 @@ pub struct PortOptions {
     /// How long a request waits for its shard.
     pub timeout_us: u64,
     pub workers: usize,
+    pub commands: CommandTables,
 }
 
 /// The nodes' settings, which the proxy applies to its own clients too.

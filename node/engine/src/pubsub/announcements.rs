@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use crate::clients::SubscriptionKind;
+use crate::command_table::SubscriptionKind;
 use crate::keyspace::KeyHasher;
 use crate::links::{NameTable, SEGMENT_COUNT, name_hasher};
 

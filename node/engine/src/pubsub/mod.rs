@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use indexmap::IndexSet;
 
-use crate::clients::{ChannelName, ClientKey, Session, SessionFlags, SubscriptionKind};
+use crate::clients::{ChannelName, ClientKey, Session, SessionFlags};
 use crate::clock::random_seeds;
+use crate::command_table::SubscriptionKind;
 use crate::glob;
 use crate::keyspace::KeyHasher;
 use crate::resp::{Push, Reply};

@@ -9,6 +9,7 @@ use pyo3::types::{IntoPyDict, PyDict};
 
 use super::borrow_fd;
 use super::settings::{as_slice_pairs, read_settings};
+use crate::commands::command_tables;
 use crate::proxy::{self, NodeRoute, PortOptions};
 
 /// Serves one port on native threads.
@@ -42,6 +43,7 @@ impl Proxy {
             splits_transactions,
             timeout_us,
             workers,
+            commands: command_tables(),
         };
         let listeners = sockets.into_iter().map(|fd| Ok(borrow_fd(fd)?.try_clone_to_owned()?));
         Ok(Self(proxy::Proxy::new(options, listeners.collect::<PyResult<_>>()?)?))

@@ -4,7 +4,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::clients::SubscriptionKind;
+use crate::command_table::SubscriptionKind;
 use crate::pubsub::{AnnouncementBatch, TopicChanges};
 
 type Names<'py> = Vec<Bound<'py, PyBytes>>;

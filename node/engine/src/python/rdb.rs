@@ -10,7 +10,7 @@ use pyo3::types::{PyBytes, PyDict};
 use crate::clock::Now;
 use crate::config::Config;
 use crate::keyspace::type_names;
-use crate::rdb::read::{self, LoadOptions};
+use crate::rdb::read;
 use crate::rdb::split::{SplitError, Splitter};
 use crate::scripts::Library;
 
@@ -131,7 +131,7 @@ pub(super) fn check_rdb(py: Python<'_>, path: PathBuf) -> PyResult<Bound<'_, PyD
     let now_ms = Now::read().unix_ms();
     let report = py
         .detach(|| {
-            let options = LoadOptions::from_config(&Config::default(), i64::MIN);
+            let options = Config::default().load_options(i64::MIN);
             read::check(std::fs::File::open(path)?, options, now_ms)
         })
         .map_err(super::error::os_error)?;

@@ -30,16 +30,16 @@ mod tests;
 #[cfg(test)]
 mod turn_budget_tests;
 
-use crate::clients::{ClientKey, ReplyValue};
-use crate::descriptors::SpareFd;
-use crate::server::Core;
 use std::io;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::sync::Arc;
 
+use crate::clients::{ClientKey, ReplyValue};
 use crate::clock::{Now, monotonic_us};
-use crate::disk::Waker;
+use crate::descriptors::SpareFd;
 use crate::log_lines;
+use crate::server::Core;
+use crate::waker::Waker;
 use closing::LingeringSocket;
 use cron::Ticker;
 use deadline_timer::DeadlineTimer;

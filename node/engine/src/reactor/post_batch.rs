@@ -82,7 +82,7 @@ impl Reactor {
     #[cold]
     fn reload_aof(&mut self, core: &mut Core) {
         let Some(key) = core.server.persistence.aof_reload.take() else { return };
-        let result = core.reload_aof();
+        let result = crate::loading::reload_aof(core);
         let Some(client) = core.server.clients.get_mut(key) else { return };
         match result {
             Ok(()) => client.reply.ok(),

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use crate::clients::SubscriptionKind;
 use crate::clock::{Now, ticks_to_us};
+use crate::command_table::SubscriptionKind;
 use crate::commands::registry;
 use crate::testing::{TestClient, TestServer};
 

@@ -14,7 +14,8 @@ use std::collections::HashMap;
 
 use crate::clients::Session;
 use crate::command_table::{CommandError, CommandSpec, Flags};
-use crate::lua::{CompiledRef, Interpreter, sha1_hex};
+use crate::hashing::sha1_hex;
+use crate::lua::{CompiledRef, Interpreter};
 use crate::resp::Args;
 
 /// Maximum number of cached EVAL scripts, because a client may send a new script with every call. Scripts

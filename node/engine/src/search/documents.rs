@@ -7,8 +7,8 @@ use pycluster_search::{Document, Documents, HashFields};
 
 use super::INDEXED_DB;
 use crate::collections::HashView;
+use crate::extension_types::json::root_of;
 use crate::keyspace::{EntryRef, Keyspace, ValueType};
-use crate::value_types::json::root_of;
 
 /// A query that reads more documents than this is a scan, which must not make them look recently used.
 const TOUCHED_KEYS_MAX: usize = 128;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::access::INTERNAL_USER;
-use crate::clients::Challenge;
+use crate::command_table::{Challenge, INTERNAL_USER};
 use crate::resp::{Reply, parse_i64};
 use crate::tcp_liveness::{enable_probes, is_stalled, reset_on_close};
 use crate::tls::LinkTlsConfig;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::clients::ClientKey;
 use crate::command_table::CommandError;
-use crate::disk::Waker;
+use crate::waker::Waker;
 use shards::Shards;
 
 pub use connection::{Address, Credentials};

@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 use crate::clients::{ClientKey, Clients, WaitReason};
 use crate::clock::{Now, monotonic_us};
-use crate::disk::{Disk, Waker};
+use crate::disk::Disk;
+use crate::waker::Waker;
 
 /// The destination of a snapshot.
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
-use crate::disk::Waker;
 use crate::migration::Migrations;
 use crate::ownership::Topology;
 use crate::reactor::Reactor;
@@ -17,6 +16,7 @@ use crate::server::Core;
 use crate::slot::SLOT_COUNT;
 use crate::snapshot::Snapshots;
 use crate::tls::Transport;
+use crate::waker::Waker;
 
 /// A test node whose clients are connected over sockets.
 pub struct TestServer {

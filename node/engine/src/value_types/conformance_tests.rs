@@ -1,11 +1,11 @@
 //! The conformance tests, which run every registered extension type through the engine's generic features.
 
 mod persistence;
+mod samples;
 mod transfer;
 
 use std::collections::BTreeSet;
 
-use super::REGISTERED;
 use crate::collections::extension::ExtensionType;
 use crate::command_table::Group;
 use crate::keyspace::{EntryRef, type_names};
@@ -43,10 +43,10 @@ const KEYS: [(&str, usize); 3] =
 const EXPIRY_MS: i64 = 4_102_444_800_000;
 
 fn for_each_type(test: impl Fn(&'static ExtensionType, &Sample)) {
-    for registration in REGISTERED {
+    for value_type in ExtensionType::all() {
         // The output is shown if the test fails.
-        println!("type {}", registration.value_type.name);
-        test(registration.value_type, &registration.sample);
+        println!("type {}", value_type.name);
+        test(value_type, samples::sample_of(value_type));
     }
 }
 
@@ -111,12 +111,13 @@ fn digest(node: &Node) -> Digest {
 fn registrations_are_valid_and_distinct() {
     let names: BTreeSet<String> = type_names().map(str::to_lowercase).collect();
     assert_eq!(names.len(), type_names().count());
-    for registration in REGISTERED {
-        let ExtensionType { name, saved_version, .. } = registration.value_type;
+    for value_type in ExtensionType::all() {
+        let ExtensionType { name, saved_version, .. } = value_type;
         let (found, version) = loadable_type(module_id(name, *saved_version)).expect(name);
-        assert!(std::ptr::eq(found, registration.value_type) && version == *saved_version, "{name}");
-        assert!(registration.tables.iter().copied().flatten().all(|row| row.spec.group == Group::Module));
+        assert!(std::ptr::eq(found, value_type) && version == *saved_version, "{name}");
     }
+    let rows = crate::value_types::TABLES.iter().copied().flatten().copied().flatten();
+    assert!(rows.into_iter().all(|row| row.spec.group == Group::Module));
 }
 
 #[test]
@@ -144,9 +145,9 @@ fn commands_of_other_types_are_rejected() {
         for command in ["SET string v", "RPUSH list v", "XADD stream * f v"] {
             run(&mut node, &args(command));
         }
-        for other in REGISTERED.iter().filter(|other| other.value_type.name != value_type.name) {
-            create(&mut node, &other.sample, other.value_type.name, SMALL_BYTES);
-            other_keys.push(other.value_type.name);
+        for other in ExtensionType::all().filter(|other| other.name != value_type.name) {
+            create(&mut node, samples::sample_of(other), other.name, SMALL_BYTES);
+            other_keys.push(other.name);
         }
         let mut commands: Vec<CommandArgs> =
             other_keys.iter().flat_map(|key| [(sample.read)(key), (sample.modify)(key, 0)]).collect();

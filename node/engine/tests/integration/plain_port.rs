@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use pycluster_engine::clients::relay_token;
+use pycluster_engine::command_table::relay_token;
 use pycluster_engine::engine::Engine;
 use pycluster_engine::server::Identity;
 

@@ -8,7 +8,7 @@ use pycluster_engine::config::Config;
 use pycluster_engine::engine::{Engine, EngineError};
 use pycluster_engine::keyspace::Keyspace;
 use pycluster_engine::rdb::opcode;
-use pycluster_engine::rdb::read::{LoadOptions, check};
+use pycluster_engine::rdb::read::check;
 use pycluster_engine::server::Identity;
 
 use crate::fuzz::rdb;
@@ -171,8 +171,7 @@ fn compressed_snapshot_loads_like_the_uncompressed_one() {
         for chunk_sizes in [&[1][..], &[100, 7], &[usize::MAX]] {
             assert_eq!(rdb::check_chunked_load(&packed, chunk_sizes), intact);
         }
-        let report =
-            |bytes: &[u8]| check(bytes, LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
+        let report = |bytes: &[u8]| check(bytes, Config::default().load_options(0), 1_000).unwrap();
         let found = report(&packed);
         assert_eq!((found.version, found.has_checksum, found.error), (12, true, None));
         assert_eq!((found.total_bytes, found.valid_bytes), (packed.len() as u64, packed.len() as u64));
@@ -286,7 +285,7 @@ fn load_errors_include_the_offset() {
 #[test]
 fn check_report_counts_the_records_before_the_corruption() {
     let snapshot = redis_snapshot().finish();
-    let report = |bytes: &[u8]| check(bytes, LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
+    let report = |bytes: &[u8]| check(bytes, Config::default().load_options(0), 1_000).unwrap();
     let intact = report(&snapshot);
     assert_eq!((intact.version, intact.valkey, intact.has_checksum, intact.error), (12, false, true, None));
     assert_eq!(intact.databases[&0], (32, 3));
@@ -306,8 +305,7 @@ fn snapshot_truncated_at_any_offset_is_reported_as_corrupt() {
         .string_list(opcode::TYPE_HASH, "hash", &["a", "1", "b", "2"], 2)
         .finish();
     for length in 0..snapshot.len() {
-        let report =
-            check(&snapshot[..length], LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
+        let report = check(&snapshot[..length], Config::default().load_options(0), 1_000).unwrap();
         assert!(report.error.is_some(), "truncated at {length}");
     }
 }

@@ -41,7 +41,7 @@ fn enabling_the_aof_during_a_rewrite_creates_a_new_base() {
     rewrite(&mut first);
     let expected = dump_keyspace(&mut first);
     first.core.server.flush_aof();
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
 }
 
@@ -57,7 +57,7 @@ fn aof_loads_when_its_rdb_preamble_ends_on_a_read_boundary() {
         first.run_binary(&[b"SET", b"key", &vec![b'x'; length]]);
         first.run("BGREWRITEAOF");
         rewrite(&mut first);
-        first.core.stop_aof();
+        crate::loading::stop_aof(&mut first.core);
         let base = scratch.path().join("appendonlydir/appendonly.aof.1.base.rdb");
         let mut bytes = fs::read(&base).unwrap();
         length = length + READ_BYTES - bytes.len();
@@ -91,7 +91,7 @@ fn timestamps_are_written_between_commands() {
     }
     let path = incremental_path(&first, 1);
     let expected = dump_keyspace(&mut first);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     let text = fs::read_to_string(path).unwrap();
     let tokens: Vec<&str> = text
         .split("\r\n")
@@ -191,7 +191,7 @@ fn aof_base_without_rdb_preamble_preserves_all_data_types() {
     let expected = Digest::of_keyspace(&first.core.keyspace);
     first.run("BGREWRITEAOF");
     rewrite(&mut first);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     assert_eq!(
         file_names(&scratch),
         ["appendonly.aof.1.base.aof", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
@@ -217,7 +217,7 @@ fn cancelled_base_conversion_leaves_no_temporary_files() {
     }
     rewrite(&mut first);
     let expected = dump_keyspace(&mut first);
-    first.core.stop_aof();
+    crate::loading::stop_aof(&mut first.core);
     assert_eq!(dump_keyspace(&mut start_node(&scratch)), expected);
     assert!(file_names(&scratch).iter().all(|name| !name.starts_with("temp-")), "{:?}", file_names(&scratch));
 }

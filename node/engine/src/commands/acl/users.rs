@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::acl::{DEFAULT_USER, Selector, User, format_user, superuser};
-use crate::command_table::CommandError;
+use crate::acl::{Selector, User, format_user, superuser};
+use crate::command_table::{CommandError, DEFAULT_USER};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::{commit_port_change, is_port_client};
 use crate::resp::Reply;

@@ -6,9 +6,9 @@ pub(super) mod tests;
 use std::ops::Range;
 
 use super::call::{Call, CommandResult};
-use super::timeout::Timeout;
 use crate::changes::Wait;
 use crate::clients::{SessionFlags, WaitReason, WakeCondition};
+use crate::command_table::Timeout;
 
 impl Call<'_> {
     /// Returns whether the client may block. Commands inside a transaction never block.

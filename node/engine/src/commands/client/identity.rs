@@ -1,25 +1,8 @@
 //! Client metadata: the connection's id and name, its client library and its capabilities.
 
 use crate::clients::SessionFlags;
-use crate::command_table::CommandError;
+use crate::command_table::{validate_library_info, validate_name};
 use crate::commands::call::{Call, CommandResult};
-use crate::resp::{Args, truncate_at_nul};
-
-/// Returns whether `text` is safe to print in CLIENT LIST: printable ASCII without spaces.
-fn is_printable(text: &[u8]) -> bool {
-    truncate_at_nul(text).iter().all(u8::is_ascii_graphic)
-}
-
-/// Validates a client name.
-///
-/// # Errors
-/// The name contains spaces or special characters.
-pub fn validate_name(name: &[u8]) -> Result<&[u8], CommandError> {
-    if is_printable(name) {
-        return Ok(name);
-    }
-    Err(CommandError::from_static("ERR Client names cannot contain spaces, newlines or special characters."))
-}
 
 /// CLIENT ID
 pub(super) fn id(call: &mut Call<'_>) -> CommandResult {
@@ -53,22 +36,6 @@ pub(super) fn setinfo(call: &mut Call<'_>) -> CommandResult {
     };
     *field = call.args.get(3).to_vec();
     call.reply.ok();
-    Ok(())
-}
-
-/// Validates the arguments of CLIENT SETINFO.
-///
-/// # Errors
-/// The option is unknown, or its value contains spaces or special characters.
-pub fn validate_library_info(args: Args<'_>) -> CommandResult {
-    let option = args.get(2);
-    if !option.eq_ignore_ascii_case(b"LIB-NAME") && !option.eq_ignore_ascii_case(b"LIB-VER") {
-        return Err(CommandError::with_quoted_input("ERR Unrecognized option '", option, "'"));
-    }
-    if !is_printable(args.get(3)) {
-        let reason = " cannot contain spaces, newlines or special characters.";
-        return Err(CommandError::with_quoted_input("ERR ", option, reason));
-    }
     Ok(())
 }
 

@@ -3,13 +3,10 @@
 use std::net::SocketAddr;
 
 use super::BEFORE_AUTH_FLAGS;
-use crate::access::INTERNAL_USER;
-use crate::acl::DEFAULT_USER;
-use crate::clients::{Challenge, SessionFlags};
-use crate::command_table::{CommandError, Group};
+use crate::clients::SessionFlags;
+use crate::command_table::{Challenge, CommandError, DEFAULT_USER, Group, INTERNAL_USER, validate_name};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::client::identity::validate_name;
 use crate::resp::{Protocol, parse_i64};
 use crate::version::HELLO_SERVER_NAME;
 

@@ -6,7 +6,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::keyspace::NewExpiry;
 use crate::memory_limit;
-use crate::rdb::read::{BuiltValue, LoadOptions, PayloadError, read_payload};
+use crate::rdb::read::{BuiltValue, PayloadError, read_payload};
 
 const BUSY_KEY_ERROR: CommandError = CommandError::from_static("BUSYKEY Target key name already exists.");
 const BAD_FOOTER_ERROR: CommandError =
@@ -73,7 +73,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     // If the command is replicated, keep expired hash fields. They are removed later, one by one, so that
     // each removal is replicated.
     let field_now_ms = if call.is_replicated { i64::MIN } else { call.keys.expiry_now_ms() };
-    let load = LoadOptions::from_config(&call.server.config, field_now_ms);
+    let load = call.server.config.load_options(field_now_ms);
     let db = call.keys.db;
     // The decoded value can be much larger than the payload, so limit its size.
     let bytes_max = if call.keys.is_replaying() {

@@ -1,7 +1,6 @@
 //! COMMAND DOCS: command documentation for people and for CLI hints.
 
 use super::arguments::write_arguments;
-use super::find_by_full_name;
 use crate::command_table::Entry;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::registry;
@@ -18,7 +17,7 @@ pub(super) fn docs(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() == 2 {
         registry().top_level().iter().copied().for_each(describe);
     } else {
-        call.args.iter_from(2).filter_map(find_by_full_name).for_each(describe);
+        call.args.iter_from(2).filter_map(|name| registry().find_by_full_name(name)).for_each(describe);
     }
     call.reply.end_map(header, count);
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::command_table::{CommandError, Flags, KEY_FLAG_NAMES, KeyFlags, keys_and_flags};
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::{registry, resolve_subcommand};
+use crate::commands::registry;
 use crate::resp::Args;
 
 /// COMMAND GETKEYS command [arg ...]
@@ -34,7 +34,7 @@ pub(super) fn getkeysandflags(call: &mut Call<'_>) -> CommandResult {
 /// Returns the keys of the command passed to COMMAND GETKEYS.
 fn keys_of(command: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, CommandError> {
     let name = command.get(0);
-    let found = registry().find(name).and_then(|entry| resolve_subcommand(entry, command));
+    let found = registry().find(name).and_then(|entry| registry().resolve_subcommand(entry, command));
     let spec = found.map(|entry| entry.spec);
     let spec = spec.ok_or(CommandError::from_static("ERR Invalid command specified"))?;
     if spec.key_specs.iter().all(|keys| keys.flags.contains(KeyFlags::NOT_KEY)) {

@@ -1,6 +1,5 @@
 //! COMMAND and COMMAND INFO, which return rows of the command table.
 
-use super::find_by_full_name;
 use crate::command_table::{
     BeginSearch, CATEGORY_NAMES, Entry, FLAG_NAMES, FindKeys, KEY_FLAG_NAMES, KeySpec,
 };
@@ -24,7 +23,7 @@ pub(super) fn info(call: &mut Call<'_>) -> CommandResult {
     let names = call.args.iter_from(2);
     call.reply.array(names.len());
     for name in names {
-        match find_by_full_name(name) {
+        match registry().find_by_full_name(name) {
             Some(entry) => write_command_info(call.reply, entry),
             None => call.reply.null(),
         }

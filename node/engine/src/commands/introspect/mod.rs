@@ -13,20 +13,8 @@ use self::getkeys::{getkeys, getkeysandflags};
 use self::info::{command, info};
 use self::list::{count, list};
 use self::module::module_list;
-use crate::command_table::{Category, Entry, Flags, Group};
-use crate::commands::Command;
-use crate::commands::{Handler, help, registry};
-
-/// Looks up `name` or `container|name`, ignoring case.
-pub(super) fn find_by_full_name(name: &[u8]) -> Option<Entry> {
-    let mut parts = name.split(|byte| *byte == b'|');
-    let entry = registry().find(parts.next()?)?;
-    match (parts.next(), parts.next()) {
-        (None, _) => Some(entry),
-        (Some(subcommand), None) => registry().find_subcommand(entry, subcommand),
-        (Some(_), Some(_)) => None,
-    }
-}
+use crate::command_table::{Category, Flags, Group};
+use crate::commands::{Command, Handler, help};
 
 const UNORDERED_OUTPUT_TIPS: &[&str] = &["nondeterministic_output_order"];
 const LOADING_STALE_FLAGS: Flags = Flags::LOADING.union(Flags::STALE);

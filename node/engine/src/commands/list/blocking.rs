@@ -10,11 +10,10 @@ use super::lmove::{MOVE_KEYS, move_element, parse_end, pop_command_name, pop_fro
 use super::pop::{notify_popped, pop_into_reply};
 use crate::clients::WakeCondition;
 use crate::collections::list::End;
-use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
+use crate::command_table::{Flags, Group, KeyFlags, KeySpec, Timeout};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::multi_pop::MultiPop;
-use crate::commands::timeout::Timeout;
 use crate::keyspace::ValueType;
 
 const WAIT_FOR_LIST: WakeCondition = WakeCondition { value_type: ValueType::List, wake_on_delete: false };

@@ -19,12 +19,13 @@ mod store;
 
 pub use cas_token::apply_metadata_record;
 
+use std::ops::Deref;
 use std::sync::LazyLock;
 
 use super::call::{Call, CommandResult};
-use super::introspect::find_by_full_name;
 use super::registry;
-use crate::command_table::{CommandError, Entry, Flags};
+use crate::command_table::memcached::{Kind, UNLIMITED_ARGS, VerbSpec};
+use crate::command_table::{CommandError, Flags};
 use crate::resp::{Args, KEY_BYTES_MAX};
 
 const BAD_FORMAT_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR bad command line format");
@@ -33,132 +34,58 @@ const BAD_FORMAT_ERROR: CommandError = CommandError::from_static("CLIENT_ERROR b
 /// arguments are passed separately.
 type VerbHandler = fn(&mut Call<'_>, Args<'_>) -> CommandResult;
 
-/// A memcached command.
+/// A memcached command: its metadata and its handler.
 pub struct Verb {
-    pub name: &'static str,
-    /// The equivalent Redis command.
-    equivalent: Entry,
-    /// Overrides `equivalent` if a meta flag starts with one of these letters.
-    equivalent_by_flag: &'static [(&'static [u8], &'static str)],
-    /// If a meta flag starts with one of these letters, the user also needs permission for these commands.
-    extra_permissions_by_flag: &'static [(&'static [u8], &'static str)],
-    /// The number of leading arguments that belong to the equivalent Redis command.
-    pub args_len: usize,
-    /// The minimum and maximum number of arguments, including the data block.
-    args_min: usize,
-    args_max: usize,
-    /// The lowest index at which a final `noreply` is an option; `UNLIMITED_ARGS` if the command has no such
-    /// option.
-    pub noreply_from: usize,
-    pub flags: Flags,
-    pub kind: Kind,
+    pub spec: VerbSpec,
     run: VerbHandler,
 }
 
-/// The layout of a request's arguments.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// The first argument is the key.
-    SingleKey,
-    /// Every argument is a key.
-    MultiKey,
-    /// Every argument after the first is a key, and each key runs as a separate request.
-    TouchedKeys,
-    /// The command has no key.
-    Keyless,
-    /// The key is followed by flags, one of which may mark it as base64. The undecoded key is also passed
-    /// with the other arguments.
-    Meta,
+impl Deref for Verb {
+    type Target = VerbSpec;
+
+    #[inline]
+    fn deref(&self) -> &VerbSpec {
+        &self.spec
+    }
 }
 
 impl Verb {
-    fn new(
-        name: &'static str,
-        equivalent: &'static str,
-        arg_range: (usize, usize),
-        run: VerbHandler,
-    ) -> Self {
-        let (args_min, args_max) = arg_range;
-        let (flags, kind) = (Flags::empty(), Kind::SingleKey);
-        Self {
-            name,
-            equivalent: find_redis_command(equivalent),
-            equivalent_by_flag: &[],
-            extra_permissions_by_flag: &[],
-            args_len: 2,
-            args_min,
-            args_max,
-            noreply_from: UNLIMITED_ARGS,
-            flags,
-            kind,
-            run,
-        }
+    fn new(name: &'static str, equivalent: &str, arg_range: (usize, usize), run: VerbHandler) -> Self {
+        Self { spec: VerbSpec::new(registry(), name, equivalent, arg_range), run }
     }
 
-    fn equivalent_by_flag(self, equivalent_by_flag: &'static [(&'static [u8], &'static str)]) -> Self {
-        Self { equivalent_by_flag, ..self }
+    fn equivalent_by_flag(mut self, equivalent_by_flag: &'static [(&'static [u8], &'static str)]) -> Self {
+        self.spec.equivalent_by_flag = equivalent_by_flag;
+        self
     }
 
     fn extra_permissions_by_flag(
-        self,
+        mut self,
         extra_permissions_by_flag: &'static [(&'static [u8], &'static str)],
     ) -> Self {
-        Self { extra_permissions_by_flag, ..self }
+        self.spec.extra_permissions_by_flag = extra_permissions_by_flag;
+        self
     }
 
-    fn with_args_len(self, args_len: usize) -> Self {
-        Self { args_len, ..self }
+    fn with_args_len(mut self, args_len: usize) -> Self {
+        self.spec.args_len = args_len;
+        self
     }
 
-    fn noreply_from(self, noreply_from: usize) -> Self {
-        Self { noreply_from, ..self }
+    fn noreply_from(mut self, noreply_from: usize) -> Self {
+        self.spec.noreply_from = noreply_from;
+        self
     }
 
-    fn kind(self, kind: Kind) -> Self {
-        Self { kind, ..self }
+    fn kind(mut self, kind: Kind) -> Self {
+        self.spec.kind = kind;
+        self
     }
 
     /// Marks a command that may assign a CAS token, which must be replicated.
-    fn assigns_cas(self) -> Self {
-        Self { flags: Flags::MAY_REPLICATE, ..self }
-    }
-
-    /// Returns whether the number of arguments is valid for this command.
-    #[inline]
-    pub fn accepts_arg_count(&self, arg_count: usize) -> bool {
-        (self.args_min..=self.args_max).contains(&arg_count)
-    }
-
-    /// Returns the Redis command that is equivalent to this request.
-    #[inline]
-    pub fn equivalent_command(&self, args: Args<'_>) -> Entry {
-        match self.kind {
-            // MGET's key specification makes the checks cover every key.
-            Kind::MultiKey if args.len() > 2 => find_redis_command("mget"),
-            Kind::Keyless if self.name == "stats" => match args.get(1) {
-                b"conns" => find_redis_command("client|list"),
-                b"cachedump" => find_redis_command("keys"),
-                b"reset" => find_redis_command("config|resetstat"),
-                _ => self.equivalent,
-            },
-            _ => {
-                let found = self
-                    .equivalent_by_flag
-                    .iter()
-                    .find(|(letters, _)| has_flag(args.skip(self.args_len), letters));
-                found.map_or(self.equivalent, |(_, equivalent)| find_redis_command(equivalent))
-            }
-        }
-    }
-
-    /// Returns the additional commands, besides [`Self::equivalent_command`], for which a meta request needs
-    /// permission. `extra_args` starts with the key.
-    pub fn extra_permissions(&self, extra_args: Args<'_>) -> impl Iterator<Item = Entry> {
-        let needed = self
-            .extra_permissions_by_flag
-            .iter()
-            .filter(move |(letters, _)| has_flag(extra_args.skip(1), letters));
-        needed.map(|(_, name)| find_redis_command(name))
+    fn assigns_cas(mut self) -> Self {
+        self.spec.flags = Flags::MAY_REPLICATE;
+        self
     }
 
     /// Runs a request.
@@ -170,25 +97,6 @@ impl Verb {
         (self.run)(call, extra_args)
     }
 }
-
-/// Returns whether any of the meta flags starts with one of `letters`.
-#[inline]
-fn has_flag(flags: Args<'_>, letters: &[u8]) -> bool {
-    flags.iter_from(0).any(|flag| flag.first().is_some_and(|letter| letters.contains(letter)))
-}
-
-/// Looks up a Redis command by name.
-fn find_redis_command(name: &str) -> Entry {
-    let row = if name.contains('|') {
-        find_by_full_name(name.as_bytes())
-    } else {
-        registry().find(name.as_bytes())
-    };
-    row.expect("the equivalent Redis command should be registered")
-}
-
-/// No limit on the number of arguments.
-const UNLIMITED_ARGS: usize = usize::MAX;
 
 /// All text commands. The lookup is linear, so the most frequent come first.
 static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {

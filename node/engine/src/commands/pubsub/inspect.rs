@@ -1,8 +1,7 @@
 //! PUBSUB: lists active channels and counts their subscribers.
 
 use super::{FLAGS, row};
-use crate::clients::SubscriptionKind;
-use crate::command_table::{Category, CommandError, Group};
+use crate::command_table::{Category, CommandError, Group, SubscriptionKind};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, help};
 use crate::glob;

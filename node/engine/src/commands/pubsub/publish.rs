@@ -1,8 +1,7 @@
 //! PUBLISH and SPUBLISH.
 
 use super::{FLAGS, row};
-use crate::clients::SubscriptionKind;
-use crate::command_table::{CommandError, Flags, KeyFlags, KeySpec};
+use crate::command_table::{CommandError, Flags, KeyFlags, KeySpec, SubscriptionKind};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::links::FRAME_BYTES_MAX;

@@ -1,8 +1,8 @@
 //! SUBSCRIBE, UNSUBSCRIBE and their variants for patterns and shard channels.
 
 use super::{FLAGS, row};
-use crate::clients::{SessionFlags, SubscriptionKind};
-use crate::command_table::{CommandError, Flags, KeyFlags, KeySpec};
+use crate::clients::SessionFlags;
+use crate::command_table::{CommandError, Flags, KeyFlags, KeySpec, SubscriptionKind};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::pubsub::NAME_BYTES_MAX;

@@ -6,7 +6,7 @@ use crate::clients::{Session, SessionFlags, WaitReason};
 use crate::command_table::{CommandError, Entry, Flags, for_each_key};
 use crate::commands::call::Call;
 use crate::commands::nested::NestedExecutor;
-use crate::commands::{registry, resolve_subcommand};
+use crate::commands::registry;
 use crate::coordination_limit;
 use crate::ownership::cluster_slot;
 use crate::resp::{Args, Protocol};
@@ -111,7 +111,8 @@ const ACL_FAILURE_PREFIX: &[u8] = b"ERR ACL failure in script: ";
 fn find_command(call: &Call<'_>, session: &Session, args: Args<'_>) -> Result<Entry, CommandError> {
     let found = call.server.commands.find(session, args.get(0));
     let first = found.ok_or(CommandError::from_static("ERR Unknown command called from script"))?;
-    resolve_subcommand(first, args)
+    registry()
+        .resolve_subcommand(first, args)
         .ok_or_else(|| CommandError::unknown_subcommand(first.spec.name, args.get(1)))
 }
 

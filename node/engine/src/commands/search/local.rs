@@ -30,12 +30,6 @@ const NO_ACCESS: CommandError = CommandError::from_static(
 const REBUILDING: CommandError =
     CommandError::from_static("LOADING The search index is being rebuilt from the loaded keys");
 
-impl From<Error> for CommandError {
-    fn from(error: Error) -> Self {
-        Self::new(format!("ERR {error}"))
-    }
-}
-
 /// Checks that the client has selected the indexed database.
 pub(super) fn check_database(call: &Call<'_>) -> CommandResult {
     if call.keys.db == INDEXED_DB { Ok(()) } else { Err(OTHER_DATABASE) }

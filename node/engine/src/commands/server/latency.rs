@@ -1,10 +1,8 @@
 //! LATENCY: latency spikes by event, and latency histograms by command.
 
 use crate::command_table::{CommandError, CommandSpec, Flags, Group};
-use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::introspect::find_by_full_name;
-use crate::commands::{Handler, help, registry};
+use crate::commands::{Command, Handler, help, registry};
 use crate::observe::latency_report;
 use crate::resp::truncate_at_nul;
 
@@ -72,7 +70,7 @@ fn doctor(call: &mut Call<'_>) -> CommandResult {
 fn histogram(call: &mut Call<'_>) -> CommandResult {
     let mut wanted: Vec<&'static CommandSpec> = Vec::new();
     for name in call.args.iter_from(2) {
-        if let Some(entry) = find_by_full_name(name) {
+        if let Some(entry) = registry().find_by_full_name(name) {
             wanted.push(entry.spec);
             wanted.extend(registry().subcommands(entry).iter().map(|entry| entry.spec));
         }

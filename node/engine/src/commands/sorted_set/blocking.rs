@@ -5,11 +5,10 @@ use super::remove::{notify_popped, parse_min_or_max, pop_command_name, pop_from,
 use super::value::ZsetRef;
 use crate::clients::WakeCondition;
 use crate::collections::sorted_set::Direction;
-use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
+use crate::command_table::{Flags, Group, KeyFlags, KeySpec, Timeout};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::multi_pop::MultiPop;
-use crate::commands::timeout::Timeout;
 use crate::keyspace::ValueType;
 
 const WAIT_FOR_SORTED_SET: WakeCondition =

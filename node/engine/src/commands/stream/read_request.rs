@@ -2,9 +2,8 @@
 
 use super::access::{error_from_pieces, lookup_stream, parse_count, parse_strict_id};
 use crate::collections::stream::{Log, StreamId};
-use crate::command_table::CommandError;
+use crate::command_table::{CommandError, Timeout};
 use crate::commands::call::Call;
-use crate::commands::timeout::Timeout;
 use crate::resp::parse_i64;
 
 /// A parsed XREAD or XREADGROUP. Arguments are validated in the same order as in Redis.

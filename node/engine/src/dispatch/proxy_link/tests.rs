@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::SHARED_BYTES_MAX;
-use crate::clients::{SessionFlags, proxy_token};
+use crate::clients::SessionFlags;
+use crate::command_table::proxy_link::SHARED_BYTES_MAX;
+use crate::command_table::proxy_token;
 use crate::testing::Node;
 
 fn handshake(node: &mut Node, token: &str, certificate_users: &str, login: &[&str]) -> String {

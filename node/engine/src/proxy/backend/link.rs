@@ -10,8 +10,7 @@ use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, 
 
 use super::pool::Pool;
 use super::scripts::Digest;
-use crate::access::INTERNAL_USER;
-use crate::clients::proxy_token;
+use crate::command_table::{INTERNAL_USER, proxy_token};
 use crate::proxy::connection::Connection;
 use crate::proxy::frames::FrameScanner;
 use crate::proxy::routes::NodeRoute;

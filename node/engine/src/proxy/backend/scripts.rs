@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use crate::lua::sha1_hex;
+use crate::hashing::sha1_hex;
 
 /// The memory limit of the cache. The oldest scripts are dropped first.
 const CACHE_BYTES_MAX: usize = 16 << 20;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Client;
 use super::operation::{Blocking, Encoding, Kind, State, StoredReply};
 use crate::command_table::error_code;
-use crate::dispatch::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX, is_transient};
+use crate::command_table::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX, is_transient};
 use crate::proxy::backend::Backend;
 use crate::proxy::frames::{error_text, is_null};
 use crate::resp::{Reply, parse_i64};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::completion::Completion;
 use super::operation::{Operation, State, StoredReply};
-use crate::dispatch::proxy_link::SHARED_BYTES_MAX;
+use crate::command_table::proxy_link::SHARED_BYTES_MAX;
 use crate::proxy::backend::Lane;
 use crate::resp::{Args, Reply, push_i64};
 

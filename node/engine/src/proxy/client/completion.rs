@@ -6,7 +6,7 @@ use super::Client;
 use super::fan_out::FanOut;
 use super::operation::{Encoding, StoredReply};
 use super::streaming::StreamedArray;
-use crate::acl::DEFAULT_USER;
+use crate::command_table::DEFAULT_USER;
 use crate::proxy::backend::Backend;
 use crate::proxy::frames::{error_text, string};
 use crate::proxy::{memcached, redis};

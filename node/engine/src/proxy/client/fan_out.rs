@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::Client;
 use super::completion::Completion;
 use super::operation::{Kind, Operation};
-use crate::dispatch::proxy_link::SLOTS_COMMAND;
+use crate::command_table::proxy_link::SLOTS_COMMAND;
 use crate::proxy::backend::{Backend, Lane};
 use crate::proxy::frames::{error_text, string};
 use crate::proxy::routes::Route;

@@ -9,14 +9,14 @@ use super::client::{self, Access, Client, Encoding, Handled, Kind, Operation, wr
 use super::frames::{error_text, integer, string};
 use super::redis::{Credentials, log_in, push_login};
 use super::routes::Route;
-use crate::command_table::{CommandError, Entry, Flags};
-use crate::commands::memcached::{self as verbs, binary};
-use crate::dispatch::proxy_link::{
+use crate::command_table::memcached::{
+    self as verbs, is_allowed_before_login, is_noreply, parse_credentials, parse_sasl_plain,
+    rejection_status, request_key,
+};
+use crate::command_table::proxy_link::{
     BINARY, IS_LOGIN, MEMCACHED_COMMAND, OVERSIZED_BINARY, OVERSIZED_TEXT, TEXT,
 };
-use crate::dispatch::{
-    is_allowed_before_login, is_noreply, parse_credentials, parse_sasl_plain, rejection_status, request_key,
-};
+use crate::command_table::{CommandError, Entry, Flags};
 use crate::resp::memcached_binary::{self, Header, RequestId, Response};
 use crate::resp::{Args, KEY_BYTES_MAX, Protocol};
 use crate::slot::key_slot;
@@ -118,7 +118,7 @@ fn handle_text(client: &mut Client, backend: &mut Backend, args: Args<'_>, is_ov
     if std::mem::take(&mut client.is_logging_in) {
         return handle_text_login(client, backend, args);
     }
-    let found = verbs::find(args.get(0));
+    let found = (backend.options.commands.text_verb)(args.get(0));
     let encoding =
         if is_noreply(found, args) { Encoding::Discarded } else { Encoding::Memcached(RequestId::default()) };
     let any_node = Operation { encoding, ..Operation::new(Route::Any, Kind::Read) };
@@ -193,7 +193,7 @@ fn handle_binary(client: &mut Client, backend: &mut Backend, args: Args<'_>, is_
         return rejection_status(&header, needs_login)
             .map_or((), |status| respond(client, Response::from_status(status)));
     }
-    match (header.operation, header.operation.and_then(binary::command).map(|command| &command.verb)) {
+    match (header.operation, header.operation.and_then(backend.options.commands.binary_verb)) {
         (Some(Opcode::SaslAuth | Opcode::SaslStep), _) => match parse_sasl_plain(&header, args) {
             Ok(credentials) => push_credentials(client, backend, credentials, header.id),
             Err(status) => respond(client, Response::from_status(status)),

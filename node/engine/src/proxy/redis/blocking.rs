@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use super::Completion;
 use super::merge::{self, Merge};
-use crate::command_table::{CommandSpec, for_each_key};
-use crate::commands::timeout::Timeout;
+use crate::command_table::{CommandSpec, Timeout, for_each_key};
 use crate::proxy::backend::{Backend, Lane};
 use crate::proxy::client::{Blocking, Client, Kind, Operation};
 use crate::proxy::frames::{elements, error_text, integer, string};

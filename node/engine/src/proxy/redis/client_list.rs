@@ -4,9 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Completion;
-use crate::acl::DEFAULT_USER;
-use crate::clients::SubscriptionKind;
-use crate::command_table::CommandError;
+use crate::command_table::{CommandError, DEFAULT_USER, SubscriptionKind};
 use crate::proxy::backend::Backend;
 use crate::proxy::client::{Client, Kind, Operation};
 use crate::proxy::frames::error_text;

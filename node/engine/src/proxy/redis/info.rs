@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 use crate::config::format_memory;
-use crate::lua::sha1_hex;
+use crate::hashing::sha1_hex;
 use crate::proxy::backend::Backend;
 use crate::proxy::frames::string;
 

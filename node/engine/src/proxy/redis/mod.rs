@@ -21,10 +21,7 @@ use std::ops::Range;
 
 use super::backend::Backend;
 use super::client::{self, Client, Handled};
-use crate::clients::SubscriptionKind;
-use crate::command_table::{CommandError, Entry, Flags};
-use crate::commands::registry;
-use crate::dispatch::{is_http_request, resolve_and_check_arity};
+use crate::command_table::{CommandError, Entry, Flags, SubscriptionKind, is_http_request};
 use crate::resp::Args;
 use crate::slot::SlotIndex;
 
@@ -58,9 +55,9 @@ impl From<Completion> for client::Completion {
 #[inline]
 pub fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>) -> Handled {
     if !args.is_empty() {
-        let found = registry().find(args.get(0));
+        let found = backend.options.commands.registry.find(args.get(0));
         if let Err(error) =
-            resolve(client, found, args).and_then(|entry| dispatch(client, backend, entry, args))
+            resolve(client, backend, found, args).and_then(|entry| dispatch(client, backend, entry, args))
         {
             reject(client, backend, found, args, error);
         }
@@ -95,13 +92,18 @@ pub fn complete(
 }
 
 #[inline]
-fn resolve(client: &Client, found: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
+fn resolve(
+    client: &Client,
+    backend: &Backend,
+    found: Option<Entry>,
+    args: Args<'_>,
+) -> Result<Entry, CommandError> {
     if client.access != client::Access::Granted
         && !found.is_some_and(|entry| entry.spec.flags.contains(Flags::NO_AUTH))
     {
         return Err(CommandError::NO_AUTH);
     }
-    resolve_and_check_arity(found, args)
+    backend.options.commands.registry.resolve_and_check_arity(found, args)
 }
 
 #[inline]

@@ -10,14 +10,14 @@ use std::ops::Range;
 use indexmap::IndexSet;
 
 use super::Completion;
-use crate::clients::SubscriptionKind;
-use crate::command_table::{CommandError, CommandSpec};
+use crate::command_table::{
+    CommandError, CommandSpec, SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error,
+};
 use crate::proxy::backend::{Backend, Lane};
 use crate::proxy::client::{Batch, Client, Kind, Operation};
 use crate::proxy::frames::{elements, error_text, string};
 use crate::proxy::routes::{Destination, Route};
 use crate::resp::Args;
-use crate::server::clients::{is_allowed_while_subscribed, subscribed_mode_error};
 use crate::slot::{SlotIndex, key_slot};
 
 const KINDS: [SubscriptionKind; 3] =

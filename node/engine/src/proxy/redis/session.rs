@@ -4,9 +4,7 @@
 use std::ops::Range;
 
 use super::{Completion, client_list, unsupported};
-use crate::acl::DEFAULT_USER;
-use crate::command_table::{CommandError, CommandSpec};
-use crate::commands::{validate_library_info, validate_name};
+use crate::command_table::{CommandError, CommandSpec, DEFAULT_USER, validate_library_info, validate_name};
 use crate::proxy::backend::{Backend, Profile};
 use crate::proxy::client::{Access, Client, Kind, Operation};
 use crate::proxy::frames::{elements, error_text, string};

@@ -8,8 +8,8 @@ use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 
 use super::{Worker, enqueue};
+use crate::command_table::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX};
 use crate::command_table::{CommandError, error_code};
-use crate::dispatch::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX};
 use crate::proxy::backend::{Lane, Link, Pending};
 use crate::proxy::frames::{error_text, string};
 use crate::proxy::redis;

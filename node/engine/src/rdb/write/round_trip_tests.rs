@@ -5,7 +5,7 @@ use super::{Content, FileInfo, write_eof, write_header, write_key, write_select_
 use crate::evict::Policy;
 use crate::keyspace::{EntryRef, Item, ItemState, Keyspace};
 use crate::observe::Digest;
-use crate::rdb::read::{LoadLimits, LoadOptions, Loader};
+use crate::rdb::read::{LoadOptions, Loader};
 use crate::rdb::split::Splitter;
 use crate::rdb::{Encoder, Format, OutputFinisher, dump_payload};
 use crate::testing::Node;
@@ -52,7 +52,7 @@ fn for_each_key(keyspace: &Keyspace, db: usize, mut visit: impl FnMut(EntryRef<'
 
 fn load_rdb(file: &[u8], settings: &Node) -> Node {
     let mut node = Node::standalone();
-    let limits = LoadLimits::from_config(&settings.core.server.config);
+    let limits = settings.core.server.config.load_limits();
     let options = LoadOptions { limits, expired_before_ms: i64::MIN, allow_newer_versions: false };
     let mut loader = Loader::new(options);
     assert_eq!(loader.feed(file, &mut node.core.keyspace), Ok(file.len()));

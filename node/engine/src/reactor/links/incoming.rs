@@ -6,8 +6,8 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags};
 
-use crate::clients::SubscriptionKind;
 use crate::clock::monotonic_us;
+use crate::command_table::SubscriptionKind;
 use crate::links::{ClosedLink, Frame, parse};
 use crate::reactor::poll::Source;
 use crate::reactor::{READ_BYTES_MAX, Reactor};

@@ -1,4 +1,4 @@
-use crate::clients::SubscriptionKind;
+use crate::command_table::SubscriptionKind;
 use crate::links::{Frame, QUEUE_BYTES_MAX, encode_hello, parse};
 use crate::slot::SLOT_COUNT;
 use crate::testing::{TestClient, TestServer};

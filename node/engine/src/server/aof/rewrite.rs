@@ -6,9 +6,7 @@ use crate::aof::{BaseFormat, Directory, Event, aof_paths};
 use crate::disk::PageCachePolicy;
 use crate::keyspace::Keyspace;
 use crate::log_lines;
-use crate::rdb::read::LoadOptions;
-use crate::server::snapshots;
-use crate::server::{Core, Server};
+use crate::server::{Core, Server, snapshots};
 use crate::snapshot::Purpose;
 
 impl Core {
@@ -112,7 +110,7 @@ fn convert_base_to_commands(server: &mut Server) -> io::Result<()> {
     let fresh = || Directory::open_unchecked(aof_paths(&server.config)).temporary_base_path();
     let path = server.persistence.aof.temporary_base_path().unwrap_or_else(fresh);
     // The snapshot is a point-in-time view, so keep the keys that have expired since.
-    let options = LoadOptions::from_config(&server.config, i64::MIN);
+    let options = server.config.load_options(i64::MIN);
     server.persistence.aof.convert_to_commands(path, options, server.config.databases as usize)
 }
 

@@ -17,6 +17,4 @@ mod transactions;
 pub use command_names::CommandNames;
 pub use confirmation::ExecutedCommand;
 pub use deferred::DeferredClients;
-pub use permission::{
-    AclRequest, is_allowed_while_subscribed, needs_replication_check, subscribed_mode_error,
-};
+pub use permission::{AclRequest, needs_replication_check};

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::clients::{ClientKey, SessionFlags, SubscriptionKind};
+use crate::clients::{ClientKey, SessionFlags};
+use crate::command_table::SubscriptionKind;
 use crate::resp::Push;
 use crate::server::Server;
 use crate::slot::key_slot;

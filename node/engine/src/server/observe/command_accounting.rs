@@ -78,7 +78,14 @@ fn inspect_command(server: &mut Server, session: &Session, command: &FinishedCom
         let limits = kind.limits(&server.config);
         if value >= limits.threshold as u64 {
             let log = server.monitoring.command_logs.get_mut(kind);
-            log.push(limits.max_len, unix_s, value, session, command.spec, command.args);
+            log.push(
+                limits.max_len,
+                unix_s,
+                value,
+                session,
+                (server.commands.registry, command.spec),
+                command.args,
+            );
         }
     }
 }

@@ -3,7 +3,6 @@
 use std::io::Write;
 
 use crate::clients::{Session, SessionFlags};
-use crate::clock::Now;
 use crate::command_table::{CommandSpec, Flags};
 use crate::observe::redaction;
 use crate::resp::{Args, Reply};
@@ -41,7 +40,7 @@ pub fn feed_monitors(
 }
 
 fn feed(server: &mut Server, session: &Session, reply: &mut Reply, spec: &CommandSpec, args: Args<'_>) {
-    let line = format_monitor_line(server.now, session, spec, args);
+    let line = format_monitor_line(server, session, spec, args);
     if session.flags.contains(SessionFlags::MONITOR) {
         reply.raw(&line);
     }
@@ -54,13 +53,14 @@ fn feed(server: &mut Server, session: &Session, reply: &mut Reply, spec: &Comman
 
 /// Formats `+<Unix time> [<database> <address>] "<arg>"
 /// ...`. Commands run by a script have the address `lua`.
-fn format_monitor_line(now: Now, session: &Session, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
+fn format_monitor_line(server: &Server, session: &Session, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
+    let now = server.now;
     let (seconds, microseconds) = (now.unix_us / 1_000_000, now.unix_us % 1_000_000);
     let mut line = Vec::with_capacity(128);
     // Writing to a Vec can't fail.
     let address = if session.is_script { "lua" } else { &session.address };
     let _ = write!(line, "+{seconds}.{microseconds:06} [{} {address}]", session.db);
-    for arg in redaction::redacted_args(spec, args) {
+    for arg in redaction::redacted_args(server.commands.registry, spec, args) {
         line.push(b' ');
         push_quoted(&mut line, arg);
     }

@@ -5,7 +5,6 @@ use crate::changes::UnblockReason;
 use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
 use crate::command_table::{Category, Flags};
 use crate::keyspace::{ExpiryMode, Keyspace};
-use crate::rdb::read::LoadOptions;
 use crate::replication::{
     DataVersion, FullSync, Handshake, History, LinkState, Log, ReplicationEvent, Upstream,
     free_in_background, new_replication_id, write_command,
@@ -68,7 +67,7 @@ impl Core {
     /// Turns this client's connection into the link to the primary.
     pub fn attach_primary_session(&mut self, session: &mut Session, handshake: Handshake) {
         let Handshake { replication_id, offset, full, data_version, version_since } = handshake;
-        let options = LoadOptions::from_config(&self.server.config, i64::MIN);
+        let options = self.server.config.load_options(i64::MIN);
         let sync =
             full.then(|| FullSync::new(options, self.keyspace.empty_like(), replication_id.clone(), offset));
         let server = &mut self.server;

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use super::save;
 use crate::disk::{Disk, FileId, Job, Outcome};
 use crate::keyspace::Keyspace;
-use crate::rdb::read::{LoadOptions, Loader};
+use crate::rdb::read::Loader;
 use crate::server::Server;
 use crate::snapshot::{FileSink, Sink};
 
@@ -62,7 +62,7 @@ fn wait_for_disk_report(disk: &mut Disk, file: FileId) -> io::Result<()> {
 pub fn load_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
     let path = server.config.directory().join(&server.config.dbfilename);
     let mut file = File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let mut loader = Loader::new(LoadOptions::from_config(&server.config, server.now.unix_ms()));
+    let mut loader = Loader::new(server.config.load_options(server.now.unix_ms()));
     let mut buffer = vec![0; CHUNK_BYTES];
     while !loader.is_finished() {
         let count = file.read(&mut buffer).map_err(|error| format!("{}: {error}", path.display()))?;

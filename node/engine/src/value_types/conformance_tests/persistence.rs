@@ -19,7 +19,7 @@ use crate::testing::{Node, TempDir, TestServer};
 const BAD_FORMAT: &[u8] = b"-ERR Bad data format\r\n";
 
 fn load_options() -> LoadOptions {
-    LoadOptions::from_config(&Config::default(), 0)
+    Config::default().load_options(0)
 }
 
 /// Returns a value's uncompressed payload without the footer.
@@ -224,7 +224,7 @@ fn aof_restores_values_from_both_base_formats_and_later_commands() {
                 let (mut node, dir) = (Node::standalone(), directory.path().to_str().unwrap());
                 let settings = [("dir", dir), ("appendonly", "yes"), ("aof-use-rdb-preamble", preamble)];
                 node.core.server.config.set_at_start(settings).unwrap();
-                node.core.start_aof().unwrap();
+                crate::loading::start_aof(&mut node.core).unwrap();
                 node
             };
             let mut first = start();
@@ -234,11 +234,11 @@ fn aof_restores_values_from_both_base_formats_and_later_commands() {
             assert!(first.core.server.persistence.aof.rewrites.last_succeeded);
             KEYS.iter().for_each(|(key, _)| drop(run(&mut first, &(sample.modify)(key, 0))));
             first.core.server.flush_aof();
-            first.core.stop_aof();
+            crate::loading::stop_aof(&mut first.core);
             let mut second = start();
             assert_eq!(digest(&second), digest(&first), "{preamble}");
             assert_eq!(entry(&second, "{moved}large:ttl").expiry_ms(), Some(EXPIRY_MS));
-            second.core.stop_aof();
+            crate::loading::stop_aof(&mut second.core);
         }
     });
 }

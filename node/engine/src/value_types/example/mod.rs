@@ -1,29 +1,14 @@
-//! An example type, which is registered only in unit tests: a byte string that can only be appended to. It
+//! An example type, which is registered only in tests: a byte string that can only be appended to. It
 //! uses every part of the extension interface, and serves as a template for real types.
 
-mod blob;
-
-use super::Registration;
-use super::conformance_tests::{Sample, args};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
+use crate::extension_types::example::{Blob, TYPE};
 use crate::keyspace::{ExtensionRef, NewExpiry};
-use blob::{Blob, TYPE};
 
-pub(super) static REGISTRATION: Registration = Registration {
-    value_type: &TYPE,
-    tables: &[TABLE],
-    sample: Sample {
-        create: |key, bytes| {
-            let data = (0..bytes).map(|index| (index % 251) as u8).collect();
-            vec![vec![b"EXAMPLE.APPEND".to_vec(), key.into(), data]]
-        },
-        modify: |key, round| args(&format!("EXAMPLE.APPEND {key} {round}")),
-        read: |key| args(&format!("EXAMPLE.GET {key}")),
-    },
-};
+pub(in crate::value_types) const TABLES: &[&[Command]] = &[TABLE];
 
 /// EXAMPLE.APPEND key data
 fn append(call: &mut Call<'_>) -> CommandResult {

@@ -4,26 +4,16 @@ use pycluster_sketch::filter::{BloomLayout, Insertion, Layout};
 
 use super::chunks::{loadchunk, scandump};
 use super::insert::{add_many, add_one};
-use super::value::extension_type;
 use super::{
     CAPACITY_MAX, EXPANSION_MAX, GROWS, Kind, NOT_FOUND, Stored, TOO_LARGE, command, exists, lookup, mexists,
     option_value, parse_in_range, saturate,
 };
-use crate::collections::extension::ExtensionType;
 use crate::command_table::{Category, CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::{Reply, parse_double};
-use crate::value_types::Registration;
 
-pub(in crate::value_types) static REGISTRATION: Registration = Registration {
-    value_type: &TYPE,
-    tables: &[TABLE],
-    #[cfg(test)]
-    sample: SAMPLE,
-};
-
-static TYPE: ExtensionType = extension_type::<BloomLayout>("MBbloom--");
+pub(in crate::value_types) const TABLES: &[&[Command]] = &[TABLE];
 
 const DEFAULT_EXPANSION: i64 = 2;
 const DEFAULTS: Options = Options { capacity: 100, error_rate: 0.01, expansion: None, is_non_scaling: false };
@@ -34,12 +24,7 @@ type Bloom = Stored<BloomLayout>;
 
 impl Kind for BloomLayout {
     const CATEGORY: Category = Category::BLOOM;
-    const LOADCHUNK: &[u8] = b"BF.LOADCHUNK";
     const SUB_FILTERS_MAX: usize = usize::MAX;
-
-    fn value_type() -> &'static ExtensionType {
-        &TYPE
-    }
 
     #[inline]
     fn contains(filter: &Bloom, item: &[u8]) -> bool {
@@ -228,16 +213,3 @@ const TABLE: &[Command] = &[
         .usage("key iterator")
         .with_docs("1.0.0", "Return the next chunk of a Bloom filter."),
 ];
-
-#[cfg(test)]
-const SAMPLE: crate::value_types::conformance_tests::Sample = {
-    use crate::value_types::conformance_tests::{Sample, args};
-    Sample {
-        create: |key, bytes| {
-            let items: Vec<String> = (0..20).map(|index| format!("item:{index}")).collect();
-            vec![args(&format!("BF.INSERT {key} CAPACITY {bytes} ITEMS {}", items.join(" ")))]
-        },
-        modify: |key, round| args(&format!("BF.ADD {key} round:{round}")),
-        read: |key| args(&format!("BF.MEXISTS {key} item:0 item:19 round:0 round:1")),
-    }
-};

@@ -6,14 +6,11 @@
 use std::sync::atomic::Ordering;
 
 use super::{Kind, NOT_FOUND, Stored, lookup, reserve};
-use crate::collections::extension::Rewrite;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::observe::FILTERS_LOADED;
+use crate::extension_types::filters::{FILTERS_LOADED, HEADER_ITERATOR, next_chunk};
 
-const HEADER_ITERATOR: u64 = 1;
 const DUMP_CHUNK_BYTES: usize = 1 << 20;
-const REWRITE_CHUNK_BYTES: usize = 64 << 10;
 
 const BAD_HEADER: CommandError = CommandError::from_static("ERR received bad data");
 const BAD_POSITION: CommandError =
@@ -55,26 +52,6 @@ pub(super) fn loadchunk<L: Kind>(call: &mut Call<'_>) -> CommandResult {
     call.record_change_without_event(&key);
     call.reply.ok();
     Ok(())
-}
-
-/// Emits the LOADCHUNK command for the chunk after `iterator`.
-pub(super) fn rewrite_step<L: Kind>(
-    filter: &Stored<L>,
-    key: &[u8],
-    iterator: u64,
-    emit: &mut dyn FnMut(&[&[u8]]),
-) -> Rewrite {
-    let Some((next, chunk)) = next_chunk(filter, iterator, REWRITE_CHUNK_BYTES) else { return Rewrite::Done };
-    emit(&[L::LOADCHUNK, key, itoa::Buffer::new().format(next).as_bytes(), &chunk]);
-    Rewrite::Continue(next)
-}
-
-/// Returns the chunk after `iterator`, with its own iterator.
-fn next_chunk<L: Kind>(filter: &Stored<L>, iterator: u64, bytes_max: usize) -> Option<(u64, Vec<u8>)> {
-    let Some(position) = iterator.checked_sub(HEADER_ITERATOR) else {
-        return Some((HEADER_ITERATOR, filter.layout().to_header()));
-    };
-    filter.read_chunk(position, bytes_max).map(|chunk| (iterator + chunk.len() as u64, chunk))
 }
 
 fn parse_iterator(call: &Call<'_>) -> Result<u64, CommandError> {

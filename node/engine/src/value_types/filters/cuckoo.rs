@@ -4,26 +4,17 @@ use pycluster_sketch::filter::{CuckooLayout, Insertion, Layout};
 
 use super::chunks::{loadchunk, scandump};
 use super::insert::{add_many, add_one};
-use super::value::extension_type;
 use super::{
     CAPACITY_MAX, EXPANSION_MAX, GROWS, Kind, NOT_FOUND, Stored, TOO_LARGE, command, exists, lookup, mexists,
     option_value, parse_in_range, saturate,
 };
-use crate::collections::extension::ExtensionType;
 use crate::command_table::{Category, CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
+use crate::extension_types::filters::CUCKOO_TYPE;
 use crate::resp::Reply;
-use crate::value_types::Registration;
 
-pub(in crate::value_types) static REGISTRATION: Registration = Registration {
-    value_type: &TYPE,
-    tables: &[TABLE],
-    #[cfg(test)]
-    sample: SAMPLE,
-};
-
-static TYPE: ExtensionType = extension_type::<CuckooLayout>("MBbloomCF");
+pub(in crate::value_types) const TABLES: &[&[Command]] = &[TABLE];
 
 const DEFAULT_CAPACITY: &[u8] = b"1024";
 const DEFAULTS: Options = Options { bucket_size: 2, max_iterations: 20, expansion: 1 };
@@ -32,13 +23,8 @@ type Cuckoo = Stored<CuckooLayout>;
 
 impl Kind for CuckooLayout {
     const CATEGORY: Category = Category::CUCKOO;
-    const LOADCHUNK: &[u8] = b"CF.LOADCHUNK";
     /// The default of Redis's `cf-max-expansions`.
     const SUB_FILTERS_MAX: usize = 32;
-
-    fn value_type() -> &'static ExtensionType {
-        &TYPE
-    }
 
     fn contains(filter: &Cuckoo, item: &[u8]) -> bool {
         filter.contains(item)
@@ -149,8 +135,10 @@ fn count(call: &mut Call<'_>) -> CommandResult {
 /// CF.DEL key item
 fn del(call: &mut Call<'_>) -> CommandResult {
     let (key, item) = (call.key(1), call.args.get(2));
-    let is_removed =
-        call.keys.edit_extension(&key, &TYPE, |filter: &mut Cuckoo| filter.remove(item))?.ok_or(NOT_FOUND)?;
+    let is_removed = call
+        .keys
+        .edit_extension(&key, &CUCKOO_TYPE, |filter: &mut Cuckoo| filter.remove(item))?
+        .ok_or(NOT_FOUND)?;
     if is_removed {
         call.record_change_without_event(&key);
     }
@@ -161,7 +149,7 @@ fn del(call: &mut Call<'_>) -> CommandResult {
 /// CF.COMPACT key
 fn compact(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    call.keys.edit_extension(&key, &TYPE, Cuckoo::compact)?.ok_or(NOT_FOUND)?;
+    call.keys.edit_extension(&key, &CUCKOO_TYPE, Cuckoo::compact)?.ok_or(NOT_FOUND)?;
     call.record_change_without_event(&key);
     call.reply.ok();
     Ok(())
@@ -232,16 +220,3 @@ const TABLE: &[Command] = &[
         .usage("key iterator")
         .with_docs("1.0.0", "Return the next chunk of a cuckoo filter."),
 ];
-
-#[cfg(test)]
-const SAMPLE: crate::value_types::conformance_tests::Sample = {
-    use crate::value_types::conformance_tests::{Sample, args};
-    Sample {
-        create: |key, bytes| {
-            let items: Vec<String> = (0..20).map(|index| format!("item:{index}")).collect();
-            vec![args(&format!("CF.INSERT {key} CAPACITY {bytes} ITEMS {}", items.join(" ")))]
-        },
-        modify: |key, round| args(&format!("CF.ADD {key} round:{round}")),
-        read: |key| args(&format!("CF.MEXISTS {key} item:0 item:19 round:0 round:1")),
-    }
-};

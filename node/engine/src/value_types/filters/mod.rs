@@ -5,18 +5,15 @@ pub(super) mod bloom;
 mod chunks;
 pub(super) mod cuckoo;
 mod insert;
-mod value;
 
 use std::ops::RangeInclusive;
 
-use pycluster_sketch::filter::{Filter, Layout};
+use crate::extension_types::filters::{Stored, StoredLayout};
 
-use crate::collections::extension::ExtensionType;
 use crate::command_table::{Category, CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::keyspace::{ExtensionRef, HashedKey, Keys, NewExpiry};
-use crate::memory::PagedBytes;
 use crate::observe::process::system_memory_bytes;
 use crate::resp::{Reply, parse_i64};
 
@@ -32,16 +29,11 @@ const TOO_LARGE: CommandError = CommandError::from_static(
     "ERR could not create filter: it exceeds the size limit or the memory of the machine",
 );
 
-type Stored<L> = Filter<L, PagedBytes>;
-
 /// The properties that differ between the two kinds of filter.
-trait Kind: Layout + Send + 'static {
+trait Kind: StoredLayout {
     const CATEGORY: Category;
-    const LOADCHUNK: &[u8];
     /// A client's command cannot expand a filter beyond this number of sub-filters.
     const SUB_FILTERS_MAX: usize;
-
-    fn value_type() -> &'static ExtensionType;
 
     fn contains(filter: &Stored<Self>, item: &[u8]) -> bool;
 

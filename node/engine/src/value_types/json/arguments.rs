@@ -1,6 +1,6 @@
 //! Path arguments, and the errors of the JSON commands.
 
-use pycluster_json::{EditError, ParseError, Path, PathError, TooLarge};
+use pycluster_json::{Path, PathError};
 
 use crate::command_table::CommandError;
 use crate::resp::Args;
@@ -69,16 +69,3 @@ impl<'a> PathArg<'a> {
 pub fn wrong_kind(expected: &str, found: &str) -> CommandError {
     CommandError::new(format!("WRONGTYPE wrong type of path value - expected {expected} but found {found}"))
 }
-
-macro_rules! convert_errors {
-    ($($error:ty),*) => {$(
-        impl From<$error> for CommandError {
-            #[cold]
-            fn from(error: $error) -> Self {
-                Self::new(format!("ERR {error}"))
-            }
-        }
-    )*};
-}
-
-convert_errors!(EditError, ParseError, PathError, TooLarge);

@@ -4,22 +4,15 @@ mod arguments;
 mod get;
 mod inspect;
 mod modify;
-mod persistence;
 mod set;
 mod storage;
 
-use super::Registration;
 use crate::command_table::{Category, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-pub use storage::root_of;
 
-pub(super) static REGISTRATION: Registration = Registration {
-    value_type: &persistence::TYPE,
-    tables: &[get::TABLE, inspect::TABLE, modify::TABLE, set::TABLE],
-    #[cfg(test)]
-    sample: tests::SAMPLE,
-};
+pub(in crate::value_types) const TABLES: &[&[Command]] =
+    &[get::TABLE, inspect::TABLE, modify::TABLE, set::TABLE];
 
 const READ_KEY: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
 const WRITE_KEY: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
@@ -44,17 +37,6 @@ const fn write_command(name: &'static str, arity: i32, flags: Flags, handler: Ha
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
-    use crate::value_types::conformance_tests::{Sample, args};
-
-    pub const SAMPLE: Sample = Sample {
-        create: |key, bytes| {
-            let item = format!(r#"{{"id":1.5,"text":"{}"}}"#, "x".repeat(bytes.min(2_000) / 2));
-            let items = vec![item.as_str(); bytes.div_ceil(item.len())].join(",");
-            vec![args(&format!(r#"JSON.SET {key} $ {{"log":[],"items":[{items}]}}"#))]
-        },
-        modify: |key, round| args(&format!("JSON.ARRAPPEND {key} $.log {round}")),
-        read: |key| args(&format!("JSON.GET {key}")),
-    };
 
     #[test]
     fn small_document_costs_no_more_than_a_string_that_is_one_byte_longer() {

@@ -1,31 +1,19 @@
 //! Looks up and stores documents. A small document is packed in its entry as normalised text, which is read
 //! in place.
 
-use std::any::Any;
 use std::cell::RefCell;
 
 use pycluster_json::{Document, Normalizer, Patch, ValueRef};
 
-use super::persistence::TYPE;
 use crate::collections::PACKED_BYTES_MAX;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
-use crate::keyspace::{Collection, ExtensionRef, HashedKey, Keys, NewExpiry, NewValue, ValueType, WrongType};
+use crate::extension_types::json::{TYPE, root_of};
+use crate::keyspace::{HashedKey, Keys, NewExpiry, NewValue, ValueType, WrongType};
 
 thread_local! {
     /// The parser and the output buffer for small documents, which are stored without an allocation.
     static SCRATCH: RefCell<(Normalizer, Vec<u8>)> = const { RefCell::new((Normalizer::new(), Vec::new())) };
-}
-
-/// Returns the root of a JSON document, or `None` for another extension type. Panics for a value that is not
-/// of an extension type.
-#[inline]
-pub fn root_of(value: Collection<'_>) -> Option<ValueRef<'_>> {
-    match value.expect_extension() {
-        (value_type, _) if !std::ptr::eq(value_type, &TYPE) => None,
-        (_, ExtensionRef::Packed(text)) => Some(ValueRef::from_normalized(text)),
-        (_, ExtensionRef::Object(value)) => (value as &dyn Any).downcast_ref().map(Document::root),
-    }
 }
 
 /// Looks up a document for reading.

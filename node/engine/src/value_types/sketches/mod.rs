@@ -63,10 +63,3 @@ fn write_info_fields(reply: &mut Reply, fields: &[(&str, u64)]) {
         reply.integer(i64::try_from(*value).unwrap_or(i64::MAX));
     }
 }
-
-/// Wraps the commands that create a sample value in a transaction, so that the key cannot be evicted between
-/// them.
-#[cfg(test)]
-fn in_transaction(commands: [String; 2]) -> Vec<super::conformance_tests::CommandArgs> {
-    ["MULTI", commands[0].as_str(), commands[1].as_str(), "EXEC"].map(super::conformance_tests::args).into()
-}

@@ -1,6 +1,6 @@
-//! Creates, looks up and saves sketches. A sketch is always an object, and is never packed.
+//! Creates and looks up sketches. A sketch is always an object, and is never packed.
 
-use crate::collections::extension::{ExtensionType, ExtensionValue, FieldSink, ModuleField};
+use crate::collections::extension::{ExtensionType, ExtensionValue};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
@@ -11,7 +11,6 @@ use crate::keyspace::{ExtensionRef, HashedKey, Keys, NewExpiry};
 const NEW_SKETCH_BYTES_MAX: usize = 256 << 20;
 const TOO_LARGE: CommandError =
     CommandError::from_static("ERR the sketch would exceed 256 MiB; reduce its width or depth");
-pub const SAVE_STEP_BYTES: usize = 64 << 10;
 
 /// A sketch type, with Redis's errors for its keys.
 pub trait Sketch: ExtensionValue + Sized {
@@ -80,18 +79,4 @@ pub fn read_all<'c, T: Sketch>(
         (_, ExtensionRef::Packed(_)) => None,
     };
     keys.iter().map(|key| find(key).ok_or(T::MISSING_KEY)).collect()
-}
-
-/// Writes the next part of a string field, from offset `start`. Returns the offset of the following part.
-pub fn save_string_step(bytes: &[u8], start: usize, out: &mut dyn FieldSink) -> usize {
-    let end = bytes.len().min(start + SAVE_STEP_BYTES);
-    if bytes.len() <= SAVE_STEP_BYTES {
-        out.write(ModuleField::String(bytes));
-        return end;
-    }
-    if start == 0 {
-        out.begin_string(bytes.len());
-    }
-    out.write_string_part(&bytes[start..end]);
-    end
 }

@@ -2,26 +2,21 @@
 
 mod arguments;
 mod inspect;
+mod load_chunk;
 mod members;
 mod modify;
-mod persistence;
 mod similarity;
 
 use pycluster_vector::set::VectorSet;
 
-use super::Registration;
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
+use crate::extension_types::vector_set::TYPE;
 use crate::keyspace::{ExtensionRef, HashedKey, Keys, WrongType};
-use persistence::TYPE;
 
-pub(super) static REGISTRATION: Registration = Registration {
-    value_type: &TYPE,
-    tables: &[inspect::TABLE, members::TABLE, modify::TABLE, persistence::TABLE, similarity::TABLE],
-    #[cfg(test)]
-    sample: tests::SAMPLE,
-};
+pub(in crate::value_types) const TABLES: &[&[Command]] =
+    &[inspect::TABLE, members::TABLE, modify::TABLE, load_chunk::TABLE, similarity::TABLE];
 
 const READ_KEY: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
 const WRITE_KEY: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
@@ -56,22 +51,4 @@ fn read_element<'k>(
     name: &[u8],
 ) -> Result<Option<(&'k VectorSet, u32)>, WrongType> {
     Ok(read(keys, key)?.and_then(|set| Some((set, set.position(name)?))))
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::value_types::conformance_tests::{Sample, args};
-
-    pub const SAMPLE: Sample = Sample {
-        create: |key, bytes| {
-            let attributes = format!(r#"{{"text":"{}"}}"#, "x".repeat(bytes.min(8_000) / 4));
-            let add = |index: usize| {
-                let (x, y) = (index % 7, index % 31);
-                args(&format!("VADD {key} REDUCE 2 VALUES 3 {x} -{y} 5 e{index} SETATTR {attributes}"))
-            };
-            (0..bytes.div_ceil(attributes.len())).map(add).collect()
-        },
-        modify: |key, round| args(&format!("VADD {key} REDUCE 2 VALUES 3 {round} 1 -9 added{round}")),
-        read: |key| args(&format!("VSIM {key} VALUES 3 1 2 3 WITHSCORES")),
-    };
 }

@@ -26,7 +26,7 @@ pub struct LoadOutcome {
 
 /// Returns the load options that these tests use.
 pub fn load_options(expired_before_ms: i64) -> LoadOptions {
-    LoadOptions::from_config(&Config::default(), expired_before_ms)
+    Config::default().load_options(expired_before_ms)
 }
 
 /// Loads a snapshot in chunks, cycling through the given sizes.

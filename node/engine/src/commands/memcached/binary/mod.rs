@@ -6,7 +6,8 @@ mod items;
 use std::sync::LazyLock;
 
 use super::remove::flush_after;
-use super::{Kind, UNLIMITED_ARGS, Verb, VerbHandler, connection, stats};
+use super::{Verb, VerbHandler, connection, stats};
+use crate::command_table::memcached::{Kind, UNLIMITED_ARGS};
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::memcached_binary::{HEADER_BYTES, Header, Operation, Response, Status};
 use crate::resp::{Arg, Args};

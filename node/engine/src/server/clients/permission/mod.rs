@@ -8,7 +8,9 @@ pub use acl::AclRequest;
 pub use replication::needs_replication_check;
 
 use crate::clients::{Session, SessionFlags};
-use crate::command_table::{CommandError, CommandSpec, Entry, Flags};
+use crate::command_table::{
+    CommandError, CommandSpec, Entry, Flags, is_allowed_while_subscribed, subscribed_mode_error,
+};
 use crate::resp::Protocol;
 use crate::server::Server;
 
@@ -96,29 +98,4 @@ impl Server {
 #[inline]
 fn is_write_or_ping(flags: Flags, spec: &CommandSpec) -> bool {
     flags.contains(Flags::WRITE) || spec.name == "ping"
-}
-
-/// Returns whether a RESP2 client may run this command while subscribed. Such a client could not distinguish
-/// the replies to other commands from pub/sub messages.
-pub fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
-    const ALLOWED_COMMANDS: [&str; 9] = [
-        "ping",
-        "subscribe",
-        "unsubscribe",
-        "psubscribe",
-        "punsubscribe",
-        "ssubscribe",
-        "sunsubscribe",
-        "quit",
-        "reset",
-    ];
-    ALLOWED_COMMANDS.contains(&spec.name)
-}
-
-/// Returns the error for a command that is not allowed while subscribed.
-pub fn subscribed_mode_error(spec: &CommandSpec) -> CommandError {
-    CommandError::new(format!(
-        "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
-        spec.name
-    ))
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::InfoContext;
 use super::fields::Fields;
 use crate::clients::ReplicaState;
-use crate::observe::FILTERS_LOADED;
+use crate::extension_types::filters::FILTERS_LOADED;
 use crate::replication::{LinkState, Upstream};
 use crate::server::Server;
 

@@ -2,8 +2,8 @@
 
 use super::InfoContext;
 use super::fields::Fields;
-use crate::clients::SubscriptionKind;
 use crate::clock::ticks_to_us;
+use crate::command_table::SubscriptionKind;
 
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let stats = &subject.server.monitoring.stats;

@@ -2,10 +2,13 @@
 //!
 //! A value has one string field: JSON text in encoding version 3, and CBOR in version 4.
 
-use pycluster_json::Document;
+use std::any::Any;
+
+use pycluster_json::{Document, ValueRef};
 
 use crate::collections::PACKED_BYTES_MAX;
 use crate::collections::extension::{ExtensionLoader, ExtensionType, ExtensionValue, FieldSink, ModuleField};
+use crate::keyspace::{Collection, ExtensionRef};
 
 const TEXT_VERSION: u16 = 3;
 const CBOR_VERSION: u16 = 4;
@@ -18,6 +21,17 @@ pub static TYPE: ExtensionType = ExtensionType {
     new_loader: |version| Box::new(Loader { version, document: None }),
     unpack: Some(|text| Box::new(Document::from_normalized(text.to_vec()))),
 };
+
+/// Returns the root of a JSON document, or `None` for another extension type. Panics for a value that is not
+/// of an extension type.
+#[inline]
+pub fn root_of(value: Collection<'_>) -> Option<ValueRef<'_>> {
+    match value.expect_extension() {
+        (value_type, _) if !std::ptr::eq(value_type, &TYPE) => None,
+        (_, ExtensionRef::Packed(text)) => Some(ValueRef::from_normalized(text)),
+        (_, ExtensionRef::Object(value)) => (value as &dyn Any).downcast_ref().map(Document::root),
+    }
+}
 
 impl ExtensionValue for Document {
     fn value_type(&self) -> &'static ExtensionType {

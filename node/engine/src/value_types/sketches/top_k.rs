@@ -1,7 +1,5 @@
 //! The TOPK.* commands.
 
-mod persistence;
-
 use pycluster_sketch::grid::{Grid, GridError};
 use pycluster_sketch::top_k::{ParameterError, Parameters, TopK};
 
@@ -15,15 +13,10 @@ use crate::command_table::{Category, CommandError};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
+use crate::extension_types::top_k::TYPE;
 use crate::resp::parse_double;
-use crate::value_types::Registration;
 
-pub static REGISTRATION: Registration = Registration {
-    value_type: &persistence::TYPE,
-    tables: &[TABLE],
-    #[cfg(test)]
-    sample: SAMPLE,
-};
+pub(in crate::value_types) const TABLES: &[&[Command]] = &[TABLE];
 
 const DEFAULT_WIDTH: u64 = 8;
 const DEFAULT_DEPTH: u64 = 7;
@@ -38,7 +31,7 @@ impl Sketch for TopK {
     const EXISTING_KEY: CommandError = CommandError::from_static("TopK: key already exists");
 
     fn extension_type() -> &'static ExtensionType {
-        &persistence::TYPE
+        &TYPE
     }
 }
 
@@ -184,21 +177,3 @@ const TABLE: &[Command] = &[
         .usage("key")
         .with_docs("2.0.0", "Return the parameters of a top-k sketch."),
 ];
-
-#[cfg(test)]
-use crate::value_types::conformance_tests::{Sample, args};
-
-#[cfg(test)]
-const SAMPLE: Sample = Sample {
-    create: |key, bytes| {
-        // The large value needs several steps for each of its buckets, records and items.
-        let k = 2 + bytes / 128;
-        let items: String = (0..k).map(|index| format!(" item:{index} {}", 1 + index % 9)).collect();
-        super::in_transaction([
-            format!("TOPK.RESERVE {key} {k} {} 2 0.9", bytes.div_ceil(22)),
-            format!("TOPK.INCRBY {key}{items}"),
-        ])
-    },
-    modify: |key, round| args(&format!("TOPK.INCRBY {key} {round} 7")),
-    read: |key| args(&format!("TOPK.LIST {key} WITHCOUNT")),
-};

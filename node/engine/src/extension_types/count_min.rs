@@ -4,13 +4,10 @@
 use pycluster_sketch::count_min::CountMinSketch;
 use pycluster_sketch::grid::Grid;
 
+use super::saving::{SAVE_STEP_BYTES, save_string_step};
 use crate::collections::extension::{
     ExtensionLoader, ExtensionType, ExtensionValue, FieldSink, ModuleField, Rewrite,
 };
-use crate::command_table::CommandError;
-use crate::commands::call::{Call, CommandResult};
-use crate::value_types::sketches::parse_unsigned;
-use crate::value_types::sketches::storage::{self, SAVE_STEP_BYTES, save_string_step};
 
 /// A smaller sketch is rewritten as one RESTORE, which Redis can load too.
 const CHUNKED_BYTES_MIN: usize = 1 << 20;
@@ -22,21 +19,6 @@ pub static TYPE: ExtensionType = ExtensionType {
     new_loader: |_| Box::new(Loader::default()),
     unpack: None,
 };
-
-/// CMS.LOADCHUNK key total offset data
-pub(super) fn loadchunk(call: &mut Call<'_>) -> CommandResult {
-    let (key, args) = (call.key(1), call.args);
-    // The total is sent as a signed integer with the same bits.
-    let total = call.parse_integer(2)?.cast_unsigned();
-    let offset = parse_unsigned(args.get(3)).ok_or(CommandError::NOT_AN_INTEGER)? as usize;
-    let load = |sketch: &mut CountMinSketch| sketch.load_chunk(total, offset, args.get(4));
-    if !storage::edit(&mut call.keys, &key, load)? {
-        return Err(CommandError::from_static("CMS: the chunk does not lie within the counters"));
-    }
-    call.record_change_without_event(&key);
-    call.reply.ok();
-    Ok(())
-}
 
 impl ExtensionValue for CountMinSketch {
     fn value_type(&self) -> &'static ExtensionType {

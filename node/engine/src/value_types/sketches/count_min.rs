@@ -1,7 +1,5 @@
 //! The CMS.* commands.
 
-mod persistence;
-
 use pycluster_sketch::count_min::{COUNTER_BYTES, CountMinSketch, MergeError, grid_for_error};
 use pycluster_sketch::grid::{Grid, GridError};
 
@@ -15,22 +13,17 @@ use crate::command_table::{Category, CommandError};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
+use crate::extension_types::count_min::TYPE;
 use crate::resp::{parse_double, parse_i64};
-use crate::value_types::Registration;
 
-pub static REGISTRATION: Registration = Registration {
-    value_type: &persistence::TYPE,
-    tables: &[TABLE],
-    #[cfg(test)]
-    sample: SAMPLE,
-};
+pub(in crate::value_types) const TABLES: &[&[Command]] = &[TABLE];
 
 impl Sketch for CountMinSketch {
     const MISSING_KEY: CommandError = CommandError::from_static("CMS: key does not exist");
     const EXISTING_KEY: CommandError = CommandError::from_static("CMS: key already exists");
 
     fn extension_type() -> &'static ExtensionType {
-        &persistence::TYPE
+        &TYPE
     }
 }
 
@@ -140,6 +133,21 @@ fn info(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
+/// CMS.LOADCHUNK key total offset data
+fn loadchunk(call: &mut Call<'_>) -> CommandResult {
+    let (key, args) = (call.key(1), call.args);
+    // The total is sent as a signed integer with the same bits.
+    let total = call.parse_integer(2)?.cast_unsigned();
+    let offset = parse_unsigned(args.get(3)).ok_or(CommandError::NOT_AN_INTEGER)? as usize;
+    let load = |sketch: &mut CountMinSketch| sketch.load_chunk(total, offset, args.get(4));
+    if !storage::edit(&mut call.keys, &key, load)? {
+        return Err(CommandError::from_static("CMS: the chunk does not lie within the counters"));
+    }
+    call.record_change_without_event(&key);
+    call.reply.ok();
+    Ok(())
+}
+
 const TABLE: &[Command] = &[
     write_command("cms.initbydim", 4, Category::CMS, initbydim)
         .flags(FAST_WRITE)
@@ -159,7 +167,7 @@ const TABLE: &[Command] = &[
         .keys(MERGE_KEYS)
         .usage("destination numkeys key [key ...] [WEIGHTS weight [weight ...]]")
         .with_docs("2.0.0", "Overwrite a count-min sketch with the weighted sum of others."),
-    write_command("cms.loadchunk", 5, Category::CMS, persistence::loadchunk)
+    write_command("cms.loadchunk", 5, Category::CMS, loadchunk)
         .keys(UPDATE_KEYS)
         .usage("key total offset data")
         .with_docs("2.0.0", "Recreate a part of a count-min sketch. Internal."),
@@ -171,18 +179,3 @@ const TABLE: &[Command] = &[
         .usage("key")
         .with_docs("2.0.0", "Return the dimensions and the total count of a count-min sketch."),
 ];
-
-#[cfg(test)]
-use crate::value_types::conformance_tests::{Sample, args};
-
-#[cfg(test)]
-const SAMPLE: Sample = Sample {
-    create: |key, bytes| {
-        super::in_transaction([
-            format!("CMS.INITBYDIM {key} {} 2", bytes.div_ceil(8)),
-            format!("CMS.INCRBY {key} a 1 b 20 c 300"),
-        ])
-    },
-    modify: |key, round| args(&format!("CMS.INCRBY {key} {round} 1")),
-    read: |key| args(&format!("CMS.QUERY {key} a b c 0")),
-};

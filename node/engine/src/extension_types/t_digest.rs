@@ -7,8 +7,8 @@
 
 use pycluster_sketch::t_digest::{Centroid, Compression, TDigest};
 
+use super::saving::SAVE_STEP_BYTES;
 use crate::collections::extension::{ExtensionLoader, ExtensionType, ExtensionValue, FieldSink, ModuleField};
-use crate::value_types::sketches::storage::SAVE_STEP_BYTES;
 
 /// A double takes 8 bytes and a tag.
 const DOUBLES_PER_STEP: usize = SAVE_STEP_BYTES / 9;

@@ -6,8 +6,8 @@ use std::ops::Range;
 use pycluster_sketch::grid::Grid;
 use pycluster_sketch::top_k::{HEAP_RECORD_BYTES, Parameters, TopK, TopKBuilder};
 
+use super::saving::{SAVE_STEP_BYTES, save_string_step};
 use crate::collections::extension::{ExtensionLoader, ExtensionType, ExtensionValue, FieldSink, ModuleField};
-use crate::value_types::sketches::storage::{SAVE_STEP_BYTES, save_string_step};
 
 const RECORDS_PER_STEP: usize = SAVE_STEP_BYTES / HEAP_RECORD_BYTES;
 /// An allowance for the tag and the length of a string field.

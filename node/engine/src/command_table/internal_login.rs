@@ -9,6 +9,13 @@ use sha2::Sha256;
 
 use crate::clock::random_bytes;
 
+/// The default user, which applies to clients until they log in. It always exists.
+pub const DEFAULT_USER: &[u8] = b"default";
+
+/// The user name with which a cluster's nodes and supervisor log in. It contains a space, so no ACL user can
+/// have it.
+pub const INTERNAL_USER: &[u8] = b"internal connection";
+
 const NONCE_BYTES: usize = 32;
 const NONCE_HEX_LEN: usize = 2 * NONCE_BYTES;
 

@@ -2,22 +2,57 @@
 
 use std::marker::PhantomData;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use pycluster_sketch::filter::{FilterLoader, Number, Storage};
+use pycluster_sketch::filter::{BloomLayout, CuckooLayout, Filter, FilterLoader, Layout, Number, Storage};
 
-use super::{Kind, Stored, chunks};
 use crate::collections::extension::{
     ExtensionLoader, ExtensionType, ExtensionValue, FieldSink, ModuleField, Rewrite,
 };
 use crate::memory::PagedBytes;
-use crate::observe::FILTERS_LOADED;
 
 const ENCODING_VERSION: u16 = 4;
 const SAVE_STEP_BYTES: usize = 64 << 10;
+const REWRITE_CHUNK_BYTES: usize = 64 << 10;
+/// The iterator of the first chunk, which holds the layout.
+pub const HEADER_ITERATOR: u64 = 1;
+
+pub static BLOOM_TYPE: ExtensionType = extension_type::<BloomLayout>("MBbloom--");
+pub static CUCKOO_TYPE: ExtensionType = extension_type::<CuckooLayout>("MBbloomCF");
+
+/// How many filters this process has loaded from RDB data or from chunks. A client's penetration guard uses
+/// the count to detect that an older copy may have replaced its filter.
+pub static FILTERS_LOADED: AtomicU64 = AtomicU64::new(0);
+
+/// A filter in the keyspace.
+pub type Stored<L> = Filter<L, FilterBytes>;
+
+/// The layout of a kind of filter that the keyspace can store.
+pub trait StoredLayout: Layout + Send + 'static {
+    /// The command that recreates a chunk of such a filter.
+    const LOADCHUNK: &[u8];
+
+    fn value_type() -> &'static ExtensionType;
+}
+
+impl StoredLayout for BloomLayout {
+    const LOADCHUNK: &[u8] = b"BF.LOADCHUNK";
+
+    fn value_type() -> &'static ExtensionType {
+        &BLOOM_TYPE
+    }
+}
+
+impl StoredLayout for CuckooLayout {
+    const LOADCHUNK: &[u8] = b"CF.LOADCHUNK";
+
+    fn value_type() -> &'static ExtensionType {
+        &CUCKOO_TYPE
+    }
+}
 
 /// Returns the description of the type whose Redis name is `name`.
-pub(super) const fn extension_type<L: Kind>(name: &'static str) -> ExtensionType {
+const fn extension_type<L: StoredLayout>(name: &'static str) -> ExtensionType {
     ExtensionType {
         name,
         saved_version: ENCODING_VERSION,
@@ -28,7 +63,7 @@ pub(super) const fn extension_type<L: Kind>(name: &'static str) -> ExtensionType
 }
 
 /// The cursors for saving and defragmenting are positions in the concatenation of the filter's arrays.
-impl<L: Kind> ExtensionValue for Stored<L> {
+impl<L: StoredLayout> ExtensionValue for Stored<L> {
     fn value_type(&self) -> &'static ExtensionType {
         L::value_type()
     }
@@ -38,7 +73,7 @@ impl<L: Kind> ExtensionValue for Stored<L> {
     }
 
     fn duplicate(&self) -> Box<dyn ExtensionValue> {
-        Box::new(self.copy_with(PagedBytes::duplicate))
+        Box::new(self.copy_with(|array| FilterBytes(array.0.duplicate())))
     }
 
     fn is_shareable(&self) -> bool {
@@ -46,7 +81,7 @@ impl<L: Kind> ExtensionValue for Stored<L> {
     }
 
     fn share(&self) -> Box<dyn ExtensionValue> {
-        Box::new(self.copy_with(PagedBytes::share))
+        Box::new(self.copy_with(|array| FilterBytes(array.0.share())))
     }
 
     fn save_step(&self, cursor: u64, out: &mut dyn FieldSink) -> Option<u64> {
@@ -74,7 +109,7 @@ impl<L: Kind> ExtensionValue for Stored<L> {
     }
 
     fn rewrite_step(&self, key: &[u8], cursor: u64, emit: &mut dyn FnMut(&[&[u8]])) -> Rewrite {
-        chunks::rewrite_step(self, key, cursor, emit)
+        rewrite_step(self, key, cursor, emit)
     }
 
     fn part_count(&self) -> usize {
@@ -82,19 +117,43 @@ impl<L: Kind> ExtensionValue for Stored<L> {
     }
 
     fn free_step(&mut self, mut budget: usize) -> bool {
-        self.arrays_mut().iter_mut().all(|array| array.free_step(&mut budget))
+        self.arrays_mut().iter_mut().all(|array| array.0.free_step(&mut budget))
     }
 
     fn relocate_step(&mut self, cursor: u64) -> Option<u64> {
         let (index, offset) = self.locate(cursor)?;
-        Some(cursor + (self.arrays_mut()[index].relocate(offset) - offset) as u64)
+        Some(cursor + (self.arrays_mut()[index].0.relocate(offset) - offset) as u64)
     }
 }
 
-#[derive(Debug)]
-struct Loader<L>(FilterLoader<PagedBytes>, PhantomData<L>);
+/// Emits the LOADCHUNK command for the chunk after `iterator`.
+fn rewrite_step<L: StoredLayout>(
+    filter: &Stored<L>,
+    key: &[u8],
+    iterator: u64,
+    emit: &mut dyn FnMut(&[&[u8]]),
+) -> Rewrite {
+    let Some((next, chunk)) = next_chunk(filter, iterator, REWRITE_CHUNK_BYTES) else { return Rewrite::Done };
+    emit(&[L::LOADCHUNK, key, itoa::Buffer::new().format(next).as_bytes(), &chunk]);
+    Rewrite::Continue(next)
+}
 
-impl<L: Kind> ExtensionLoader for Loader<L> {
+/// Returns the chunk after `iterator`, with its own iterator.
+pub fn next_chunk<L: StoredLayout>(
+    filter: &Stored<L>,
+    iterator: u64,
+    bytes_max: usize,
+) -> Option<(u64, Vec<u8>)> {
+    let Some(position) = iterator.checked_sub(HEADER_ITERATOR) else {
+        return Some((HEADER_ITERATOR, filter.layout().to_header()));
+    };
+    filter.read_chunk(position, bytes_max).map(|chunk| (iterator + chunk.len() as u64, chunk))
+}
+
+#[derive(Debug)]
+struct Loader<L>(FilterLoader<FilterBytes>, PhantomData<L>);
+
+impl<L: StoredLayout> ExtensionLoader for Loader<L> {
     fn push(&mut self, field: ModuleField<'_>) -> Result<(), &'static str> {
         match field {
             ModuleField::Integer(value) => self.0.push_number(Number::Integer(value)),
@@ -121,35 +180,39 @@ impl<L: Kind> ExtensionLoader for Loader<L> {
     }
 }
 
-impl Storage for PagedBytes {
+/// The array of one sub-filter.
+#[derive(Debug)]
+pub struct FilterBytes(PagedBytes);
+
+impl Storage for FilterBytes {
     fn zeroed(length: usize) -> Self {
-        Self::zeroed(length)
+        Self(PagedBytes::zeroed(length))
     }
 
     fn memory_bytes(length: usize) -> usize {
-        Self::memory_bytes_for(length)
+        PagedBytes::memory_bytes_for(length)
     }
 
     fn length(&self) -> usize {
-        self.length()
+        self.0.length()
     }
 
     #[inline]
     fn byte(&self, offset: usize) -> u8 {
-        self.byte(offset)
+        self.0.byte(offset)
     }
 
     #[inline]
     fn byte_mut(&mut self, offset: usize) -> &mut u8 {
-        self.byte_mut(offset)
+        self.0.byte_mut(offset)
     }
 
     #[inline]
     fn slices(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> {
-        self.slices(range)
+        self.0.slices(range)
     }
 
     fn write(&mut self, offset: usize, bytes: &[u8]) {
-        self.write(offset, bytes);
+        self.0.write(offset, bytes);
     }
 }

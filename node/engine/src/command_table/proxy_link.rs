@@ -1,0 +1,41 @@
+//! The link between a proxy and a node. A link is a RESP connection with four extensions:
+//!
+//! - A request that the proxy should retry is answered with `?error`, and the node closes the link without
+//!   executing the requests behind it. A retry therefore cannot be overtaken by a later command of its client.
+//! - On a shared link, a read whose reply is large is answered with `?LARGE`. The proxy repeats the read on a
+//!   link of its own, where the reply delays no other client.
+//! - `MEMCACHED kind arg...` runs a memcached request that the proxy has parsed, and returns the response as a
+//!   bulk string.
+//! - `SHARDSLOTS` returns the bitmap of the shard's slots, or null while a slot is being migrated key by key.
+
+/// The size of the largest request, and of the largest reply to a read, that a shared link carries.
+pub const SHARED_BYTES_MAX: usize = 256 << 10;
+/// The reply that replaces a large reply. It does not close the link.
+pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
+
+/// The name of the command that reports the shard's slots.
+pub const SLOTS_COMMAND: &[u8] = b"SHARDSLOTS";
+/// The name of the command that wraps a memcached request.
+pub const MEMCACHED_COMMAND: &[u8] = b"MEMCACHED";
+/// The kinds of wrapped request. The proxy has discarded the value of an oversized request.
+pub const TEXT: &[u8] = b"text";
+pub const OVERSIZED_TEXT: &[u8] = b"text-oversized";
+pub const BINARY: &[u8] = b"binary";
+pub const OVERSIZED_BINARY: &[u8] = b"binary-oversized";
+/// Returns 1 if the text request would be a login as the first request of a connection, without running it.
+pub const IS_LOGIN: &[u8] = b"is-login";
+
+/// Returns whether a rejection with this error code may succeed later or on another node.
+pub fn is_transient(code: &[u8]) -> bool {
+    matches!(
+        code,
+        b"MOVED"
+            | b"ASK"
+            | b"TRYAGAIN"
+            | b"CLUSTERDOWN"
+            | b"LOADING"
+            | b"READONLY"
+            | b"MASTERDOWN"
+            | b"TOKENEXPIRED"
+    )
+}
