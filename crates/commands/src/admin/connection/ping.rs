@@ -1,0 +1,52 @@
+//! PING and ECHO.
+
+use pycluster_protocol::{CommandError, Flags};
+use pycluster_resp::Protocol;
+use pycluster_server::clients::SessionFlags;
+
+use super::{BASE_FLAGS, row};
+use crate::admin::server::port_settings;
+use crate::call::{Call, CommandResult};
+use crate::memcached::apply_metadata_record;
+use crate::{Command, once};
+
+/// PING [message]
+fn ping(call: &mut Call<'_>) -> CommandResult {
+    let subscribed = call.session.flags.contains(SessionFlags::SUBSCRIBED);
+    match call.args.len() {
+        // A RESP2 subscriber expects every reply to be an array.
+        1 | 2 if subscribed && call.reply.protocol == Protocol::Resp2 => {
+            call.reply.array(2);
+            call.reply.bulk(b"pong");
+            call.reply.bulk(call.args.get(1));
+        }
+        1 => call.reply.simple("PONG"),
+        2 if call.session.flags.contains(SessionFlags::PRIMARY) && !call.session.is_script => {
+            port_settings::apply(call);
+            call.reply.bulk(call.args.get(1));
+        }
+        2 => call.reply.bulk(call.args.get(1)),
+        _ => return Err(CommandError::wrong_arity(call.spec.name)),
+    }
+    Ok(())
+}
+
+/// ECHO message
+fn echo(call: &mut Call<'_>) -> CommandResult {
+    if call.keys.is_replaying() && !once::apply_message(call, call.args.get(1)) {
+        apply_metadata_record(call, call.args.get(1));
+    }
+    match call.args.large_arg(1) {
+        Some(message) => call.reply.bulk_shared(message),
+        None => call.reply.bulk(call.args.get(1)),
+    }
+    Ok(())
+}
+
+pub(super) const TABLE: &[Command] = &[
+    row("ping", -1, ping, Flags::FAST)
+        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .usage("[message]")
+        .with_docs("1.0.0", "Check that the server responds. Returns PONG or the message."),
+    row("echo", 2, echo, BASE_FLAGS).usage("message").with_docs("1.0.0", "Return the message unchanged."),
+];

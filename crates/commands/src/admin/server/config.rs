@@ -1,0 +1,199 @@
+//! CONFIG: reads and changes settings at run time.
+
+use std::collections::BTreeMap;
+
+use pycluster_config::{Config, ConfigError, Setting, find_setting};
+use pycluster_protocol::{CommandError, Flags, Group};
+use pycluster_server::clients::SessionFlags;
+use pycluster_system::descriptors::raise_descriptor_limit;
+use pycluster_system::log_lines;
+
+use super::port_settings;
+use crate::Command;
+use crate::admin::control::{commit_port_change, forward_to_python, is_port_client};
+use crate::call::{Call, CommandResult};
+use crate::shared::help;
+
+/// CONFIG GET pattern [pattern ...]
+fn get(call: &mut Call<'_>) -> CommandResult {
+    // An exact name is returned in the letter case that the client used.
+    let mut found: BTreeMap<&'static str, (&[u8], Vec<u8>)> = BTreeMap::new();
+    for pattern in call.args.iter_from(2) {
+        for (name, value) in call.server.config.get_matching(pattern) {
+            let reply_name =
+                if name.as_bytes().eq_ignore_ascii_case(pattern) { pattern } else { name.as_bytes() };
+            found.entry(name).or_insert((reply_name, value));
+        }
+    }
+    call.reply.map(found.len());
+    for (name, value) in found.values() {
+        call.reply.bulk(name);
+        call.reply.bulk(value);
+    }
+    Ok(())
+}
+
+/// CONFIG SET name value [name value ...]
+fn set(call: &mut Call<'_>) -> CommandResult {
+    if !call.args.len().is_multiple_of(2) {
+        return Err(CommandError::SYNTAX);
+    }
+    let pairs = (2..call.args.len()).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
+    let pairs: Vec<_> = pairs.collect();
+    if is_port_client(call) && set_at_port(call, &pairs)? {
+        return Ok(());
+    }
+    change_for_client(call, pairs)?;
+    call.reply.ok();
+    Ok(())
+}
+
+/// Validates the settings and commits them for all nodes of the port. Returns false if they concern only this
+/// node.
+fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])]) -> Result<bool, CommandError> {
+    let mut changed = call.server.config.clone();
+    changed.set_all(pairs.iter().copied()).map_err(to_command_error)?;
+    check_descriptor_limit(&changed, call.server.config.maxclients).map_err(to_command_error)?;
+    // An immutable setting has been accepted only with its current value.
+    let rows: Vec<&Setting> =
+        pairs.iter().filter_map(|(name, _)| find_setting(name)).filter(|row| row.is_mutable()).collect();
+    let is_plain = call.session.flags.contains(SessionFlags::PLAIN_PORT);
+    if rows.iter().all(|row| is_plain && row.is_process_state()) {
+        return Ok(false);
+    }
+    let change = rows.iter().flat_map(|row| [row.name.as_bytes().to_vec(), row.get_bytes(&changed)]);
+    // Python sends the reply, which reports any failure to apply the settings.
+    if commit_port_change(call, change.collect())? && apply_settings(call, pairs.to_vec()).is_err() {
+        log_lines::add("a transaction's CONFIG SET takes effect only once it is committed");
+    }
+    Ok(true)
+}
+
+fn to_command_error(error: ConfigError) -> CommandError {
+    CommandError::new([b"ERR ".as_slice(), &error.message()].concat())
+}
+
+/// Changes this node's settings at a client's request. A memcached client's change is replicated.
+pub(crate) fn change_for_client(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
+    let previous = port_settings::current_values(&call.server.config, &pairs);
+    apply_settings(call, pairs)?;
+    port_settings::record_config_set(call, previous);
+    Ok(())
+}
+
+/// Changes settings and applies them, all or nothing.
+pub(super) fn apply_settings(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
+    let before = call.server.config.clone();
+    call.server.change_settings(pairs).map_err(to_command_error)?;
+    if let Err(error) = check_descriptor_limit(&call.server.config, before.maxclients) {
+        call.server.config = before;
+        return Err(to_command_error(error));
+    }
+    call.server.apply_settings(call.keys.keyspace);
+    call.server.apply_aof_settings(call.keys.keyspace).map_err(to_command_error)?;
+    Ok(())
+}
+
+/// Raises the file descriptor limit to fit `maxclients`. Fails if the operating system does not allow it.
+fn check_descriptor_limit(config: &Config, maxclients_before: i64) -> Result<(), ConfigError> {
+    let wanted = config.maxclients as u64;
+    if config.maxclients <= maxclients_before {
+        return Ok(());
+    }
+    let available = raise_descriptor_limit(wanted);
+    if available >= wanted {
+        return Ok(());
+    }
+    let reason = format!(
+        "The operating system is not able to handle the specified number of clients, try with {available}"
+    );
+    Err(ConfigError::Invalid { name: "maxclients", reason: reason.into() })
+}
+
+/// CONFIG RESETSTAT
+fn resetstat(call: &mut Call<'_>) -> CommandResult {
+    call.server.monitoring.stats.reset();
+    call.keys.keyspace.stats.reset();
+    call.reply.ok();
+    Ok(())
+}
+
+const ADMIN_FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
+const ALL_NODES_TIPS: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
+
+pub(super) const TABLE: &[Command] = &[Command::container(
+    "config",
+    Group::Server,
+    &[
+        Command::new("config|get", -3, Group::Server, get)
+            .flags(ADMIN_FLAGS)
+            .usage("parameter [parameter ...]")
+            .with_docs("2.0.0", "Return the settings whose names match the given patterns."),
+        help::row("config|help", Group::Server, "5.0.0"),
+        Command::new("config|resetstat", 2, Group::Server, resetstat)
+            .flags(ADMIN_FLAGS)
+            .tips(ALL_NODES_TIPS)
+            .with_docs("2.0.0", "Reset the statistics that INFO shows."),
+        Command::new("config|rewrite", 2, Group::Server, forward_to_python)
+            .flags(ADMIN_FLAGS)
+            .tips(ALL_NODES_TIPS)
+            .with_docs("2.8.0", "Write the settings to the configuration file, if there is one."),
+        Command::new("config|set", -4, Group::Server, set)
+            .flags(ADMIN_FLAGS)
+            .tips(ALL_NODES_TIPS)
+            .usage("parameter value [parameter value ...]")
+            .with_docs("2.0.0", "Change one or more settings atomically."),
+    ],
+)
+.with_docs("2.0.0", "Read and change settings.")];
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Node;
+
+    #[test]
+    fn config_get_returns_each_matching_setting_once() {
+        let mut node = Node::standalone();
+        node.expect(&[
+            ("CONFIG GET maxmemory MAXMEMORY maxmemor[y]", "*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n"),
+            ("CONFIG GET HZ h[z]", "*2\r\n$2\r\nHZ\r\n$2\r\n10\r\n"),
+            ("CONFIG GET nosuch", "*0\r\n"),
+            ("CONFIG SET maxmemory", "-ERR wrong number of arguments for 'config|set' command\r\n"),
+            ("CONFIG SET maxmemory 1 hz", "-ERR syntax error\r\n"),
+            ("CONFIG SET maxmemory 1mb maxclients 7", "+OK\r\n"),
+            (
+                "CONFIG GET maxcl* maxmemory",
+                "*4\r\n$10\r\nmaxclients\r\n$1\r\n7\r\n$9\r\nmaxmemory\r\n$7\r\n1048576\r\n",
+            ),
+        ]);
+    }
+
+    #[test]
+    fn maxmemory_policy_change_takes_effect_immediately() {
+        let mut node = Node::standalone();
+        node.expect(&[
+            ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK\r\n"),
+            ("SET k v", "+OK\r\n"),
+            ("OBJECT FREQ k", ":5\r\n"),
+        ]);
+    }
+
+    #[test]
+    fn maxclients_above_the_descriptor_limit_is_rejected() {
+        let mut node = Node::standalone();
+        let refusal = node.run("CONFIG SET maxclients 4000000000 hz 20");
+        assert!(refusal.contains("(possibly related to argument 'maxclients')"), "{refusal}");
+        assert!(refusal.contains("specified number of clients, try with "), "{refusal}");
+        node.expect(&[("CONFIG GET hz", "*2\r\n$2\r\nhz\r\n$2\r\n10\r\n")]);
+    }
+
+    #[test]
+    fn resetstat_clears_the_counters() {
+        let mut node = Node::standalone();
+        node.expect(&[("GET k", "$-1\r\n"), ("GET", "-ERR wrong number of arguments for 'get' command\r\n")]);
+        assert_eq!((node.core.keyspace.stats.misses, node.core.server.monitoring.stats.errors), (1, 1));
+        node.expect(&[("CONFIG RESETSTAT", "+OK\r\n")]);
+        assert_eq!((node.core.keyspace.stats.misses, node.core.server.monitoring.stats.errors), (0, 0));
+        assert_eq!(node.core.server.monitoring.stats.commands_processed, 1);
+    }
+}

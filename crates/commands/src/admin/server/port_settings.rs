@@ -1,0 +1,134 @@
+//! Replicated setting overrides: recording changes on the primary, and applying them on replicas.
+//!
+//! [`PortSettings`](pycluster_server::replication::PortSettings) describes the protocol.
+
+use pycluster_config::{Config, Setting, find_replicated_setting};
+use pycluster_server::clients::SessionFlags;
+use pycluster_system::log_lines;
+
+use super::config::apply_settings;
+use crate::call::Call;
+
+/// Replicated settings, each with a value.
+type Values = Vec<(&'static Setting, String)>;
+
+/// Returns the current values of the replicated settings among the arguments of CONFIG SET.
+pub(super) fn current_values(config: &Config, pairs: &[(&[u8], &[u8])]) -> Values {
+    pairs
+        .iter()
+        .filter_map(|(name, _)| find_replicated_setting(name))
+        .map(|row| (row, row.get(config)))
+        .collect()
+}
+
+/// Records a successful CONFIG SET. `previous` holds the values that it replaced.
+pub(super) fn record_config_set(call: &mut Call<'_>, previous: Values) {
+    let (flags, server) = (call.session.flags, &mut *call.server);
+    for (row, previous) in previous {
+        if flags.intersects(SessionFlags::PLAIN_PORT | SessionFlags::PROXY_LINK) {
+            server.replication.port_settings.insert(row.name, row.get(&server.config), previous);
+        } else if flags.contains(SessionFlags::INTERNAL) {
+            // The supervisor applies `up` or `config set`, which replace an earlier CONFIG SET.
+            server.replication.port_settings.remove(row.name);
+        }
+    }
+    server.replication.schedule_port_settings();
+}
+
+/// Applies the overrides, if any, in the argument of a PING from the primary.
+#[cold]
+pub fn apply(call: &mut Call<'_>) {
+    let overrides = &call.server.replication.port_settings;
+    let Some(received) = overrides.parse(call.args.get(1)) else { return };
+    let is_received = |name: &str| received.iter().any(|(other, _)| *other == name);
+    let dropped = overrides.original_values().filter(|(name, _)| !is_received(name));
+    let mut pending: Values = Vec::new();
+    for (name, value) in dropped.chain(received.iter().copied()) {
+        match find_replicated_setting(name.as_bytes()) {
+            Some(row) => pending.push((row, value.to_owned())),
+            None => {
+                log_lines::add(&format!("ignored the primary's setting {name}: it is not replicated here"))
+            }
+        }
+    }
+    let previous: Vec<_> = pending.iter().map(|(row, _)| row.get(&call.server.config)).collect();
+    // Settings may be valid only in combination. If the combination fails, one bad value must not block the
+    // remaining ones.
+    if apply_settings(call, to_name_value_pairs(&pending)).is_err() {
+        for single in pending.chunks(1) {
+            if let Err(error) = apply_settings(call, to_name_value_pairs(single)) {
+                let reason = String::from_utf8_lossy(error.as_bytes());
+                log_lines::add(&format!("cannot apply a setting of the primary: {reason}"));
+            }
+        }
+    }
+    let overrides = &mut call.server.replication.port_settings;
+    for ((row, value), previous) in pending.into_iter().zip(previous) {
+        if is_received(row.name) {
+            overrides.insert(row.name, value, previous);
+        } else {
+            overrides.remove(row.name);
+        }
+    }
+}
+
+fn to_name_value_pairs<'v>(values: &'v [(&'static Setting, String)]) -> Vec<(&'v [u8], &'v [u8])> {
+    values.iter().map(|(row, value)| (row.name.as_bytes(), value.as_bytes())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use pycluster_server::clients::SessionFlags;
+
+    use crate::testing::Node;
+
+    fn node_in_shard(shard: &str, flags: SessionFlags) -> Node {
+        let mut node = Node::standalone();
+        shard.clone_into(&mut node.core.server.replication.port_settings.shard);
+        node.session.flags.insert(flags);
+        node
+    }
+
+    fn replicate(primary: &mut Node, replica: &mut Node) {
+        let message = primary.core.server.replication.port_settings.take_message();
+        replica.run_binary(&[b"PING", message.as_bytes()]);
+    }
+
+    #[test]
+    fn replica_reverts_to_its_local_setting_when_the_override_is_removed() {
+        let mut primary = node_in_shard("a", SessionFlags::PLAIN_PORT);
+        let mut replica = node_in_shard("a", SessionFlags::PRIMARY);
+        replica.core.server.config.hz = 7;
+        for hz in [20, 30] {
+            primary.run(&format!("CONFIG SET hz {hz}"));
+            replicate(&mut primary, &mut replica);
+            assert_eq!(replica.core.server.config.hz, hz);
+        }
+        primary.session.flags = SessionFlags::INTERNAL;
+        primary.run("CONFIG SET hz 40");
+        replicate(&mut primary, &mut replica);
+        assert_eq!(replica.core.server.config.hz, 7);
+    }
+
+    #[test]
+    fn replica_accepts_settings_only_from_its_own_shard() {
+        let mut primary = node_in_shard("a", SessionFlags::PLAIN_PORT);
+        primary.run("CONFIG SET hz 20");
+        let (link, client) = (SessionFlags::PRIMARY, SessionFlags::empty());
+        for (shard, flags) in [("b", link), ("", link), ("a", client)] {
+            let mut other = node_in_shard(shard, flags);
+            replicate(&mut primary, &mut other);
+            assert_eq!(other.core.server.config.hz, 10);
+        }
+    }
+
+    #[test]
+    fn replica_skips_inapplicable_settings_and_applies_the_rest() {
+        let mut replica = node_in_shard("a", SessionFlags::PRIMARY);
+        let message = "pycluster-settings a future 1 timeout x requirepass secret hz 20".replace(' ', "\0");
+        replica.run_binary(&[b"PING", message.as_bytes()]);
+        let server = &replica.core.server;
+        assert_eq!((server.config.hz, server.config.requirepass.len()), (20, 0));
+        assert!(server.replication.unapplied_command.is_none());
+    }
+}

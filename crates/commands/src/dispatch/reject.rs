@@ -1,0 +1,117 @@
+//! Rejects requests with an error before they run.
+
+use pycluster_protocol::{CommandError, Entry, FirstKey, is_http_request};
+use pycluster_resp::{Args, Reply};
+use pycluster_server::Core;
+use pycluster_server::clients::{Session, SessionFlags};
+use pycluster_server::cluster::ownership::cluster_slot;
+
+use super::proxy_link;
+use crate::{Outcome, registry};
+
+/// Rejects a command without running it. `id` is its command table id, if it is known.
+///
+/// Inside MULTI this marks the transaction as aborted. A rejected EXEC discards the transaction immediately.
+#[cold]
+pub(super) fn reject(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    name: &str,
+    id: Option<usize>,
+    mut error: CommandError,
+) {
+    let halts = proxy_link::halts_link(session, name, id, &error);
+    if name == "exec" && !halts {
+        core.server.discard_transaction(session);
+        error = error.into_execabort();
+    } else if session.flags.contains(SessionFlags::MULTI) {
+        core.server.transactions.get_or_create(session).abort();
+    }
+    // ASK and TRYAGAIN reveal that keys of a migrating slot are missing. No other rejection depends on the
+    // data.
+    session.revealed_offset = 0;
+    if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
+        core.server.add_reply_dependency(session, None);
+    }
+    core.server.monitoring.stats.count_error(error.code());
+    if let Some(id) = id {
+        core.server.monitoring.stats.command(id).rejected += 1;
+    }
+    if halts { proxy_link::halt_link(session, reply, &error) } else { reply.error_bytes(error.as_bytes()) }
+}
+
+/// Rejects a request that could not be resolved to a command. HTTP requests are disconnected instead, to
+/// prevent cross-protocol attacks from a browser.
+#[cold]
+pub(super) fn reject_unresolved(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: Args<'_>,
+    entry: Option<Entry>,
+    error: CommandError,
+) {
+    if is_http_request(args) {
+        session.flags.insert(SessionFlags::KILLED);
+        reply.queue.clear();
+    } else {
+        core.server.record_unapplied(session, args, &error);
+        let name = entry.map_or("", |entry| entry.spec.name);
+        // Statistics are kept per subcommand; an unknown subcommand is not counted.
+        let counted = entry.and_then(|entry| registry().resolve_subcommand(entry, args));
+        reject(core, session, reply, name, counted.map(|entry| entry.id), error);
+    }
+}
+
+/// Rejects a request that was too large to buffer, with the redirect or OOM error that the request would have
+/// produced if it had run. Only its first key may be known.
+#[cold]
+pub(super) fn reject_oversized(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: Args<'_>,
+    entry: Entry,
+    first_key: Option<FirstKey>,
+) -> Outcome {
+    if core.server.identity.cluster
+        && let Some(key) = first_key.filter(|key| !args.get(key.index).is_empty())
+        && let Err(error) = cluster_slot(
+            &core.server.ownership.topology,
+            core.server.now,
+            &core.keyspace,
+            session,
+            entry.spec,
+            args.first_n(key.index + 1),
+            first_key,
+        )
+    {
+        return redirect(core, session, reply, entry, error);
+    }
+    reject(core, session, reply, entry.spec.name, Some(entry.id), CommandError::OUT_OF_MEMORY);
+    Outcome::Done
+}
+
+/// Replies with a cluster routing error: the keys are served elsewhere or are in different slots.
+#[cold]
+pub(super) fn redirect(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    entry: Entry,
+    error: CommandError,
+) -> Outcome {
+    // Without a lease the cluster map may be stale, and the redirect target may no longer exist.
+    let error = if core.server.ownership.lease.is_expired() && matches!(error.code(), b"MOVED" | b"ASK") {
+        core.server.ownership.lease.error()
+    } else {
+        error
+    };
+    if entry.spec.name == "exec" {
+        core.server.discard_transaction(session);
+    }
+    // Do not pass the name "exec": the client must see the error itself rather than EXECABORT.
+    reject(core, session, reply, "", Some(entry.id), error);
+    Outcome::Done
+}

@@ -1,0 +1,233 @@
+//! The parts of the search commands that work on this node's own keys.
+
+use std::time::Duration;
+
+use pycluster_config::EventClass;
+use pycluster_protocol::CommandError;
+use pycluster_resp::Reply;
+use pycluster_search::{
+    self as search, Budget, Catalog, Change, Definition, Error, Index, IndexStats, Output, Partial, Request,
+};
+use pycluster_server::acl::{self, Access};
+use pycluster_server::clients::WaitReason;
+use pycluster_store::search::{BackfillCause, INDEXED_DB, VisibleDocuments};
+use pycluster_system::clock::monotonic_us;
+
+use crate::call::{Call, CommandResult};
+
+/// The longest time that a query may block the node, whatever its `TIMEOUT`.
+const TIMEOUT_MAX: Duration = Duration::from_secs(10);
+/// The backfill time that a command spends itself, so that a small index needs no background work.
+const INLINE_BACKFILL_US: u64 = 500;
+/// The same for a query that cannot wait, because it is in a transaction or script.
+const ATOMIC_BACKFILL_US: u64 = 100_000;
+
+const OTHER_DATABASE: CommandError =
+    CommandError::from_static("ERR Search indexes are only available in database 0");
+const NO_ACCESS: CommandError = CommandError::from_static(
+    "NOPERM User does not have the required permissions for all keys that the index covers",
+);
+const REBUILDING: CommandError =
+    CommandError::from_static("LOADING The search index is being rebuilt from the loaded keys");
+
+/// Checks that the client has selected the indexed database.
+pub(super) fn check_database(call: &Call<'_>) -> CommandResult {
+    if call.keys.db == INDEXED_DB { Ok(()) } else { Err(OTHER_DATABASE) }
+}
+
+/// Checks that the client's user may read every key that the index can contain.
+pub(super) fn check_access(call: &Call<'_>, definition: &Definition) -> CommandResult {
+    check_prefixes(call, definition, Access::READ)
+}
+
+fn check_prefixes(call: &Call<'_>, definition: &Definition, access: Access) -> CommandResult {
+    let user = &call.session.user;
+    let is_allowed = user.is_unrestricted()
+        || call.keys.is_replaying()
+        || call.server.commands.registry.find(call.spec.name.as_bytes()).is_some_and(|entry| {
+            let request =
+                acl::Request::new(entry, call.args, call.keys.db, call.keys.keyspace.database_count());
+            user.allows_with_prefixes(&request, &definition.prefixes, access)
+        });
+    if is_allowed { Ok(()) } else { Err(NO_ACCESS) }
+}
+
+/// Returns the time limit for a query with this `TIMEOUT` argument. Zero means the longest limit.
+pub(super) fn time_limit(call: &Call<'_>, timeout: Option<Duration>) -> Duration {
+    let limit = timeout.unwrap_or(Duration::from_millis(call.server.config.search_timeout as u64));
+    if limit.is_zero() { TIMEOUT_MAX } else { limit.min(TIMEOUT_MAX) }
+}
+
+pub(super) fn budget(call: &Call<'_>, timeout: Option<Duration>) -> Budget {
+    Budget::new(time_limit(call, timeout))
+}
+
+/// Makes the client wait if the index's backfill has just begun. If this returns true, the handler must
+/// return without a reply, and runs again later.
+///
+/// # Errors
+/// Fails if there is no such index, or if it is still being rebuilt after the wait.
+pub(super) fn must_wait(call: &mut Call<'_>, name: &[u8]) -> Result<bool, CommandError> {
+    let may_wait = call.may_block() && !call.session.is_script;
+    let keyspace = &mut *call.keys.keyspace;
+    let slice_us = if may_wait { INLINE_BACKFILL_US } else { ATOMIC_BACKFILL_US };
+    let is_progressing = keyspace.search.index(name)?.delays_queries(monotonic_us())
+        && call.server.continue_backfills(keyspace, slice_us);
+    let live = keyspace.search.index(name)?;
+    if may_wait && is_progressing && live.delays_queries(monotonic_us()) {
+        keyspace.search.has_waiters = true;
+        call.server.persistence.snapshots.add_waiter(call.session.key);
+        call.session.waiting = WaitReason::Snapshot;
+        return Ok(true);
+    }
+    if live.backfill_cause() == Some(BackfillCause::ReplacedKeys) { Err(REBUILDING) } else { Ok(false) }
+}
+
+/// Runs this node's part of a query.
+pub(super) fn run_request(
+    call: &mut Call<'_>,
+    name: &[u8],
+    request: &Request,
+    protocol: search::Protocol,
+) -> Result<Partial, CommandError> {
+    let mut budget = budget(call, request.timeout());
+    let documents = VisibleDocuments::new(call.keys.keyspace, call.now.unix_ms());
+    let partial = read_index(call, name, |index| request.run(index, &documents, protocol, &mut budget))?;
+    for key in documents.into_accessed_keys() {
+        let key = call.keys.hash_key(&key);
+        call.keys.touch(&key);
+    }
+    Ok(partial)
+}
+
+pub(super) fn tag_values(call: &Call<'_>, name: &[u8], field: &[u8]) -> Result<Vec<Vec<u8>>, CommandError> {
+    let mut budget = budget(call, None);
+    read_index(call, name, |index| index.tag_values(field, &mut budget))
+}
+
+/// Calls `read` with the index. While an altered index is being built, its previous version answers the
+/// queries that do not use a new field.
+fn read_index<T>(
+    call: &Call<'_>,
+    name: &[u8],
+    mut read: impl FnMut(&Index) -> search::Result<T>,
+) -> Result<T, CommandError> {
+    let live = call.keys.keyspace.search.index(name)?;
+    Ok(match live.previous().map(&mut read) {
+        None | Some(Err(Error::Invalid(_))) => read(&live.index)?,
+        Some(result) => result?,
+    })
+}
+
+pub(super) fn stats(call: &Call<'_>, name: &[u8]) -> Result<IndexStats, CommandError> {
+    Ok(call.keys.keyspace.search.index(name)?.stats())
+}
+
+/// Checks a command that changes the catalog, and returns the catalog that would result. `args` starts with
+/// that command's name.
+pub(super) fn check_change(call: &Call<'_>, args: &[&[u8]]) -> Result<(Catalog, Change), CommandError> {
+    let mut catalog = call.keys.keyspace.search.catalog().clone();
+    let change = catalog.apply(args)?;
+    let access = if change.documents_of.is_some() { Access::READ | Access::WRITE } else { Access::READ };
+    change.definitions.iter().try_for_each(|definition| check_prefixes(call, definition, access))?;
+    Ok((catalog, change))
+}
+
+/// Applies and replicates a command that changes the catalog. `args` starts with that command's name.
+pub(super) fn change_catalog(call: &mut Call<'_>, args: &[&[u8]]) -> CommandResult {
+    let (catalog, change) = check_change(call, args)?;
+    match &change.documents_of {
+        Some(name) => {
+            delete_documents(call, name)?;
+            call.replicate(&[b"FT.DROPINDEX", name]);
+        }
+        None => call.replicate(args),
+    }
+    let cause = backfill_cause(call);
+    call.keys.keyspace.search.set_catalog(catalog, cause);
+    after_catalog_change(call);
+    Ok(())
+}
+
+/// Merges and replicates another shard's encoded catalog.
+pub(super) fn merge_catalog(call: &mut Call<'_>, encoded: &[u8]) -> CommandResult {
+    let cause = backfill_cause(call);
+    if call.keys.keyspace.search.merge_catalog(encoded, cause)? {
+        call.replicate(&[pycluster_store::search::MERGE_CATALOG_COMMAND, encoded]);
+        after_catalog_change(call);
+    }
+    Ok(())
+}
+
+fn backfill_cause(call: &Call<'_>) -> BackfillCause {
+    let is_loading = call.server.persistence.loading.is_active();
+    if is_loading { BackfillCause::ReplacedKeys } else { BackfillCause::NewDefinition }
+}
+
+fn after_catalog_change(call: &mut Call<'_>) {
+    call.dirty += 1;
+    call.server.continue_backfills(call.keys.keyspace, INLINE_BACKFILL_US);
+}
+
+/// Deletes the visible documents of an index. Each deletion is replicated, because a replica's backfill may
+/// have reached other keys.
+pub(super) fn delete_documents(call: &mut Call<'_>, name: &[u8]) -> CommandResult {
+    let live = call.keys.keyspace.search.index(name)?;
+    let keys: Vec<Vec<u8>> = if live.is_backfilling() {
+        call.keys.keyspace.keys_covered_by(live.definition())
+    } else {
+        live.index.keys().map(<[u8]>::to_vec).collect()
+    };
+    for key in &keys {
+        let key = call.keys.hash_key(key);
+        if !call.keys.database().is_hidden(key.slot) && call.keys.remove(&key) {
+            call.record_change(EventClass::GENERIC, "del", &key);
+            call.replicate(&[b"UNLINK", key.bytes]);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn protocol(call: &Call<'_>) -> search::Protocol {
+    if call.reply.is_resp3() { search::Protocol::Resp3 } else { search::Protocol::Resp2 }
+}
+
+/// Writes the result of a query on the index `name`, and opens a cursor if the query requested one.
+pub(super) fn write_output(call: &mut Call<'_>, name: &[u8], output: Output) -> CommandResult {
+    let reply = match output {
+        Output::Reply(reply) => reply,
+        Output::Cursor(rows) => {
+            let (user, seed) = (call.session.user.name(), call.server.rng.next_u64());
+            let maxmemory = usize::try_from(call.server.config.maxmemory).ok().filter(|&bytes| bytes > 0);
+            call.keys.keyspace.search.cursors.open(rows, name, user, seed, call.now.unix_ms(), maxmemory)?
+        }
+    };
+    write_reply(call, &reply);
+    Ok(())
+}
+
+pub(super) fn write_reply(call: &mut Call<'_>, reply: &search::Reply) {
+    encode(reply, call.reply);
+}
+
+fn encode(value: &search::Reply, out: &mut Reply) {
+    match value {
+        search::Reply::Null => out.null(),
+        search::Reply::Integer(number) => out.integer(*number),
+        search::Reply::Double(number) => out.double(*number),
+        search::Reply::Simple(text) => out.simple(text),
+        search::Reply::Bulk(bytes) => out.bulk(bytes),
+        search::Reply::Array(items) => {
+            out.array(items.len());
+            items.iter().for_each(|item| encode(item, out));
+        }
+        search::Reply::Set(items) => {
+            out.set(items.len());
+            items.iter().for_each(|item| encode(item, out));
+        }
+        search::Reply::Map(pairs) => {
+            out.map(pairs.len());
+            pairs.iter().flat_map(|(name, item)| [name, item]).for_each(|item| encode(item, out));
+        }
+    }
+}

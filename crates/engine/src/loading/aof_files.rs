@@ -1,0 +1,263 @@
+//! Loads the AOF's files incrementally at startup.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use pycluster_server::Core;
+use pycluster_server::persistence::aof::{LoadError, has_rdb_magic, truncate};
+use pycluster_server::replication::loaded_position;
+use pycluster_server::scripts::Libraries;
+use pycluster_store::rdb::read::{LoadOptions, Loader};
+use pycluster_store::rdb::write::ReplicationInfo;
+
+use super::replay::Replay;
+
+/// The size of each read.
+pub const READ_BYTES: usize = 256 << 10;
+
+/// Describes an incomplete tail that was truncated during loading.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TruncatedTail {
+    pub path: PathBuf,
+    pub valid_bytes: u64,
+    pub lost_bytes: u64,
+}
+
+impl fmt::Display for TruncatedTail {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the append only file {} ended in the middle of a command: truncated {} bytes at offset \
+                 {}",
+            self.path.display(),
+            self.lost_bytes,
+            self.valid_bytes
+        )
+    }
+}
+
+/// The state of loading a sequence of AOF files.
+pub struct AofLoad {
+    files: Vec<PathBuf>,
+    /// The index of the next file to open.
+    next: usize,
+    open: Option<OpenFile>,
+    /// Whether an incomplete command at the end of the last file may be truncated (`aof-load-truncated`).
+    allow_truncation: bool,
+    /// True if no other server has appended to the files.
+    is_exclusive: bool,
+    pub loaded_bytes: u64,
+    pub total_bytes: u64,
+    pub keys_loaded: u64,
+    /// The tail that was truncated, if any. Set when loading ends.
+    pub truncated: Option<TruncatedTail>,
+    /// The replication position of the loaded data, if known.
+    position: Option<LoadedPosition>,
+    buffer: Vec<u8>,
+}
+
+/// The replication position of loaded data, and the stream tail that precedes it.
+pub(super) struct LoadedPosition {
+    pub position: ReplicationInfo,
+    pub tail: Option<StreamTail>,
+}
+
+/// The tail of the replication stream in a file, as byte ranges separated by annotations.
+pub(super) struct StreamTail {
+    path: PathBuf,
+    ranges: Vec<Range<u64>>,
+}
+
+impl StreamTail {
+    /// Reads at most the last `bytes_max` bytes of the tail. Returns no bytes if the file is unreadable.
+    pub fn read(&self, bytes_max: u64) -> Vec<u8> {
+        self.try_read(bytes_max).unwrap_or_default()
+    }
+
+    fn try_read(&self, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let total: u64 = self.ranges.iter().map(|range| range.end - range.start).sum();
+        let mut skip_bytes = total.saturating_sub(bytes_max);
+        let mut bytes = vec![0; (total - skip_bytes) as usize];
+        let (file, mut at) = (File::open(&self.path)?, 0);
+        for range in &self.ranges {
+            let start = range.end.min(range.start + skip_bytes);
+            skip_bytes -= start - range.start;
+            let length = (range.end - start) as usize;
+            file.read_exact_at(&mut bytes[at..at + length], start)?;
+            at += length;
+        }
+        Ok(bytes)
+    }
+}
+
+struct OpenFile {
+    file: File,
+    /// The number of bytes read so far.
+    offset: u64,
+    stage: Stage,
+}
+
+enum Stage {
+    /// The format is not known until the first bytes have been read.
+    Unknown,
+    Rdb(Box<Loader>),
+    Commands(Box<Replay>),
+}
+
+impl AofLoad {
+    /// Prepares to load `files` in order. `is_exclusive` means that no other server has appended to them.
+    ///
+    /// # Errors
+    /// Fails if a file does not exist.
+    pub fn new(files: Vec<PathBuf>, allow_truncation: bool, is_exclusive: bool) -> Result<Self, LoadError> {
+        let mut total_bytes = 0;
+        for path in &files {
+            let data = path.metadata().map_err(|error| LoadError::Io { path: path.clone(), error })?;
+            total_bytes += data.len();
+        }
+        let buffer = vec![0; READ_BYTES];
+        Ok(Self {
+            files,
+            next: 0,
+            open: None,
+            allow_truncation,
+            is_exclusive,
+            loaded_bytes: 0,
+            total_bytes,
+            keys_loaded: 0,
+            truncated: None,
+            position: None,
+            buffer,
+        })
+    }
+
+    /// Takes the replication position after loading has finished.
+    pub(super) fn take_position(&mut self) -> Option<LoadedPosition> {
+        self.position.take()
+    }
+
+    /// Loads up to 256 KiB more. Returns false when all files are loaded.
+    ///
+    /// # Errors
+    /// See [`LoadError`].
+    pub fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
+        let Some(mut open) = self.open.take() else {
+            self.keys_loaded = core.keyspace.total_len();
+            let Some(path) = self.files.get(self.next) else {
+                core.keyspace.expiry_mode = core.server.expiry_mode();
+                return Ok(false);
+            };
+            let file = File::open(path).map_err(|error| LoadError::Io { path: path.clone(), error })?;
+            self.open = Some(OpenFile { file, offset: 0, stage: Stage::Unknown });
+            self.next += 1;
+            return Ok(true);
+        };
+        let path = self.files[self.next - 1].clone();
+        let count = read(&mut open.file, &mut self.buffer)
+            .map_err(|error| LoadError::Io { path: path.clone(), error })?;
+        let bytes = &self.buffer[..count];
+        if count == 0 {
+            self.end_file(&path, &open)?;
+            return Ok(true);
+        }
+        self.loaded_bytes += count as u64;
+        let start = open.offset;
+        open.offset += count as u64;
+        if matches!(open.stage, Stage::Unknown) {
+            open.stage = if has_rdb_magic(bytes) {
+                Stage::Rdb(Box::new(Loader::new(rdb_load_options(core))))
+            } else {
+                Stage::Commands(Box::new(Replay::new(core, 0)))
+            };
+        }
+        let mut at = 0;
+        if let Stage::Rdb(loader) = &mut open.stage {
+            at = loader
+                .feed(bytes, &mut core.keyspace)
+                .map_err(|error| LoadError::Rdb { path: path.clone(), error })?;
+            // Commands may follow an RDB preamble, and may start exactly at the next chunk.
+            if at > 0 && loader.is_finished() {
+                loader.log_skipped_module_data(path.display());
+                core.server.scripting.libraries = Libraries::from_sources(loader.take_libraries()).0;
+            }
+            if at < count {
+                open.stage = Stage::Commands(Box::new(Replay::new(core, start + at as u64)));
+            }
+        }
+        if let Stage::Commands(replay) = &mut open.stage
+            && let Err(error) = replay.feed(core, &bytes[at..])
+        {
+            if let Some((offset, command)) = replay.take_rejected() {
+                return Err(LoadError::Rejected { path, offset, command: Box::new(command) });
+            }
+            if !replay.is_torn_write(&path).map_err(|error| LoadError::Io { path: path.clone(), error })? {
+                return Err(LoadError::Commands { path, error });
+            }
+            self.truncate_tail(&path, replay)?;
+            return Ok(true);
+        }
+        self.open = Some(open);
+        Ok(true)
+    }
+
+    fn end_file(&mut self, path: &Path, open: &OpenFile) -> Result<(), LoadError> {
+        match &open.stage {
+            Stage::Unknown => Ok(()),
+            Stage::Rdb(loader) => {
+                self.position =
+                    loaded_position(loader).map(|position| LoadedPosition { position, tail: None });
+                loader.finish().map_err(|error| LoadError::Rdb { path: path.to_owned(), error })
+            }
+            Stage::Commands(replay) if replay.has_partial_command() => self.truncate_tail(path, replay),
+            Stage::Commands(replay) => {
+                self.record_position(path, replay);
+                Ok(())
+            }
+        }
+    }
+
+    fn record_position(&mut self, path: &Path, replay: &Replay) {
+        let end = replay.valid_bytes();
+        self.position =
+            replay.position().position_at(end, self.is_exclusive).map(|position| LoadedPosition {
+                position: ReplicationInfo { db: Some(replay.db()), ..position },
+                tail: Some(StreamTail {
+                    path: path.to_owned(),
+                    ranges: replay.position().tail_ranges_at(end),
+                }),
+            });
+    }
+
+    /// Truncates the incomplete tail of the current file, if that is allowed.
+    fn truncate_tail(&mut self, path: &Path, replay: &Replay) -> Result<(), LoadError> {
+        let valid_bytes = replay.valid_bytes();
+        let is_last = self.next == self.files.len();
+        if !is_last || !self.allow_truncation {
+            return Err(LoadError::Truncated { path: path.to_owned(), valid_bytes, is_last });
+        }
+        self.record_position(path, replay);
+        let length =
+            truncate(path, valid_bytes).map_err(|error| LoadError::Io { path: path.to_owned(), error })?;
+        self.truncated =
+            Some(TruncatedTail { path: path.to_owned(), valid_bytes, lost_bytes: length - valid_bytes });
+        Ok(())
+    }
+}
+
+fn read(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
+    loop {
+        match file.read(buffer) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
+}
+
+/// Returns the options for loading an RDB base. Expired keys are kept until a later command deletes them.
+fn rdb_load_options(core: &Core) -> LoadOptions {
+    core.server.config.load_options(i64::MIN)
+}

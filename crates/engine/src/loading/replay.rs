@@ -1,0 +1,276 @@
+//! Replays the commands of an AOF.
+
+use std::io;
+use std::path::Path;
+
+use pycluster_commands::dispatch;
+use pycluster_resp::{ArgStore, Args, Protocol, Reply, StoredArgs};
+use pycluster_server::Core;
+use pycluster_server::clients::{ClientKey, Session};
+use pycluster_server::persistence::aof::{CommandReader, PositionTracker, ReplayError};
+use pycluster_server::replication::UnappliedCommand;
+use pycluster_store::keyspace::ExpiryMode;
+
+/// Parses commands from chunks of a file and executes them.
+///
+/// Commands between `MULTI` and `EXEC` run only once `EXEC` is read, so an incomplete transaction has no
+/// effect.
+pub struct Replay {
+    reader: CommandReader,
+    runner: CommandRunner,
+}
+
+struct CommandRunner {
+    session: Session,
+    reply: Reply,
+    transaction: Option<OpenTransaction>,
+    commands: u64,
+    /// The command that was rejected, with its file offset or its transaction's file offset.
+    rejected: Option<(u64, UnappliedCommand)>,
+}
+
+/// A transaction whose `EXEC` has not been read yet.
+#[derive(Default)]
+struct OpenTransaction {
+    /// The file offset of its `MULTI`.
+    offset: u64,
+    store: ArgStore,
+    commands: Vec<StoredArgs>,
+}
+
+impl Replay {
+    /// Creates a replay that starts at file offset `offset`.
+    pub fn new(core: &mut Core, offset: u64) -> Self {
+        // Expirations are logged as explicit deletions. If a key's deletion has not been read yet, the key
+        // still existed when the command originally ran.
+        core.keyspace.expiry_mode = ExpiryMode::Ignore;
+        let key = ClientKey { index: u32::MAX, generation: 0 };
+        let session = Session::new(0, key, -1, String::new(), String::new(), core.server.now);
+        let reply = Reply::new(Protocol::Resp2);
+        let runner = CommandRunner { session, reply, transaction: None, commands: 0, rejected: None };
+        Self { reader: CommandReader::new(offset), runner }
+    }
+
+    /// Consumes the next chunk and executes the commands that are now complete.
+    ///
+    /// # Errors
+    /// Returns [`ReplayError`] at the first malformed or [rejected](Self::take_rejected) command. All earlier
+    /// commands have been executed.
+    pub fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
+        let runner = &mut self.runner;
+        self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args))
+    }
+
+    /// Returns the end of the last complete command, or the start of the unfinished transaction. Later bytes
+    /// have had no effect.
+    pub fn valid_bytes(&self) -> u64 {
+        self.runner.transaction.as_ref().map_or(self.reader.offset(), |queued| queued.offset)
+    }
+
+    /// Returns true if a command or transaction has been read only in part.
+    pub fn has_partial_command(&self) -> bool {
+        self.runner.transaction.is_some() || self.reader.has_partial_command()
+    }
+
+    /// After a parse error, returns true if the rest of the file looks like a torn write rather than
+    /// corruption.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
+    pub fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
+        self.reader.is_torn_write(path)
+    }
+
+    /// Returns the tracker of the replication position.
+    pub(super) fn position(&self) -> &PositionTracker {
+        self.reader.position_tracker()
+    }
+
+    /// Returns the currently selected database.
+    pub(super) fn db(&self) -> usize {
+        self.runner.session.db
+    }
+
+    /// Takes the command that was rejected, if any, with its file offset or its transaction's file offset.
+    pub fn take_rejected(&mut self) -> Option<(u64, UnappliedCommand)> {
+        self.runner.rejected.take()
+    }
+}
+
+impl CommandRunner {
+    fn handle_command(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
+        let name = args.get(0);
+        if name.eq_ignore_ascii_case(b"MULTI") {
+            if self.transaction.is_some() {
+                return Err("MULTI within MULTI".to_owned());
+            }
+            self.transaction = Some(OpenTransaction { offset, ..OpenTransaction::default() });
+            return Ok(());
+        }
+        if name.eq_ignore_ascii_case(b"EXEC") {
+            let queued = self.transaction.take().ok_or("EXEC without MULTI")?;
+            let OpenTransaction { offset, store, commands } = queued;
+            return commands.iter().try_for_each(|stored| self.apply(core, offset, store.get(*stored)));
+        }
+        match &mut self.transaction {
+            Some(queued) => {
+                queued.commands.push(queued.store.push(args));
+                Ok(())
+            }
+            None => self.apply(core, offset, args),
+        }
+    }
+
+    fn apply(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
+        // A replica's AOF is its primary's stream, which includes replication control commands.
+        if [&b"REPLCONF"[..], b"PING"].iter().any(|name| args.get(0).eq_ignore_ascii_case(name)) {
+            return Ok(());
+        }
+        self.commands += 1;
+        dispatch::replay(core, &mut self.session, &mut self.reply, args).map_err(|error| {
+            let rejected = core.server.describe_unapplied(args, &error);
+            let reason = rejected.to_string();
+            self.rejected = Some((offset, rejected));
+            reason
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use pycluster_commands::testing::Node;
+    use pycluster_server::replication::write_command;
+
+    use super::*;
+
+    fn encode_aof(lines: &[&str]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for line in lines {
+            match line.strip_prefix('#') {
+                Some(_) => bytes.extend_from_slice(format!("{line}\r\n").as_bytes()),
+                None => write_command(
+                    &mut bytes,
+                    line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter(),
+                ),
+            }
+        }
+        bytes
+    }
+
+    fn replay_chunks(chunks: &[&[u8]]) -> (Node, Result<Replay, ReplayError>) {
+        let mut node = Node::standalone();
+        let mut replay = Replay::new(&mut node.core, 0);
+        let result = chunks.iter().try_for_each(|chunk| replay.feed(&mut node.core, chunk));
+        (node, result.map(|()| replay))
+    }
+
+    #[test]
+    fn replay_honours_select_and_transactions() {
+        let bytes = encode_aof(&[
+            "#TS:1700000000",
+            "SELECT 2",
+            "SET a 1",
+            "MULTI",
+            "INCR a",
+            "SELECT 3",
+            "RPUSH l x y",
+            "EXEC",
+            "DEL nosuchkey",
+            "LPUSH",
+        ]);
+        let (mut node, result) = replay_chunks(&[&bytes]);
+        let error = result.err().unwrap();
+        assert_eq!(error.offset as usize, bytes.len() - "*1\r\n$5\r\nLPUSH\r\n".len());
+        assert!(
+            error
+                .to_string()
+                .starts_with("LPUSH can't be run: ERR wrong number of arguments for 'lpush' command at ")
+        );
+        node.expect(&[
+            ("SELECT 2", "+OK\r\n"),
+            ("GET a", "$1\r\n2\r\n"),
+            ("SELECT 3", "+OK\r\n"),
+            ("LLEN l", ":2\r\n"),
+        ]);
+        assert_eq!(
+            node.core
+                .server
+                .monitoring
+                .stats
+                .command(pycluster_commands::registry().find(b"incr").unwrap().id)
+                .calls,
+            0
+        );
+    }
+
+    #[test]
+    fn transaction_without_exec_has_no_effect() {
+        let complete = encode_aof(&["SELECT 0", "SET a 1"]);
+        let bytes = [complete.clone(), encode_aof(&["MULTI", "SET a 2", "SET b 2"])].concat();
+        let (mut node, replay) = replay_chunks(&[&bytes]);
+        let replay = replay.unwrap();
+        assert_eq!((replay.valid_bytes(), replay.has_partial_command()), (complete.len() as u64, true));
+        node.expect(&[("GET a", "$1\r\n1\r\n"), ("DBSIZE", ":1\r\n")]);
+    }
+
+    #[test]
+    fn invalid_command_reports_its_reason_and_offset() {
+        for (text, reason) in [
+            ("SET a 1\r\n", "expected '*' at the start of a command, got byte 0x53"),
+            ("\0\0\0", "expected '*' at the start of a command, got byte 0x00"),
+            ("*x\r\n", "Protocol error: invalid multibulk length"),
+            ("*2\r\n$3\r\nGET\r\n+a\r\n", "Protocol error: expected '$', got '+'"),
+            ("*1\r\n$4\r\nEXEC\r\n", "EXEC without MULTI"),
+            ("*1\r\n$5\r\nMULTI\r\n*1\r\n$5\r\nMULTI\r\n", "MULTI within MULTI"),
+            ("*1\r\n$6\r\nNOSUCH\r\n", "NOSUCH can't be run: there is no such command here"),
+            (
+                "*2\r\n$6\r\nSELECT\r\n$2\r\n16\r\n",
+                "SELECT can't be run: only 16 databases are configured (see the databases setting, or cluster-databases in cluster mode)",
+            ),
+        ] {
+            let start = encode_aof(&["SET k v"]);
+            let (_, result) = replay_chunks(&[&start, text.as_bytes()]);
+            let error = result.err().unwrap();
+            assert_eq!(error.reason, reason);
+            assert!(error.offset as usize >= start.len());
+        }
+    }
+
+    #[test]
+    fn expired_key_exists_until_its_deletion_is_replayed() {
+        let bytes =
+            encode_aof(&["SET a 5 PXAT 1000", "INCR a", "SET b 5 PXAT 1000", "APPEND b x", "UNLINK b"]);
+        let (mut node, _) = replay_chunks(&[&bytes]);
+        node.core.keyspace.expiry_mode = ExpiryMode::Remove;
+        // `INCR` must not have recreated the key without an expiry.
+        node.expect(&[("GET a", "$-1\r\n"), ("DBSIZE", ":0\r\n")]);
+    }
+
+    proptest! {
+        #[test]
+        fn replay_result_is_independent_of_chunk_boundaries(
+            values in prop::collection::vec((0usize..5, 0usize..100_000), 1..8),
+            cuts in prop::collection::vec(0usize..200_000, 0..12),
+        ) {
+            let mut bytes = Vec::new();
+            for (key, length) in &values {
+                let value = vec![b'x'; *length];
+                write_command(&mut bytes, [b"SET", format!("k{key}").as_bytes(), &value].into_iter());
+            }
+            let mut cuts: Vec<usize> = cuts.into_iter().map(|cut| cut.min(bytes.len())).collect();
+            cuts.extend([0, bytes.len()]);
+            cuts.sort_unstable();
+            let chunks: Vec<&[u8]> = cuts.windows(2).map(|pair| &bytes[pair[0]..pair[1]]).collect();
+            let (mut node, replay) = replay_chunks(&chunks);
+            let replay = replay.unwrap();
+            prop_assert_eq!((replay.valid_bytes(), replay.has_partial_command()), (bytes.len() as u64, false));
+            prop_assert_eq!(replay.runner.commands, values.len() as u64);
+            for key in 0..5 {
+                let last = values.iter().rev().find(|(other, _)| *other == key);
+                let expected = last.map_or(0, |(_, length)| *length);
+                prop_assert_eq!(node.run(&format!("STRLEN k{key}")), format!(":{expected}\r\n"));
+            }
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Python bindings for the proxy.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use pycluster_commands::command_tables;
+use pycluster_proxy::{self as proxy, NodeRoute, PortOptions};
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
+use pyo3::types::{IntoPyDict, PyDict};
+
+use super::borrow_fd;
+use super::settings::{as_slice_pairs, read_settings};
+
+/// Serves one port on native threads.
+#[pyclass(module = "pycluster.node._engine")]
+pub(super) struct Proxy(proxy::Proxy);
+
+#[pymethods]
+impl Proxy {
+    #[new]
+    #[pyo3(signature = (*, port, sockets, protocol, database, is_sharded, splits_transactions, timeout_ms, workers))]
+    #[expect(clippy::too_many_arguments, reason = "they are keyword arguments in Python")]
+    fn new(
+        port: u16,
+        sockets: Vec<i32>,
+        protocol: &str,
+        database: usize,
+        is_sharded: bool,
+        splits_transactions: bool,
+        timeout_ms: u32,
+        workers: usize,
+    ) -> PyResult<Self> {
+        if !matches!(protocol, "redis" | "memcached") {
+            return Err(PyValueError::new_err(format!("unknown protocol: {protocol}")));
+        }
+        let (is_memcached, timeout_us) = (protocol == "memcached", 1_000 * u64::from(timeout_ms));
+        let options = PortOptions {
+            port,
+            is_memcached,
+            database,
+            is_sharded,
+            splits_transactions,
+            timeout_us,
+            workers,
+            commands: command_tables(),
+        };
+        let listeners = sockets.into_iter().map(|fd| Ok(borrow_fd(fd)?.try_clone_to_owned()?));
+        Ok(Self(proxy::Proxy::new(options, listeners.collect::<PyResult<_>>()?)?))
+    }
+
+    #[pyo3(signature = (settings, *, secret))]
+    fn configure(&self, settings: &Bound<'_, PyAny>, secret: &str) -> PyResult<()> {
+        self.0
+            .configure(as_slice_pairs(&read_settings(settings)?), secret.as_bytes())
+            .map_err(PyValueError::new_err)
+    }
+
+    fn set_nodes(&self, nodes: Vec<Bound<'_, PyAny>>) -> PyResult<()> {
+        self.0.set_nodes(nodes.iter().map(read_node).collect::<PyResult<_>>()?);
+        Ok(())
+    }
+
+    fn start(&mut self) -> PyResult<()> {
+        Ok(self.0.start()?)
+    }
+
+    fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        self.0.stats().into_py_dict(py)
+    }
+
+    fn drain(&self, py: Python<'_>, timeout_s: f64) -> PyResult<()> {
+        let timeout = Duration::try_from_secs_f64(timeout_s)
+            .map_err(|error| PyValueError::new_err(error.to_string()))?;
+        py.detach(|| self.0.drain(timeout));
+        Ok(())
+    }
+
+    #[getter]
+    fn failure(&self) -> Option<String> {
+        self.0.failure()
+    }
+}
+
+fn read_node(node: &Bound<'_, PyAny>) -> PyResult<NodeRoute> {
+    let text = |name| node.get_item(name)?.extract::<String>();
+    let ip: IpAddr =
+        text("ip")?.parse().map_err(|_| PyValueError::new_err("a node's ip is not an IP address"))?;
+    Ok(NodeRoute {
+        shard: text("shard")?,
+        run_id: text("run_id")?,
+        host: text("host")?,
+        address: SocketAddr::new(ip, node.get_item("port")?.extract()?),
+        unix_socket: text("unix_socket")?,
+        is_primary: node.get_item("is_primary")?.extract()?,
+        is_available: node.get_item("is_available")?.extract()?,
+        slots: node.get_item("slots")?.extract()?,
+    })
+}

@@ -1,0 +1,55 @@
+//! Resets the connections to other hosts that a partition has stalled; see [`pycluster_system::tcp_liveness`].
+
+use std::time::Duration;
+
+use pycluster_server::clients::{ReplicaState, SessionFlags};
+use pycluster_server::replication::LinkState;
+use pycluster_server::{Core, Server};
+use pycluster_system::tcp_liveness::{enable_probes, is_transfer_stalled, limit_backoff, reset_on_close};
+
+const WATCHED: SessionFlags = SessionFlags::PRIMARY
+    .union(SessionFlags::INTERNAL)
+    .union(SessionFlags::RELAYED)
+    .union(SessionFlags::PROXY_LINK);
+/// A replica resets its own end, and until it returns, its old link retains the stream for a partial resync.
+const EXEMPT: SessionFlags = SessionFlags::REPLICA.union(SessionFlags::KILLED);
+
+pub(super) fn reset_stalled_links(core: &mut Core) {
+    let Server { clients, replication, now, .. } = &mut core.server;
+    let is_loading =
+        replication.upstream.as_ref().is_some_and(|upstream| upstream.link == LinkState::Loading);
+    let mut stalled = Vec::new();
+    for client in clients.others_mut() {
+        let flags = client.session.flags;
+        if !flags.contains(SessionFlags::REMOTE) {
+            continue;
+        }
+        if let Some(replica) = &client.session.replica {
+            limit_backoff(&client.socket, replica.state != ReplicaState::Online);
+        } else if flags.contains(SessionFlags::PRIMARY) {
+            limit_backoff(&client.socket, is_loading);
+        }
+        if !flags.intersects(WATCHED) || flags.intersects(EXEMPT) {
+            continue;
+        }
+        let is_import = flags.contains(SessionFlags::SLOT_IMPORT);
+        // Unanswered probes would end a long migration that its source still wants to continue.
+        if !is_import && !flags.contains(SessionFlags::PROBED) {
+            client.session.flags.insert(SessionFlags::PROBED);
+            enable_probes(&client.socket);
+        }
+        let is_transfer = is_import || (is_loading && flags.contains(SessionFlags::PRIMARY));
+        let age_us = now.monotonic_us.saturating_sub(client.session.created.monotonic_us);
+        if is_transfer_stalled(&client.socket, Duration::from_micros(if is_transfer { age_us } else { 0 })) {
+            reset_on_close(&client.socket);
+            stalled.push(client.key);
+        }
+    }
+    for key in stalled {
+        if let Some(upstream) = replication.upstream.as_mut().filter(|upstream| upstream.client == Some(key))
+        {
+            upstream.close_reason = Some("the primary's host does not respond".to_owned());
+        }
+        clients.kill(key);
+    }
+}

@@ -1,0 +1,348 @@
+//! The replica's side of the replication link: reads and applies the data from the primary.
+
+use std::io;
+use std::os::fd::OwnedFd;
+
+use pycluster_commands::dispatch;
+use pycluster_resp::{Progress, RequestLimits};
+use pycluster_server::Core;
+use pycluster_server::clients::{Client, SessionFlags};
+use pycluster_server::replication::{
+    FullSyncError, Handshake, ReplicationEvent, ZERO_COPY_BYTES_MIN, is_extended_command,
+};
+use pycluster_store::keyspace::ExpiryMode;
+use pycluster_system::clock::Now;
+use pycluster_tls::Transport;
+
+use super::connection::ConnectionClosed;
+use super::receive::{ignore_would_block, receive_into};
+use super::{READ_BYTES_MAX, Reactor};
+
+/// Maximum number of reads per event, so that clients do not wait for an entire snapshot during a full sync.
+const READS_PER_EVENT_MAX: usize = 8;
+/// The maximum size of one command, because offsets within a command are 32-bit.
+const COMMAND_BYTES_MAX: usize = u32::MAX as usize;
+
+impl Reactor {
+    /// Takes over the connection to the primary. `received` holds the bytes that followed its PSYNC reply.
+    ///
+    /// # Errors
+    /// Fails if the socket cannot be made non-blocking or added to epoll.
+    pub fn attach_primary_link(
+        &mut self,
+        core: &mut Core,
+        socket: OwnedFd,
+        transport: Transport,
+        handshake: Handshake,
+        received: &[u8],
+    ) -> io::Result<()> {
+        rustix::io::ioctl_fionbio(&socket, true)?;
+        core.set_now(Now::read());
+        core.server.replication.close_upstream(&mut core.server.clients);
+        let key = self.register_client(core, socket).ok_or(io::ErrorKind::Other)?;
+        if let Some(mut client) = core.server.clients.take(key) {
+            client.transport = transport;
+            core.attach_primary_session(&mut client.session, handshake);
+            let result = self.process_upstream_bytes(core, &mut client, received);
+            self.return_or_close_client(core, client, result);
+        }
+        self.run_post_batch(core)
+    }
+
+    /// Reads data from the primary and applies it.
+    #[cold]
+    pub(super) fn read_upstream(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+    ) -> Result<(), ConnectionClosed> {
+        if core.server.scripting.scripts.is_busy() {
+            // A running script must not see the data change, so leave the input in the socket.
+            return Ok(());
+        }
+        let mut buffer = std::mem::take(&mut self.read_buffer);
+        let mut result = Ok(0);
+        for _ in 0..READS_PER_EVENT_MAX {
+            result = match receive_into(client, &mut buffer) {
+                Ok(0) => Err(ConnectionClosed),
+                Ok(count) => {
+                    core.server.monitoring.stats.reads += 1;
+                    core.server.monitoring.stats.bytes_in += count as u64;
+                    core.server.monitoring.stats.replication_bytes_in += count as u64;
+                    client.session.bytes_in += count as u64;
+                    self.process_upstream_bytes(core, client, &buffer[..count]).map(|()| count)
+                }
+                Err(error) => ignore_would_block(error).map(|()| 0),
+            };
+            if !matches!(result, Ok(READ_BYTES_MAX)) {
+                break;
+            }
+        }
+        self.read_buffer = buffer;
+        result.map(drop)
+    }
+
+    /// Processes bytes from the primary: first the snapshot of a full sync, if any, then the replication
+    /// stream.
+    fn process_upstream_bytes(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+        mut bytes: &[u8],
+    ) -> Result<(), ConnectionClosed> {
+        client.session.last_used_us = core.server.now.monotonic_us;
+        // Loading a value of hundreds of megabytes is slow. Mark a command as running on the heartbeat page,
+        // so that the node appears busy rather than dead.
+        if let Some(psync) = core.server.commands.registry.find(b"psync") {
+            core.server.monitoring.heartbeat.begin_command(psync.id);
+        }
+        let now_us = core.server.now.monotonic_us;
+        let upstream = core.server.replication.upstream.as_mut();
+        let Some(upstream) = upstream.filter(|upstream| upstream.client == Some(client.key)) else {
+            return Err(ConnectionClosed);
+        };
+        upstream.last_received_us = now_us;
+        if let Some(sync) = &mut upstream.sync {
+            match sync.feed(bytes) {
+                Ok(taken) => bytes = &bytes[taken..],
+                Err(error) => {
+                    upstream.close_reason = Some(error.to_string());
+                    if let FullSyncError::Snapshot(error) = error {
+                        core.server.replication.queue_event(ReplicationEvent::ApplyFailed(error.to_string()));
+                    }
+                    return Err(ConnectionClosed);
+                }
+            }
+            if !sync.is_done() {
+                return Ok(());
+            }
+            let (db, count) = (sync.stream_db, core.keyspace.database_count());
+            if let Some(db) = db.filter(|db| *db >= count) {
+                let what = format!(
+                    "the primary's stream uses database {db}, but this node has only {count} databases"
+                );
+                upstream.close_reason = Some(what.clone());
+                core.server.replication.queue_event(ReplicationEvent::ApplyFailed(what));
+                return Err(ConnectionClosed);
+            }
+            if let Some(sync) = upstream.sync.take() {
+                core.complete_sync(&mut client.session, *sync);
+            }
+        }
+        self.apply_replication_stream(core, client, bytes)?;
+        let upstream = core.server.replication.upstream.as_mut();
+        if upstream.is_some_and(|upstream| std::mem::take(&mut upstream.ack_requested)) {
+            client.reply.raw(&core.server.encode_ack());
+        }
+        self.flush_and_finish(core, client)
+    }
+
+    /// Runs the complete commands of the replication stream and appends their bytes to this node's log.
+    fn apply_replication_stream(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+        received: &[u8],
+    ) -> Result<(), ConnectionClosed> {
+        let mut input = std::mem::take(&mut client.input);
+        let bytes = if input.is_empty() {
+            received
+        } else {
+            input.extend_from_slice(received);
+            &input
+        };
+        let limits = RequestLimits {
+            bulk_bytes_max: u64::MAX,
+            unauthenticated: false,
+            // The bytes must stay in the buffer, because they are appended to the log verbatim.
+            allocates_large_bulks: false,
+            request_bytes_max: u64::MAX,
+        };
+        let executed_bytes =
+            core.server.replication.upstream.as_ref().map_or(0, |upstream| upstream.executed_bytes.len());
+        let start = core.server.stream.log.end() + executed_bytes as u64;
+        let mut at = 0;
+        // The end of the last complete command or transaction that was executed.
+        let mut complete_end = 0;
+        let failed = loop {
+            match client.parser.advance(&bytes[at..], &limits) {
+                Ok(Progress::Complete { consumed }) => {
+                    let args = client.parser.args(&bytes[at..]);
+                    if !args.is_empty() {
+                        if is_extended_command(args.get(0)) {
+                            let position = start + at as u64;
+                            core.server
+                                .stream
+                                .log
+                                .extended_commands
+                                .add(position..position + consumed as u64);
+                        }
+                        let prepared = dispatch::prepare(core, &client.session, args);
+                        // Keys expire only when the primary deletes them, so the primary's commands must
+                        // still see expired keys.
+                        core.keyspace.expiry_mode = ExpiryMode::Ignore;
+                        dispatch::run(core, &mut client.session, &mut client.reply, args, &prepared);
+                        core.keyspace.expiry_mode = ExpiryMode::Hide;
+                        self.serve_blocked(core);
+                        if let Some(not_run) = core.server.replication.unapplied_command.take() {
+                            // Stop here, because later commands may depend on this one. The data stays as it
+                            // was before the failed command.
+                            let what = ReplicationEvent::ApplyFailed(not_run.name.clone());
+                            core.server.replication.queue_event(what);
+                            break Some(format!(
+                                "could not apply the command at offset {}: {not_run}",
+                                start + at as u64
+                            ));
+                        }
+                    }
+                    client.parser.reset();
+                    at += consumed;
+                    if !client.session.flags.contains(SessionFlags::MULTI) {
+                        complete_end = at;
+                    }
+                }
+                Ok(Progress::Incomplete { .. }) => break None,
+                Err(error) => {
+                    break Some(format!(
+                        "cannot parse the primary's replication stream: {}",
+                        String::from_utf8_lossy(&error.0)
+                    ));
+                }
+            }
+        };
+        let server = &mut core.server;
+        let Some(upstream) = &mut server.replication.upstream else { return Err(ConnectionClosed) };
+        let is_buffered = !input.is_empty();
+        if complete_end > 0 {
+            server.stream.log.append_from(&mut upstream.executed_bytes);
+        }
+        if is_buffered && complete_end > ZERO_COPY_BYTES_MIN {
+            // A large command already has its own allocation, so move it into the log and copy only the short
+            // remainder.
+            let rest = input.split_off(complete_end);
+            server.stream.log.append_from(&mut input);
+            (input, at, complete_end) = (rest, at - complete_end, 0);
+        }
+        let bytes = if is_buffered { &input } else { received };
+        if complete_end > 0 {
+            server.stream.log.append(&bytes[..complete_end]);
+        }
+        upstream.executed_bytes.extend_from_slice(&bytes[complete_end..at]);
+        if bytes.len() - at > COMMAND_BYTES_MAX {
+            upstream.close_reason = Some("a command from the primary is too large".to_owned());
+            return Err(ConnectionClosed);
+        }
+        if failed.is_some() {
+            upstream.close_reason = failed;
+            return Err(ConnectionClosed);
+        }
+        if at < bytes.len() {
+            client.input = if is_buffered {
+                input.drain(..at);
+                input
+            } else {
+                bytes[at..].to_vec()
+            };
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::FileExt;
+
+    use pycluster_server::Server;
+    use pycluster_server::replication::{Handshake, ReplicationEvent, write_command};
+
+    use crate::testing::TestServer;
+
+    #[test]
+    fn replica_appears_busy_while_processing_data_from_its_primary() {
+        let mut host = TestServer::standalone();
+        let Server { monitoring, commands, .. } = &mut host.core.server;
+        let commands = commands.registry;
+        let page =
+            File::from(monitoring.heartbeat.share_via_memfd(commands).unwrap().try_clone_to_owned().unwrap());
+        let psync = commands.find(b"psync").unwrap().id as u64 + 1;
+        let command = || {
+            let mut number = [0; 8];
+            page.read_exact_at(&mut number, 8).unwrap();
+            u64::from_ne_bytes(number)
+        };
+        let handshake = Handshake {
+            replication_id: "a".repeat(40),
+            offset: 0,
+            full: true,
+            data_version: None,
+            version_since: 0,
+        };
+        let _primary = host.attach_primary(handshake, b"$EOF:");
+        assert_eq!(command(), psync);
+        host.run_until_idle();
+        assert_eq!(command(), 0);
+    }
+
+    #[test]
+    fn data_from_a_dead_primary_is_applied_even_if_the_ack_cannot_be_sent() {
+        const COMMAND_COUNT: usize = 6_000;
+        let mut host = TestServer::standalone();
+        let handshake = Handshake {
+            replication_id: "a".repeat(40),
+            offset: 0,
+            full: false,
+            data_version: None,
+            version_since: 0,
+        };
+        let mut primary = host.attach_primary(handshake, b"");
+        let mut bytes = Vec::new();
+        write_command(&mut bytes, [&b"REPLCONF"[..], b"GETACK", b"*"].into_iter());
+        (0..COMMAND_COUNT).for_each(|_| write_command(&mut bytes, [&b"INCR"[..], b"n"].into_iter()));
+        assert!(bytes.len() > super::READ_BYTES_MAX);
+        primary.send_bytes(&bytes);
+        drop(primary);
+        while !host.core.server.clients.is_empty() {
+            host.wait();
+        }
+        let mut client = host.connect();
+        assert_eq!(host.run(&mut client, "GET n"), format!("$4\r\n{COMMAND_COUNT}\r\n"));
+    }
+
+    #[test]
+    fn failed_replicated_command_closes_the_primary_link() {
+        let encode = |lines: &[&str]| {
+            let mut bytes = Vec::new();
+            for line in lines {
+                write_command(&mut bytes, line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
+            }
+            bytes
+        };
+        let before = encode(&["SET a 1", "MULTI", "INCR a", "EXEC"]);
+        for (refused, name) in [("ARSET a 1 x", "ARSET"), ("INCR text", "INCR"), ("SELECT 16", "SELECT")] {
+            let mut host = TestServer::standalone();
+            let mut client = host.connect();
+            host.run(&mut client, "SET text x");
+            let after = encode(&[refused, "SET b 1"]);
+            let handshake = Handshake {
+                replication_id: "a".repeat(40),
+                offset: 0,
+                full: false,
+                data_version: None,
+                version_since: 0,
+            };
+            let _primary = host.attach_primary(handshake, &[&before[..], &after[..]].concat());
+            host.run_until_idle();
+            assert_eq!(host.run(&mut client, "GET a\nEXISTS b"), "$1\r\n2\r\n:0\r\n");
+            let server = &mut host.core.server;
+            let log = &server.stream.log;
+            assert_eq!(log.len(), before.len() as u64);
+            let position = format!("at offset {}: {name} ", log.end());
+            assert_eq!(server.monitoring.stats.unapplied_commands, 1);
+            let events = server.replication.take_events();
+            assert!(events.contains(&ReplicationEvent::ApplyFailed(name.to_owned())), "{events:?}");
+            let Some(ReplicationEvent::LinkDown(reason)) = events.last() else { panic!("{events:?}") };
+            assert!(reason.contains(&position), "{reason}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The tests of `pycluster_server` that need a running node.
+
+mod acl_file;
+mod acl_user;
+pub(crate) mod aof;
+mod clients_confirmation;
+mod clients_deferred;
+mod clients_memory;
+mod clients_output_limit;
+mod clients_pause;
+mod clients_permission_replication;
+mod defragmentation;
+pub mod export;
+mod housekeeping;
+mod loading;
+mod notify;
+mod observe_command_accounting;
+mod observe_memory_report;
+mod observe_monitor;
+mod observe_redaction;
+mod ownership_lease;
+mod ownership_open_slots;
+mod pubsub_announcements;
+mod replication_effects;
+mod replication_progress;
+mod replication_resume;
+mod replication_tap;
+mod replication_unapplied_command;
+mod snapshots;
+mod snapshots_full_sync;
+mod tracking;

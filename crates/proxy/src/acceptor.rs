@@ -1,0 +1,101 @@
+//! The thread that accepts connections and gives each to the least busy worker. It also wakes the workers for
+//! their periodic tasks, and reloads changed certificates.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use pycluster_resp::Protocol;
+use pycluster_system::clock::monotonic_us;
+use pycluster_system::descriptors::SpareFd;
+use pycluster_system::sockets::{MAX_CLIENTS_ERROR, send_rejection};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::net::{self, SocketFlags};
+
+use super::shared::{Settings, Shared, lock};
+
+/// The interval of the workers' periodic tasks.
+pub const TICK_US: u64 = 100_000;
+const ACCEPTS_PER_EVENT_MAX: usize = 128;
+
+/// Accepts connections until the proxy drains.
+pub fn run(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
+    let mut spare = SpareFd::default();
+    spare.reserve();
+    let mut polled = vec![PollFd::new(&shared.acceptor_waker, PollFlags::IN)];
+    for listener in listeners {
+        rustix::io::ioctl_fionbio(listener, true)?;
+        polled.push(PollFd::new(listener, PollFlags::IN));
+    }
+    let mut next_tick_us = 0;
+    loop {
+        let now_us = monotonic_us();
+        if now_us >= next_tick_us {
+            next_tick_us = now_us + TICK_US;
+            reload_certificates(shared, now_us);
+            let busy = shared.workers.iter().filter(|worker| {
+                worker.clients.load(Ordering::Relaxed) + worker.links.load(Ordering::Relaxed) > 0
+            });
+            busy.for_each(|worker| worker.waker.wake());
+        }
+        let timeout = Timespec { tv_sec: 0, tv_nsec: 1_000 * (next_tick_us - now_us) as i64 };
+        match poll(&mut polled, Some(&timeout)) {
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+        if !polled[0].revents().is_empty() {
+            shared.stop_accepting();
+            return Ok(());
+        }
+        for (listener, _) in listeners.iter().zip(&polled[1..]).filter(|(_, fd)| !fd.revents().is_empty()) {
+            accept(shared, listener, &mut spare);
+        }
+    }
+}
+
+fn accept(shared: &Shared, listener: &OwnedFd, spare: &mut SpareFd) {
+    let clients_max = lock(&shared.settings).config.maxclients as u64;
+    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+    for _ in 0..ACCEPTS_PER_EVENT_MAX {
+        match net::accept_with(listener, flags) {
+            Ok(socket) if shared.connected_clients() >= clients_max => reject(shared, &socket),
+            Ok(socket) => {
+                let workers = shared.workers.iter();
+                let Some(worker) = workers.min_by_key(|worker| worker.clients.load(Ordering::Relaxed)) else {
+                    return;
+                };
+                shared.connections_received.fetch_add(1, Ordering::Relaxed);
+                worker.clients.fetch_add(1, Ordering::Relaxed);
+                lock(&worker.accepted).push(socket);
+                worker.waker.wake();
+            }
+            // Without a free descriptor, the connection would stay in the backlog and be reported again.
+            Err(Errno::MFILE | Errno::NFILE) if spare.release() => {
+                if let Ok(socket) = net::accept_with(listener, flags) {
+                    reject(shared, &socket);
+                }
+                spare.reserve();
+            }
+            // The backlog is empty, or the connection was aborted.
+            Err(_) => return,
+        }
+    }
+}
+
+fn reject(shared: &Shared, socket: &OwnedFd) {
+    shared.connections_rejected.fetch_add(1, Ordering::Relaxed);
+    let protocol = if shared.options.is_memcached { Protocol::Memcached } else { Protocol::Resp2 };
+    send_rejection(socket, MAX_CLIENTS_ERROR, Some(protocol));
+}
+
+fn reload_certificates(shared: &Shared, now_us: u64) {
+    let mut settings = lock(&shared.settings);
+    if settings.tls.is_reload_due(&settings.config.tls, now_us) {
+        let (config, secret, mut tls) =
+            (settings.config.clone(), settings.secret.clone(), settings.tls.clone());
+        tls.reload_if_changed(&config.tls, now_us);
+        *settings = Arc::new(Settings { config, tls, secret });
+    }
+}

@@ -1,0 +1,142 @@
+//! A connection to a node, with the operations that await its replies.
+
+use std::collections::{HashSet, VecDeque};
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::time::Duration;
+
+use pycluster_protocol::{INTERNAL_USER, proxy_token};
+use pycluster_resp::Reply;
+use pycluster_tls::{TlsStream, Transport};
+use rustix::io::Errno;
+use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt};
+
+use super::pool::Pool;
+use super::scripts::Digest;
+use crate::connection::Connection;
+use crate::frames::FrameScanner;
+use crate::routes::NodeRoute;
+use crate::shared::Settings;
+use crate::table::Key;
+
+/// A TCP link fails once the node's host has not acknowledged a SYN, data or a keepalive probe for this long. The
+/// proxy then connects again, so TCP's exponential backoff cannot outlast a partition. A link also fails if a busy
+/// node keeps its receive window closed for this long, and its operations are then retried.
+const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 1_500;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The kind of link that an operation needs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lane {
+    /// The link that all clients of a pool share.
+    #[default]
+    Shared,
+    /// A link of one client, for operations that block, watch keys or transfer large values.
+    Private,
+    /// A RESP3 link of one client that carries its subscriptions.
+    Subscription,
+}
+
+/// An operation that has been written to a link. A default `client` means that nobody awaits the reply.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pending {
+    pub client: Key,
+    pub operation: u32,
+    /// The number of replies that precede the operation's own, such as those to MULTI and queued commands.
+    pub leading_replies: u32,
+}
+
+/// A connection to one incarnation of a node.
+pub struct Link {
+    pub key: Key,
+    pub connection: Connection,
+    /// The requests to send. Requests are encoded like replies.
+    pub output: Reply,
+    pub scanner: FrameScanner,
+    pub pending: VecDeque<Pending>,
+    /// The number of operations at the end of `pending` of which no byte has been sent.
+    pub unsent: usize,
+    /// The first error among the leading replies of the next operation.
+    pub leading_error: Option<Vec<u8>>,
+    pub pool: Rc<Pool>,
+    pub lane: Lane,
+    /// The client that owns a link that is not shared.
+    pub owner: Key,
+    pub node_id: u64,
+    pub awaits_handshake: bool,
+    /// The scripts that have been loaded through this link.
+    pub scripts: HashSet<Digest>,
+    /// When the timeout of the pending blocking command ends, or 0.
+    pub blocked_until_us: u64,
+    /// When the link last made progress.
+    pub active_us: u64,
+    pub is_queued_for_flush: bool,
+}
+
+impl Link {
+    /// Writes the handshake that `auth_proxy` accepts on the node.
+    pub fn write_handshake(&mut self, node: &NodeRoute, secret: &[u8]) {
+        let profile = &self.pool.profile;
+        let token = proxy_token(secret, &node.run_id, profile.certificate_users.as_bytes());
+        let version = if profile.is_resp3 || self.lane == Lane::Subscription { "resp3" } else { "resp2" };
+        let options = format!("{version} {}", if self.lane == Lane::Shared { "shared" } else { "private" });
+        let database = profile.database.to_string();
+        let mut args = vec![&b"AUTH"[..], INTERNAL_USER, b"PROXY"];
+        args.extend([&token, &profile.certificate_users, &database, &options].map(String::as_bytes));
+        args.extend(profile.credentials.iter().flat_map(|(user, password)| [user.as_slice(), password]));
+        self.output.array(args.len());
+        args.into_iter().for_each(|arg| self.output.bulk(arg));
+    }
+
+    /// Writes a command whose reply is discarded.
+    pub fn write_unanswered(&mut self, args: &[&[u8]], now_us: u64) {
+        self.output.array(args.len());
+        args.iter().for_each(|arg| self.output.bulk(arg));
+        self.push_pending(Pending::default(), now_us);
+    }
+
+    /// Records that an operation has been written to the output.
+    #[inline]
+    pub fn push_pending(&mut self, pending: Pending, now_us: u64) {
+        if self.pending.is_empty() {
+            self.active_us = now_us;
+        }
+        self.pending.push_back(pending);
+        self.unsent += 1;
+    }
+}
+
+/// Starts connecting to a node. Requests can be written at once, and are sent when the connection is ready.
+pub fn connect(node: &NodeRoute, settings: &Settings) -> Result<(OwnedFd, Transport), Errno> {
+    let open = |family| {
+        net::socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
+    };
+    let is_local = !node.unix_socket.is_empty();
+    if is_local {
+        let socket = open(AddressFamily::UNIX)?;
+        // A node whose Unix socket is missing or busy still has its TCP port.
+        if SocketAddrUnix::new(node.unix_socket.as_str())
+            .and_then(|path| net::connect(&socket, &path))
+            .is_ok()
+        {
+            return Ok((socket, Transport::Plaintext));
+        }
+    }
+    let socket = open(if node.address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 })?;
+    sockopt::set_tcp_nodelay(&socket, true)?;
+    sockopt::set_socket_keepalive(&socket, true)?;
+    sockopt::set_tcp_keepidle(&socket, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_user_timeout(&socket, UNACKNOWLEDGED_TIMEOUT_MS)?;
+    match net::connect(&socket, &node.address) {
+        Ok(()) | Err(Errno::INPROGRESS) => {}
+        Err(error) => return Err(error),
+    }
+    let connector =
+        settings.tls.connector.clone().filter(|_| !is_local && settings.config.tls.links_use_tls());
+    let stream = connector.map(|connector| TlsStream::connect(connector, &node.host)).transpose();
+    let transport = stream
+        .map_err(|_| Errno::INVAL)?
+        .map_or(Transport::Plaintext, |stream| Transport::Tls(Box::new(stream)));
+    Ok((socket, transport))
+}

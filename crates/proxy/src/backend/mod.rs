@@ -1,0 +1,229 @@
+//! A worker's state other than its clients: the links to the nodes, and its copy of the routes and settings.
+
+mod link;
+mod pool;
+mod scripts;
+mod tokens;
+
+pub use link::{Lane, Link, Pending};
+pub use pool::{Pool, Profile};
+pub use scripts::{Digest, ScriptCache};
+pub use tokens::{Token, TokenSource};
+
+use std::collections::{HashMap, VecDeque};
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use pycluster_resp::Reply;
+use pycluster_system::clock::{Now, Rng};
+use rustix::event::epoll;
+use rustix::io::Errno;
+
+use super::connection::Connection;
+use super::routes::{Destination, Route, Routes};
+use super::shared::{PortOptions, Settings, Shared, lock};
+use super::table::{Key, Table};
+
+/// Marks the epoll token of a link.
+pub const LINK_TOKEN_BIT: u64 = 1 << 63;
+
+/// The counters that a worker publishes after each iteration.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counters {
+    pub requests: u64,
+    pub retries: u64,
+    pub timeouts: u64,
+}
+
+/// A client whose operations wait for a round (`worker/rounds.rs`).
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RoundWaiter {
+    pub client: Key,
+    /// The round applies to the operations before this index, until [`Backend::reroutes`] changes.
+    pub operations_end: usize,
+    pub reroutes: u64,
+}
+
+/// Everything that a client needs in order to send its operations.
+pub struct Backend {
+    pub shared: Arc<Shared>,
+    pub options: PortOptions,
+    pub settings: Arc<Settings>,
+    pub routes: Arc<Routes>,
+    pub poll: OwnedFd,
+    pub links: Table<Link>,
+    /// The links that have output to send at the end of the iteration.
+    pub unflushed: Vec<Key>,
+    pub pools: HashMap<Profile, Rc<Pool>>,
+    /// A token source for each node, so that a hung node does not delay the acknowledgements to the others.
+    pub token_sources: Vec<TokenSource>,
+    /// The IDs of the nodes that have left a link unanswered for a while.
+    pub slow_nodes: Vec<u64>,
+    /// The clients that have begun to subscribe, and those that have begun to wait for a round, in this iteration.
+    pub subscribers: Vec<Key>,
+    pub round_waiters: Vec<RoundWaiter>,
+    /// The number of times that the subscriptions had to follow new routes.
+    pub reroutes: u64,
+    /// When the worker began to drain its clients.
+    pub draining_since_us: Option<u64>,
+    /// How far the nodes' clocks are ahead of this host's.
+    pub clock_offset_ms: i64,
+    /// The time at the start of the iteration.
+    pub now: Now,
+    pub rng: Rng,
+    pub counters: Counters,
+}
+
+impl Backend {
+    pub fn new(shared: Arc<Shared>) -> io::Result<Self> {
+        let (settings, routes) = (Arc::clone(&lock(&shared.settings)), Arc::clone(&lock(&shared.routes)));
+        Ok(Self {
+            options: shared.options,
+            shared,
+            settings,
+            routes,
+            poll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
+            links: Table::default(),
+            unflushed: Vec::new(),
+            pools: HashMap::new(),
+            token_sources: Vec::new(),
+            slow_nodes: Vec::new(),
+            subscribers: Vec::new(),
+            round_waiters: Vec::new(),
+            reroutes: 0,
+            draining_since_us: None,
+            clock_offset_ms: 0,
+            now: Now::read(),
+            rng: Rng::from_system(),
+            counters: Counters::default(),
+        })
+    }
+
+    #[inline]
+    pub fn now_us(&self) -> u64 {
+        self.now.monotonic_us
+    }
+
+    /// Resolves a route. An operation that any node can answer avoids the slow nodes.
+    #[inline]
+    pub fn resolve(&self, route: Route) -> Destination {
+        let responsive = if route == Route::Any { self.responsive_primary() } else { None };
+        responsive.map_or_else(|| self.routes.resolve(route, self.now_us()), Destination::Node)
+    }
+
+    /// Returns the index of the first primary that is available and not slow.
+    pub fn responsive_primary(&self) -> Option<usize> {
+        self.routes
+            .primaries()
+            .iter()
+            .position(|node| node.route.is_available && !self.slow_nodes.contains(&node.id))
+    }
+
+    /// Returns whether a route currently leads to a node.
+    pub fn is_available(&self, route: Route) -> bool {
+        matches!(self.resolve(route), Destination::Node(_))
+    }
+
+    /// Returns the pool of a profile, and creates it if necessary.
+    pub fn pool(&mut self, profile: Profile) -> Rc<Pool> {
+        let create = |profile: &Profile| Rc::new(Pool { profile: profile.clone(), ..Pool::default() });
+        Rc::clone(self.pools.entry(profile).or_insert_with_key(create))
+    }
+
+    /// Returns the pool's shared link to a node, and opens it if necessary.
+    #[inline]
+    pub fn shared_link(&mut self, pool: &Rc<Pool>, node: usize) -> Result<Key, Errno> {
+        let key = pool.link_to(node);
+        if self.links.get(key).is_some() {
+            return Ok(key);
+        }
+        let key = self.open_link(pool, node, Lane::Shared, Key::default())?;
+        pool.set_link(node, key);
+        Ok(key)
+    }
+
+    #[cold]
+    pub fn open_link(&mut self, pool: &Rc<Pool>, node: usize, lane: Lane, owner: Key) -> Result<Key, Errno> {
+        let node = &self.routes.nodes[node];
+        let (socket, transport) = link::connect(&node.route, &self.settings)?;
+        let key = self.links.insert(|key| {
+            let mut link = Link {
+                key,
+                connection: Connection::new(
+                    self.poll.as_fd(),
+                    LINK_TOKEN_BIT | key.to_bits(),
+                    socket,
+                    transport,
+                )?,
+                output: Reply::default(),
+                scanner: Default::default(),
+                pending: VecDeque::new(),
+                unsent: 0,
+                leading_error: None,
+                pool: Rc::clone(pool),
+                lane,
+                owner,
+                node_id: node.id,
+                awaits_handshake: true,
+                scripts: Default::default(),
+                blocked_until_us: 0,
+                active_us: self.now.monotonic_us,
+                is_queued_for_flush: true,
+            };
+            link.write_handshake(&node.route, &self.settings.secret);
+            Ok::<_, Errno>(link)
+        })?;
+        self.unflushed.push(key);
+        Ok(key)
+    }
+
+    /// Returns a link for writing, and schedules its flush.
+    #[inline]
+    pub fn link_for_writing(&mut self, key: Key) -> Option<&mut Link> {
+        let link = self.links.get_mut(key)?;
+        if !std::mem::replace(&mut link.is_queued_for_flush, true) {
+            self.unflushed.push(key);
+        }
+        Some(link)
+    }
+
+    /// Returns the Unix time on the nodes, and the lifetime of their token sessions.
+    #[inline]
+    pub fn token_times_ms(&self) -> (i64, i64) {
+        (self.now.unix_ms() + self.clock_offset_ms, self.settings.config.once_limits().ttl_ms)
+    }
+
+    /// Issues a token for an operation that is first sent to the node with this index.
+    #[inline]
+    pub fn issue_token(&mut self, node: usize) -> Token {
+        if self.token_sources.len() <= node {
+            self.token_sources.resize_with(node + 1, TokenSource::default);
+        }
+        let (now_ms, ttl_ms) = self.token_times_ms();
+        self.token_sources[node].issue(now_ms, ttl_ms)
+    }
+
+    /// Switches to new routes. Returns the links whose node has left, failed or stopped being a primary.
+    pub fn set_routes(&mut self, routes: Arc<Routes>) -> Vec<Key> {
+        let previous = std::mem::replace(&mut self.routes, routes);
+        self.links.values_mut().for_each(|link| link.pool.links.borrow_mut().clear());
+        self.pools.values().for_each(|pool| pool.links.borrow_mut().clear());
+        let mut obsolete = Vec::new();
+        for link in self.links.values_mut() {
+            let was_primary =
+                previous.index_of(link.node_id).is_some_and(|index| previous.nodes[index].route.is_primary);
+            let is_usable = |index: &usize| {
+                let route = &self.routes.nodes[*index].route;
+                route.is_available && (route.is_primary || !was_primary)
+            };
+            match self.routes.index_of(link.node_id).filter(is_usable) {
+                None => obsolete.push(link.key),
+                Some(index) if link.lane == Lane::Shared => link.pool.set_link(index, link.key),
+                Some(_) => {}
+            }
+        }
+        obsolete
+    }
+}

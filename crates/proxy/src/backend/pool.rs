@@ -1,0 +1,53 @@
+//! Groups the clients that can share links: those with the same user, database and protocol version.
+
+use std::cell::{Cell, RefCell};
+
+use crate::table::Key;
+
+/// The state that a link has on its node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Profile {
+    /// The user name and password with which the clients have logged in.
+    pub credentials: Option<(Vec<u8>, Vec<u8>)>,
+    /// The user names in the clients' certificate, separated by spaces.
+    pub certificate_users: String,
+    pub database: usize,
+    pub is_resp3: bool,
+    /// The links carry only the logins of clients, so their user changes and is never relied on.
+    pub is_for_logins: bool,
+}
+
+impl Profile {
+    /// Returns whether the clients act as a user that can be revoked.
+    pub fn is_authenticated(&self) -> bool {
+        self.credentials.is_some() || !self.certificate_users.is_empty()
+    }
+}
+
+/// The shared links of one profile on one worker.
+#[derive(Debug, Default)]
+pub struct Pool {
+    pub profile: Profile,
+    /// The shared link to each node, by the node's index in the routes.
+    pub links: RefCell<Vec<Key>>,
+    /// The user that the nodes have assigned to the links.
+    pub user: RefCell<Option<Vec<u8>>>,
+    /// Whether the profile needed no login when a node was last queried, and the time of that query.
+    pub access: Cell<Option<(bool, u64)>>,
+    /// A node has rejected the credentials, so the clients must be disconnected.
+    pub is_revoked: Cell<bool>,
+}
+
+impl Pool {
+    #[inline]
+    pub fn link_to(&self, node: usize) -> Key {
+        self.links.borrow().get(node).copied().unwrap_or_default()
+    }
+
+    pub fn set_link(&self, node: usize, link: Key) {
+        let mut links = self.links.borrow_mut();
+        let length = links.len().max(node + 1);
+        links.resize(length, Key::default());
+        links[node] = link;
+    }
+}

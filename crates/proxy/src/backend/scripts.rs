@@ -1,0 +1,60 @@
+//! Remembers the scripts that clients have sent, so that EVALSHA works on every shard and after a failover.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use pycluster_hashing::sha1_hex;
+
+/// The memory limit of the cache. The oldest scripts are dropped first.
+const CACHE_BYTES_MAX: usize = 16 << 20;
+/// The approximate memory of an entry, without its script.
+const ENTRY_BYTES: usize = 200;
+const PUBLISH: &[u8] = b"publish";
+
+/// A script's SHA-1 digest in lowercase hexadecimal.
+pub type Digest = [u8; 40];
+
+/// The scripts by digest.
+#[derive(Default)]
+pub struct ScriptCache {
+    scripts: HashMap<Digest, Script>,
+    order: VecDeque<Digest>,
+    bytes: usize,
+}
+
+struct Script {
+    source: Arc<[u8]>,
+    mentions_publish: bool,
+}
+
+impl ScriptCache {
+    /// Remembers a script, and returns whether it may publish a message.
+    pub fn insert(&mut self, script: &[u8]) -> bool {
+        if script.len() > CACHE_BYTES_MAX / 16 {
+            return true;
+        }
+        let digest = sha1_hex(script);
+        if let Some(known) = self.scripts.get(&digest) {
+            return known.mentions_publish;
+        }
+        let mentions_publish = script.windows(PUBLISH.len()).any(|word| word.eq_ignore_ascii_case(PUBLISH));
+        self.scripts.insert(digest, Script { source: script.into(), mentions_publish });
+        self.order.push_back(digest);
+        self.bytes += ENTRY_BYTES + script.len();
+        while self.bytes > CACHE_BYTES_MAX
+            && let Some(oldest) = self.order.pop_front().and_then(|digest| self.scripts.remove(&digest))
+        {
+            self.bytes -= ENTRY_BYTES + oldest.source.len();
+        }
+        mentions_publish
+    }
+
+    pub fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.scripts.get(digest).map(|script| Arc::clone(&script.source))
+    }
+
+    /// Returns false if the script is known and does not mention PUBLISH or SPUBLISH.
+    pub fn may_publish(&self, digest: &Digest) -> bool {
+        self.scripts.get(digest).is_none_or(|script| script.mentions_publish)
+    }
+}

@@ -1,0 +1,112 @@
+//! Issues the idempotency tokens that make the retry of a write safe.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use pycluster_resp::Reply;
+use pycluster_system::clock::random_bytes;
+
+/// Issues the tokens of one session at a time, and starts a new session before the nodes would expire it.
+#[derive(Default)]
+pub struct TokenSource(Option<Rc<Session>>);
+
+/// A token. Dropping it acknowledges the reply, so that the node can drop its record.
+pub struct Token {
+    session: Rc<Session>,
+    sequence: u64,
+}
+
+struct Session {
+    /// A version 7 UUID.
+    id: [u8; 16],
+    created_ms: i64,
+    window: RefCell<Window>,
+}
+
+/// The sequence numbers from the lowest one that is in use.
+#[derive(Default)]
+struct Window {
+    first: u64,
+    in_use: VecDeque<bool>,
+}
+
+impl TokenSource {
+    /// Returns a new token. `now_ms` is the Unix time on the nodes, and `ttl_ms` is their `once-ttl`.
+    #[inline]
+    pub fn issue(&mut self, now_ms: i64, ttl_ms: i64) -> Token {
+        self.0.take_if(|session| !(0..ttl_ms / 10).contains(&(now_ms - session.created_ms)));
+        let session = Rc::clone(self.0.get_or_insert_with(|| Rc::new(Session::new(now_ms))));
+        let mut window = session.window.borrow_mut();
+        let sequence = window.first + window.in_use.len() as u64;
+        window.in_use.push_back(true);
+        drop(window);
+        Token { session, sequence }
+    }
+
+    /// Ends the current session if it issued `rejected`.
+    pub fn abandon(&mut self, rejected: &Token) {
+        self.0.take_if(|session| Rc::ptr_eq(session, &rejected.session));
+    }
+}
+
+impl Session {
+    #[cold]
+    fn new(created_ms: i64) -> Self {
+        let mut id = [0; 16];
+        random_bytes(&mut id);
+        id[..6].copy_from_slice(&created_ms.to_be_bytes()[2..]);
+        id[6] = 0x70 | id[6] & 0x0f;
+        id[8] = 0x80 | id[8] & 0x3f;
+        Self { id, created_ms, window: RefCell::default() }
+    }
+}
+
+impl Token {
+    /// Writes the arguments `ONCE session sequence acknowledged`.
+    #[inline]
+    pub fn write(&self, out: &mut Reply) {
+        out.raw(b"$4\r\nONCE\r\n");
+        out.bulk(&self.session.id);
+        out.bulk_integer(self.sequence as i64);
+        out.bulk_integer(self.session.window.borrow().first as i64);
+    }
+}
+
+impl Drop for Token {
+    #[inline]
+    fn drop(&mut self) {
+        let window = &mut *self.session.window.borrow_mut();
+        window.in_use[(self.sequence - window.first) as usize] = false;
+        while window.in_use.front() == Some(&false) {
+            window.in_use.pop_front();
+            window.first += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pycluster_store::once::SessionKey;
+
+    use super::*;
+
+    #[test]
+    fn token_is_acknowledged_only_after_all_earlier_tokens() {
+        let mut source = TokenSource::default();
+        let [first, second, third] = [0; 3].map(|_| source.issue(5_000, 300_000));
+        let acknowledged = || third.session.window.borrow().first;
+        drop(second);
+        assert_eq!(acknowledged(), 0);
+        drop(first);
+        assert_eq!((acknowledged(), third.sequence), (2, 2));
+    }
+
+    #[test]
+    fn session_is_replaced_after_a_tenth_of_its_lifetime() {
+        let mut source = TokenSource::default();
+        let created_ms = |token: Token| SessionKey::parse(&token.session.id, b"").unwrap().created_ms();
+        let found = [1_000, 30_999, 31_000].map(|now_ms| created_ms(source.issue(now_ms, 300_000)));
+        assert_eq!(found, [1_000, 1_000, 31_000]);
+    }
+}

@@ -1,0 +1,240 @@
+//! The operations of one client that have not been answered yet, in the order of their requests.
+//!
+//! A batch grows until it is full or closed, and is reset when all its replies have been passed on. That bounds
+//! the memory of a pipeline, and lets all requests and replies share two buffers.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use pycluster_protocol::proxy_link::SHARED_BYTES_MAX;
+use pycluster_resp::{Args, Reply, push_i64};
+
+use super::completion::Completion;
+use super::operation::{Operation, State, StoredReply};
+use crate::backend::Lane;
+
+/// No further request is parsed once a batch has this many operations.
+pub(super) const OPERATIONS_MAX: usize = 256;
+/// A buffer that has grown beyond this size is freed when the batch is reset.
+const RETAINED_BYTES_MAX: usize = 64 << 10;
+
+/// A larger reply is not copied into the batch's reply buffer, which is reused only after the whole batch.
+const BUFFERED_REPLY_BYTES_MAX: usize = 2 << 10;
+
+/// Consecutive operations that answer one request.
+pub struct Group {
+    pub operations: Range<usize>,
+    pub completion: Completion,
+}
+
+/// A client's unanswered operations.
+#[derive(Default)]
+pub struct Batch {
+    pub operations: Vec<Operation>,
+    pub groups: VecDeque<Group>,
+    /// The index of the first operation whose reply has not been passed on.
+    pub head: usize,
+    /// The operations before this index have their replies.
+    done_until: usize,
+    /// No further request is parsed until the batch has been answered.
+    pub is_closed: bool,
+    requests: Vec<u8>,
+    /// The large arguments, which are not copied, each with its offset in `requests`.
+    large_args: Vec<(usize, Arc<Vec<u8>>)>,
+    replies: Vec<u8>,
+    /// The size of the replies that have not been copied into `replies`.
+    pub large_reply_bytes: usize,
+}
+
+impl Batch {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.operations.is_empty() && self.groups.is_empty()
+    }
+
+    #[inline]
+    pub fn accepts_requests(&self) -> bool {
+        !self.is_closed && self.operations.len() < OPERATIONS_MAX && self.requests.len() < SHARED_BYTES_MAX
+    }
+
+    /// Returns the size of the stored requests and replies.
+    #[inline]
+    pub fn len_bytes(&self) -> usize {
+        let large_arg_bytes: usize = self.large_args.iter().map(|(_, large)| large.len()).sum();
+        self.requests.len() + large_arg_bytes + self.reply_bytes()
+    }
+
+    /// Returns the size of the stored replies.
+    #[inline]
+    pub fn reply_bytes(&self) -> usize {
+        self.replies.len() + self.large_reply_bytes
+    }
+
+    /// Returns the offset at which the next argument is written.
+    #[inline]
+    pub fn position(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Writes the array header of a command in a prefix.
+    pub fn write_array(&mut self, count: usize) {
+        self.write_header(b'*', count);
+    }
+
+    #[inline]
+    pub fn write_arg(&mut self, arg: &[u8]) {
+        self.write_header(b'$', arg.len());
+        self.requests.extend_from_slice(arg);
+        self.requests.extend_from_slice(b"\r\n");
+    }
+
+    /// Writes argument `index` of a client's request.
+    #[inline]
+    pub fn copy_arg(&mut self, args: Args<'_>, index: usize) {
+        match args.large_arg(index).filter(|large| large.len() > SHARED_BYTES_MAX) {
+            None => self.write_arg(args.get(index)),
+            Some(large) => {
+                self.write_header(b'$', large.len());
+                self.large_args.push((self.requests.len(), Arc::clone(large)));
+                self.requests.extend_from_slice(b"\r\n");
+            }
+        }
+    }
+
+    /// Writes all arguments of a client's request.
+    #[inline]
+    pub fn copy_args(&mut self, args: Args<'_>) {
+        (0..args.len()).for_each(|index| self.copy_arg(args, index));
+    }
+
+    /// Adds an operation whose main command is a client's request.
+    #[inline]
+    pub fn push_request(&mut self, operation: Operation, args: Args<'_>) {
+        let start = self.position();
+        self.copy_args(args);
+        self.push(operation, start, args.len());
+    }
+
+    /// Adds an operation whose main command is `args`.
+    pub fn push_command(&mut self, operation: Operation, args: &[&[u8]]) {
+        let start = self.position();
+        args.iter().for_each(|arg| self.write_arg(arg));
+        self.push(operation, start, args.len());
+    }
+
+    /// Adds an operation whose main command is the `arg_count` arguments that were written since `start`.
+    #[inline]
+    pub fn push(&mut self, mut operation: Operation, start: usize, arg_count: usize) {
+        (operation.body, operation.arg_count) = (start..self.position(), arg_count);
+        let first = if operation.prefix.is_empty() { start } else { operation.prefix.start };
+        // Only a large request that has been split can take the buffer beyond twice the limit.
+        let is_large = self.position() - first > SHARED_BYTES_MAX
+            || self.position() > 2 * SHARED_BYTES_MAX
+            || self.large_args.last().is_some_and(|(at, _)| *at > first);
+        if is_large && operation.lane == Lane::Shared {
+            (operation.lane, self.is_closed) = (Lane::Private, true);
+        }
+        self.operations.push(operation);
+    }
+
+    /// Makes the operations from index `first` a group.
+    pub fn group_from(&mut self, first: usize, completion: Completion) {
+        self.groups.push_back(Group { operations: first..self.operations.len(), completion });
+    }
+
+    /// Like [`Self::group_from`], for a request that runs after all earlier requests and before all later ones.
+    pub fn barrier_from(&mut self, first: usize, completion: Completion) {
+        if let Some(operation) = self.operations.get_mut(first) {
+            operation.is_barrier = true;
+        }
+        self.is_closed = true;
+        self.group_from(first, completion);
+    }
+
+    /// Copies a range of the request buffer to a link's output.
+    #[inline]
+    pub fn copy_request(&self, range: Range<usize>, out: &mut Reply) {
+        let mut from = range.start;
+        for (at, large) in self.large_args.iter().filter(|(at, _)| range.contains(at)) {
+            out.raw(&self.requests[from..*at]);
+            out.raw_shared(large);
+            from = *at;
+        }
+        out.raw(&self.requests[from..range.end]);
+    }
+
+    /// Completes an operation with a copy of `reply`.
+    #[inline]
+    pub fn complete(&mut self, index: usize, reply: &[u8]) {
+        if reply.len() > BUFFERED_REPLY_BYTES_MAX {
+            return self.store(index, StoredReply::Large(Arc::new(reply.to_vec())));
+        }
+        let start = self.replies.len();
+        self.replies.extend_from_slice(reply);
+        self.store(index, StoredReply::Buffered(start..self.replies.len()));
+    }
+
+    #[inline]
+    pub fn store(&mut self, index: usize, reply: StoredReply) {
+        self.release_replies(index..index + 1);
+        if let StoredReply::Large(large) = &reply {
+            self.large_reply_bytes += large.len();
+        }
+        let operation = &mut self.operations[index];
+        (operation.reply, operation.state, operation.token) = (reply, State::Done, None);
+    }
+
+    /// Frees the large replies of operations that no longer need them.
+    #[inline]
+    pub fn release_replies(&mut self, operations: Range<usize>) {
+        for operation in &mut self.operations[operations] {
+            if let StoredReply::Large(large) = &operation.reply {
+                self.large_reply_bytes -= large.len();
+                operation.reply = StoredReply::Buffered(0..0);
+            }
+        }
+    }
+
+    #[inline]
+    pub fn reply(&self, index: usize) -> &[u8] {
+        match &self.operations[index].reply {
+            StoredReply::Buffered(range) => &self.replies[range.clone()],
+            StoredReply::Large(bytes) => bytes,
+        }
+    }
+
+    /// Returns whether all operations before index `end` have their replies.
+    #[inline]
+    pub fn is_done_until(&mut self, end: usize) -> bool {
+        while self.done_until < end && self.operations[self.done_until].state == State::Done {
+            self.done_until += 1;
+        }
+        self.done_until >= end
+    }
+
+    #[inline]
+    pub fn reset(&mut self) {
+        self.operations.clear();
+        self.requests.clear();
+        self.large_args.clear();
+        self.replies.clear();
+        (self.head, self.done_until, self.is_closed, self.large_reply_bytes) = (0, 0, false, 0);
+        if self.requests.capacity().max(self.replies.capacity()) > RETAINED_BYTES_MAX
+            || self.operations.capacity() > 2 * OPERATIONS_MAX
+        {
+            *self = Self::default();
+        }
+    }
+
+    #[inline]
+    fn write_header(&mut self, kind: u8, length: usize) {
+        if length < 10 {
+            self.requests.extend_from_slice(&[kind, b'0' + length as u8, b'\r', b'\n']);
+        } else {
+            self.requests.push(kind);
+            push_i64(&mut self.requests, length as i64);
+            self.requests.extend_from_slice(b"\r\n");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Passes the replies of a batch on to the client, in the order of its requests.
+
+use std::ops::Range;
+
+use pycluster_protocol::DEFAULT_USER;
+use pycluster_resp::{Reply, SHARED_BYTES_MIN};
+use pycluster_system::sockets::{PROTECTED_MODE_ERROR, is_local};
+
+use super::Client;
+use super::fan_out::FanOut;
+use super::operation::{Encoding, StoredReply};
+use super::streaming::StreamedArray;
+use crate::backend::Backend;
+use crate::frames::{error_text, string};
+use crate::{memcached, redis};
+
+/// What to do with the replies of a group of operations.
+pub enum Completion {
+    /// The reply shows whether the client must log in.
+    AccessProbe,
+    FanOut(Box<FanOut>),
+    Streamed(Box<StreamedArray>),
+    Redis(redis::Completion),
+    Memcached(memcached::Completion),
+}
+
+impl Client {
+    /// Writes the responses that are complete, and resets the batch after the last one.
+    #[inline]
+    pub(super) fn write_responses(&mut self, backend: &mut Backend) {
+        loop {
+            let head = self.batch.head;
+            let group_end = self
+                .batch
+                .groups
+                .front()
+                .filter(|group| group.operations.start == head)
+                .map(|group| group.operations.end);
+            if let Some(end) = group_end {
+                if !self.batch.is_done_until(end) {
+                    return self.stream_group();
+                }
+                self.complete_group(backend);
+                self.batch.head = end;
+            } else if head == self.batch.operations.len() {
+                self.batch.reset();
+                self.schedule.reset();
+                return;
+            } else if self.batch.is_done_until(head + 1) {
+                self.write_response(head);
+                self.batch.head += 1;
+            } else {
+                return;
+            }
+        }
+    }
+
+    #[inline]
+    fn write_response(&mut self, index: usize) {
+        let (operation, reply) = (&self.batch.operations[index], self.batch.reply(index));
+        match (operation.encoding, &operation.reply) {
+            (Encoding::Verbatim, StoredReply::Large(large)) if large.len() >= SHARED_BYTES_MIN => {
+                self.output.raw_shared(large)
+            }
+            (Encoding::Verbatim, _) => self.output.raw(reply),
+            (Encoding::Memcached(request), _) => {
+                self.output.request = request;
+                write_memcached(&mut self.output, reply);
+            }
+            (Encoding::Discarded, _) => {}
+        }
+        self.batch.release_replies(index..index + 1);
+    }
+
+    #[inline(never)]
+    fn complete_group(&mut self, backend: &mut Backend) {
+        let Some(group) = self.batch.groups.pop_front() else { return };
+        self.complete(backend, group.operations, group.completion);
+    }
+
+    /// Handles the replies of a group's operations, and frees them.
+    pub(super) fn complete(
+        &mut self,
+        backend: &mut Backend,
+        operations: Range<usize>,
+        completion: Completion,
+    ) {
+        match completion {
+            Completion::FanOut(fan_out) => return self.continue_fan_out(backend, operations.end, fan_out),
+            Completion::Streamed(mut array) => self.stream_array(operations.start, &mut array),
+            Completion::AccessProbe => {
+                let reply = &self.batch.reply(operations.start).to_vec();
+                match error_text(reply).filter(|error| !error.starts_with(b"NOAUTH")) {
+                    Some(error) => self.reject(error),
+                    None => {
+                        let is_allowed = error_text(reply).is_none();
+                        self.pool.access.set(Some((is_allowed, backend.now_us())));
+                        self.set_access(backend, is_allowed);
+                    }
+                }
+            }
+            Completion::Redis(completion) => redis::complete(self, backend, operations.clone(), completion),
+            Completion::Memcached(completion) => {
+                memcached::complete(self, backend, operations.clone(), completion)
+            }
+        }
+        self.batch.release_replies(operations);
+    }
+
+    /// Records whether the client may send commands without logging in, and applies protected mode.
+    pub(super) fn set_access(&mut self, backend: &Backend, is_allowed: bool) {
+        self.access = if is_allowed { super::Access::Granted } else { super::Access::Denied };
+        let is_anonymous = self.pool.user.borrow().as_deref() == Some(DEFAULT_USER)
+            && self.pool.profile.credentials.is_none();
+        if is_allowed
+            && is_anonymous
+            && backend.settings.config.protected_mode
+            && !is_local(&self.connection.socket)
+        {
+            self.reject(PROTECTED_MODE_ERROR.as_bytes());
+        }
+    }
+}
+
+/// Writes the memcached response that `reply` wraps, or translates its RESP error.
+#[inline]
+pub fn write_memcached(output: &mut Reply, reply: &[u8]) {
+    match error_text(reply) {
+        Some(error) => output.error_bytes(error),
+        None => output.raw(string(reply).unwrap_or_default()),
+    }
+}

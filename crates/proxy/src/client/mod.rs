@@ -1,0 +1,369 @@
+//! A client connection: parses its requests into operations, and sends its responses.
+
+mod attempts;
+mod batch;
+mod closing;
+mod completion;
+mod fan_out;
+mod flow;
+mod operation;
+mod schedule;
+mod state;
+mod streaming;
+
+pub use batch::Batch;
+pub use completion::{Completion, write_memcached};
+pub use operation::{Blocking, Encoding, Kind, Operation, Scope};
+pub use schedule::NOT_EXECUTED;
+pub use state::ClientState;
+
+use std::os::fd::AsFd;
+use std::rc::Rc;
+
+use pycluster_resp::memcached_binary::{self, REQUEST_MAGIC};
+use pycluster_resp::{Parser, Progress, Protocol, Reply, RequestLimits, advance_memcached};
+use pycluster_system::log_lines;
+use pycluster_tls::{TLS_REQUIRED_ERROR, Transport, UserNameField};
+use rustix::io::Errno;
+
+use super::backend::{Backend, Pool, Profile};
+use super::connection::Connection;
+use super::routes::Route;
+use super::table::Key;
+use super::{memcached, redis};
+use schedule::Schedule;
+
+/// Backpressure: the socket is not read while this much input waits for the nodes.
+const INPUT_PAUSE_BYTES: usize = 256 << 10;
+/// How long a node's answer to whether a profile must log in applies to further clients.
+const ACCESS_CACHE_US: u64 = 100_000;
+
+/// Whether a client may send commands other than a login. The nodes still check each command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Unknown,
+    Granted,
+    Denied,
+}
+
+/// What a protocol's front end has done with a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handled {
+    Consumed,
+    /// The request is parsed again once the batch has been answered.
+    Postponed,
+}
+
+/// A client of the proxy.
+pub struct Client {
+    pub key: Key,
+    pub id: u64,
+    pub connection: Connection,
+    /// The offset of the next request in the connection's input.
+    input_start: usize,
+    /// The input ends within a request, so parsing resumes only after a read.
+    needs_input: bool,
+    parser: Parser,
+    pub output: Reply,
+    pub pool: Rc<Pool>,
+    pub access: Access,
+    pub batch: Batch,
+    pub schedule: Schedule,
+    pub state: Option<Box<ClientState>>,
+    /// The routing epoch of the first write since the last WAIT.
+    pub first_write_epoch: Option<u64>,
+    pub is_before_first_request: bool,
+    /// A node has recognised the first memcached request as a login.
+    pub is_logging_in: bool,
+    /// No further request is parsed, and the connection closes after the last response.
+    pub is_closing: bool,
+    /// The client has closed its sending side. Its received requests are still executed.
+    is_input_closed: bool,
+    /// The socket has failed, so responses are discarded.
+    is_output_closed: bool,
+    /// When the proxy sent EOF after the last response.
+    half_closed_us: Option<u64>,
+    /// The connection closes at once.
+    pub is_aborted: bool,
+    pub created_us: u64,
+    pub active_us: u64,
+    pub is_queued: bool,
+    /// The worker is waiting for the end of the schedule's pause.
+    pub has_timer: bool,
+    /// The worker checks the client against the memory limits.
+    pub has_large_buffers: bool,
+}
+
+impl Client {
+    pub fn new(backend: &mut Backend, key: Key, id: u64, connection: Connection) -> Self {
+        Self {
+            key,
+            id,
+            connection,
+            input_start: 0,
+            needs_input: true,
+            parser: Parser::default(),
+            output: Reply::new(if backend.options.is_memcached {
+                Protocol::Memcached
+            } else {
+                Protocol::Resp2
+            }),
+            pool: backend.pool(Profile { database: backend.options.database, ..Profile::default() }),
+            access: Access::Unknown,
+            batch: Batch::default(),
+            schedule: Schedule::default(),
+            state: None,
+            first_write_epoch: None,
+            is_before_first_request: true,
+            is_logging_in: false,
+            is_closing: false,
+            is_input_closed: false,
+            is_output_closed: false,
+            half_closed_us: None,
+            is_aborted: false,
+            created_us: backend.now_us(),
+            active_us: backend.now_us(),
+            is_queued: false,
+            has_timer: false,
+            has_large_buffers: false,
+        }
+    }
+
+    /// Reads from the socket once.
+    #[inline]
+    pub fn receive(&mut self, backend: &mut Backend, spare: &mut Vec<u8>) {
+        if self.is_input_closed {
+            return;
+        }
+        let was_handshaking = self.connection.transport.is_handshake_pending();
+        match self.connection.receive(spare) {
+            Ok(1..) => (self.needs_input, self.active_us) = (false, backend.now_us()),
+            Err(Errno::AGAIN | Errno::INTR) => {}
+            Err(error) if Transport::is_plaintext_error(error) => self.reject(TLS_REQUIRED_ERROR.as_bytes()),
+            Ok(0) | Err(_) => self.is_input_closed = true,
+        }
+        if was_handshaking && !self.connection.transport.is_handshake_pending() {
+            self.use_certificate(backend);
+        }
+        if self.access == Access::Denied {
+            self.access = Access::Unknown;
+        }
+        if self.is_closing {
+            self.connection.input.truncate(self.input_start);
+        }
+        if self.request_bytes() as u64 > backend.settings.config.client_query_buffer_limit {
+            self.abort("its buffered requests exceed client-query-buffer-limit");
+        }
+    }
+
+    /// Makes all progress that needs no further event: writes responses, parses requests and sends operations.
+    #[inline]
+    pub fn advance(&mut self, backend: &mut Backend) {
+        while !self.is_aborted {
+            if !self.batch.is_empty() {
+                self.write_responses(backend);
+            }
+            if self.state.is_some() && self.batch.is_empty() {
+                redis::restore_subscriptions(self, backend);
+            }
+            self.parse_requests(backend);
+            self.send_operations(backend);
+            let is_waiting = self.schedule.in_flight > 0
+                || self.schedule.paused_until_us > backend.now_us()
+                || self.schedule.awaits_round
+                || self.is_output_blocked();
+            if is_waiting || self.batch.is_empty() {
+                break;
+            }
+        }
+    }
+
+    /// Sends the output, and selects the socket's events. Returns true if sending has lifted backpressure.
+    #[inline]
+    pub fn flush(&mut self, backend: &Backend) -> bool {
+        let was_blocked = self.is_output_blocked();
+        if !self.is_output_closed {
+            match self.connection.send(&mut self.output.queue) {
+                Ok(0) => {}
+                Ok(_) => self.active_us = backend.now_us(),
+                Err(_) => self.is_output_closed = true,
+            }
+        }
+        if self.is_output_closed {
+            self.output.queue.clear();
+        }
+        // A client may send its entire pipeline before it reads, so blocked output must not stop the reading.
+        // A blocked client is read too, or its EOF would go unnoticed.
+        let is_backlogged = !self.needs_input
+            && !self.is_closing
+            && self.connection.input.len() - self.input_start > INPUT_PAUSE_BYTES;
+        let reads =
+            !self.is_input_closed && (!is_backlogged || self.is_output_blocked() || self.is_blocked());
+        let has_output = !self.output.queue.is_empty();
+        self.is_aborted |= self.connection.set_interest(backend.poll.as_fd(), reads, has_output).is_err();
+        was_blocked && !self.is_output_blocked()
+    }
+
+    /// Returns the size of the requests that have been received but not turned into operations.
+    #[inline]
+    fn request_bytes(&self) -> usize {
+        let queued_bytes = self.state.as_ref().map_or(0, |state| state.transaction_bytes());
+        self.connection.input.len() - self.input_start + self.parser.received_bytes() + queued_bytes
+    }
+
+    /// Returns the size of all requests and replies that the proxy holds for the client.
+    #[inline]
+    pub fn buffered_bytes(&self) -> usize {
+        self.request_bytes() + self.batch.len_bytes() + self.output.queue.len()
+    }
+
+    /// Returns whether the client is waiting for a blocking command.
+    pub fn is_blocked(&self) -> bool {
+        self.batch.operations.get(self.batch.head).is_some_and(|operation| operation.blocking().is_some())
+    }
+
+    /// Returns whether all received requests have been answered.
+    pub fn is_idle(&self) -> bool {
+        self.batch.is_empty() && self.connection.input.is_empty()
+    }
+
+    /// Frees the buffers of an idle client.
+    pub fn shrink(&mut self) {
+        if self.is_idle() {
+            (self.batch, self.parser) = Default::default();
+            self.output.queue.take_buffer();
+        }
+    }
+
+    /// Responds without a node, after the responses to all earlier requests.
+    #[inline]
+    pub fn respond(&mut self, write: impl FnOnce(&mut Reply)) {
+        if self.batch.is_empty() {
+            return write(&mut self.output);
+        }
+        let mut reply = Reply::for_request(self.output.protocol, self.output.request);
+        write(&mut reply);
+        self.batch.operations.push(Operation::new(Route::Any, Kind::Idempotent));
+        self.batch.complete(self.batch.operations.len() - 1, &reply.take_all());
+    }
+
+    /// Writes an error while no earlier response is outstanding, and closes the connection after it.
+    pub fn reject(&mut self, error: &[u8]) {
+        self.output.error_bytes(error);
+        self.is_closing = true;
+    }
+
+    /// Closes the connection at once, and logs the reason.
+    #[cold]
+    pub fn abort(&mut self, reason: &str) {
+        if !std::mem::replace(&mut self.is_aborted, true) {
+            log_lines::add(&format!("closing client {}: {reason}", self.peer_address()));
+        }
+    }
+
+    #[inline]
+    fn parse_requests(&mut self, backend: &mut Backend) {
+        if self.needs_input {
+            return;
+        }
+        // The front ends need the client while the arguments refer to its input and parser.
+        let (mut input, mut parser) =
+            (std::mem::take(&mut self.connection.input), std::mem::take(&mut self.parser));
+        while !self.is_closing && self.batch.accepts_requests() && !self.is_output_blocked() {
+            let bytes = &input[self.input_start..];
+            if bytes.is_empty() {
+                self.needs_input = true;
+                break;
+            }
+            if self.is_before_first_request
+                && self.output.protocol == Protocol::Memcached
+                && bytes[0] == REQUEST_MAGIC
+            {
+                self.output.protocol = Protocol::MemcachedBinary;
+            }
+            if self.access == Access::Unknown {
+                self.probe_access(backend);
+                continue;
+            }
+            let (config, protocol) = (&backend.settings.config, self.output.protocol);
+            let limits = RequestLimits {
+                bulk_bytes_max: if protocol.is_memcached() {
+                    config.item_size_max
+                } else {
+                    config.proto_max_bulk_len
+                },
+                unauthenticated: self.access == Access::Denied,
+                ..RequestLimits::default()
+            };
+            let progress = match protocol {
+                Protocol::Resp2 | Protocol::Resp3 => parser.advance(bytes, &limits),
+                Protocol::Memcached => advance_memcached(&mut parser, bytes, &limits),
+                Protocol::MemcachedBinary => {
+                    Ok(memcached_binary::advance_parser(&mut parser, bytes, &limits))
+                }
+            };
+            match progress {
+                Ok(Progress::Complete { consumed }) => {
+                    let args = parser.args(bytes);
+                    let handled = if protocol.is_memcached() {
+                        memcached::handle(self, backend, args, parser.is_truncated())
+                    } else {
+                        redis::handle(self, backend, args)
+                    };
+                    if handled == Handled::Consumed {
+                        self.input_start += consumed;
+                        backend.counters.requests += 1;
+                    }
+                    self.is_before_first_request = false;
+                    parser.reset();
+                }
+                Ok(Progress::Incomplete { keep }) => {
+                    input.truncate(self.input_start + keep);
+                    self.needs_input = true;
+                    break;
+                }
+                Err(error) => {
+                    let prefix = if protocol.is_memcached() { &b""[..] } else { b"ERR " };
+                    self.respond(|reply| reply.error_bytes(&[prefix, &error.0].concat()));
+                    self.is_closing = true;
+                }
+            }
+        }
+        if 2 * self.input_start >= input.len() {
+            input.drain(..std::mem::take(&mut self.input_start));
+        }
+        self.needs_input |= input.is_empty();
+        (self.connection.input, self.parser) = (input, parser);
+    }
+
+    /// Finds out whether the client must log in, from a recent answer or by querying a node.
+    #[cold]
+    fn probe_access(&mut self, backend: &mut Backend) {
+        match self.pool.access.get().filter(|(_, at_us)| backend.now_us() < at_us + ACCESS_CACHE_US) {
+            Some((is_allowed, _)) => self.set_access(backend, is_allowed),
+            None => {
+                let first = self.batch.operations.len();
+                // ONCE needs authentication, but no permission.
+                self.batch.push_command(Operation::new(Route::Any, Kind::Read), &[b"ONCE"]);
+                self.batch.barrier_from(first, Completion::AccessProbe);
+            }
+        }
+    }
+
+    /// Adopts the user names in the client's certificate, after the TLS handshake.
+    #[cold]
+    fn use_certificate(&mut self, backend: &mut Backend) {
+        let field = backend.settings.config.tls.auth_clients_user;
+        if let Transport::Tls(stream) = &self.connection.transport
+            && field != UserNameField::Off
+        {
+            // A name that contains a space cannot be a user's.
+            let names = stream
+                .peer_user_names(field)
+                .into_iter()
+                .filter(|name| !name.is_empty() && !name.contains(' '));
+            let certificate_users = names.collect::<Vec<_>>().join(" ");
+            self.set_profile(backend, Profile { certificate_users, ..self.pool.profile.clone() });
+        }
+    }
+}

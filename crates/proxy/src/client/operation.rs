@@ -1,0 +1,179 @@
+//! An operation: one request to one node, which is retried until it has a reply.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use pycluster_resp::memcached_binary::RequestId;
+use pycluster_resp::slot::SlotIndex;
+
+use crate::backend::{Digest, Lane, Pool, Token};
+use crate::routes::Route;
+use crate::table::Key;
+
+/// How an operation is retried when its reply is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It is repeated. A later write to its keys waits for its reply, so that a retry cannot see that write.
+    Read,
+    /// It is repeated with the same idempotency token.
+    Write,
+    /// It is repeated, because running it twice does no harm.
+    Idempotent,
+    /// It is not repeated, because pub/sub delivers a message at most once.
+    Publish,
+}
+
+/// The keys that an operation may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    None,
+    Slot(SlotIndex),
+    All,
+}
+
+impl Scope {
+    pub fn overlaps(self, other: Self) -> bool {
+        self != Self::None
+            && other != Self::None
+            && (self == other || self == Self::All || other == Self::All)
+    }
+
+    /// Returns a bit mask that intersects the mask of every overlapping scope.
+    #[inline]
+    pub fn mask(self) -> u64 {
+        match self {
+            Self::None => 0,
+            Self::Slot(slot) => 1 << (slot.get() % 64),
+            Self::All => u64::MAX,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Waiting,
+    Sent,
+    Done,
+}
+
+/// How a node's reply becomes the client's response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// The reply is passed on unchanged.
+    Verbatim,
+    /// The reply wraps a memcached response to this request, or is a RESP error.
+    Memcached(RequestId),
+    /// The client has requested no response.
+    Discarded,
+}
+
+/// The bytes of a reply.
+#[derive(Debug)]
+pub enum StoredReply {
+    /// A range of the batch's reply buffer.
+    Buffered(Range<usize>),
+    /// A reply that is freed as soon as it has been passed on.
+    Large(Arc<Vec<u8>>),
+}
+
+/// The arguments of a blocking command, whose timeout is computed for each attempt.
+#[derive(Clone, Debug)]
+pub struct Blocking {
+    pub args: Vec<Vec<u8>>,
+    pub timeout_index: usize,
+    pub is_in_seconds: bool,
+    /// When the client's timeout ends, if it has one.
+    pub deadline_us: Option<u64>,
+    pub sent_us: u64,
+    /// The latest attempt waits for less than the remaining timeout.
+    pub is_shortened: bool,
+}
+
+/// The properties that few operations have.
+#[derive(Debug, Default)]
+pub struct Details {
+    /// The pool whose link carries the operation, if it is not the client's.
+    pub pool: Option<Rc<Pool>>,
+    pub blocking: Option<Blocking>,
+    /// The link on which a transaction's keys are watched.
+    pub watch_link: Option<Key>,
+    /// The scripts that must be loaded before the operation runs.
+    pub scripts: Vec<Digest>,
+    /// The destination of an ASK redirect, which applies to one attempt.
+    pub ask: Option<Route>,
+    /// The reason why the latest attempt failed.
+    pub failure: String,
+}
+
+/// One request to one node.
+pub struct Operation {
+    /// The complete commands that precede the main command, as a range of the batch's request buffer.
+    pub prefix: Range<usize>,
+    /// The number of replies to the prefix.
+    pub prefix_replies: u32,
+    /// The main command's arguments without the array header, so that a token can be put before them.
+    pub body: Range<usize>,
+    pub arg_count: usize,
+    pub route: Route,
+    pub kind: Kind,
+    pub scope: Scope,
+    pub lane: Lane,
+    /// The operation is sent only when all earlier operations of the client have their replies.
+    pub is_barrier: bool,
+    /// The operation must not overtake the earlier requests of other clients (`worker/rounds.rs`).
+    pub needs_round: bool,
+    pub encoding: Encoding,
+    pub state: State,
+    pub reply: StoredReply,
+    pub token: Option<Token>,
+    /// When the retries end. The first failure sets it.
+    pub deadline_us: Option<u64>,
+    /// An attempt has failed at or after the deadline.
+    pub is_expired: bool,
+    /// An attempt has reached a node and has not been answered.
+    pub may_have_run: bool,
+    pub details: Option<Box<Details>>,
+}
+
+impl Operation {
+    /// Creates an operation without a request.
+    #[inline]
+    pub fn new(route: Route, kind: Kind) -> Self {
+        Self {
+            prefix: 0..0,
+            prefix_replies: 0,
+            body: 0..0,
+            arg_count: 0,
+            route,
+            kind,
+            scope: if let Route::Slot(slot) = route { Scope::Slot(slot) } else { Scope::None },
+            lane: Lane::Shared,
+            is_barrier: false,
+            needs_round: kind == Kind::Publish,
+            encoding: Encoding::Verbatim,
+            state: State::Waiting,
+            reply: StoredReply::Buffered(0..0),
+            token: None,
+            deadline_us: None,
+            is_expired: false,
+            may_have_run: false,
+            details: None,
+        }
+    }
+
+    /// Makes the operation use the shared link of another pool than its client's.
+    pub fn in_pool(mut self, pool: Rc<Pool>) -> Self {
+        self.details_mut().pool = Some(pool);
+        self
+    }
+
+    pub fn details_mut(&mut self) -> &mut Details {
+        self.details.get_or_insert_default()
+    }
+
+    #[inline]
+    pub fn blocking(&self) -> Option<&Blocking> {
+        self.details.as_ref()?.blocking.as_ref()
+    }
+}

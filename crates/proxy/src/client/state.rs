@@ -1,0 +1,101 @@
+//! The state that few clients have, and the links that belong to one client.
+
+use std::rc::Rc;
+
+use pycluster_system::sockets::{format_address, unknown_address};
+use rustix::io::Errno;
+
+use super::Client;
+use crate::backend::{Backend, Lane, Pool, Profile, TokenSource};
+use crate::redis::{Subscriptions, Transaction, Watch};
+use crate::table::Key;
+
+/// The state that is allocated on first use, so that an ordinary connection stays small.
+#[derive(Default)]
+pub struct ClientState {
+    pub name: Vec<u8>,
+    pub library_name: Vec<u8>,
+    pub library_version: Vec<u8>,
+    pub transaction: Option<Box<Transaction>>,
+    pub watch: Option<Watch>,
+    pub subscriptions: Option<Box<Subscriptions>>,
+    pub blocking_tokens: TokenSource,
+    /// The client's private and subscription links. Some may have been closed.
+    pub links: Vec<Key>,
+    /// The link that carried the latest operation that was not on a shared link.
+    pub latest_link: Key,
+}
+
+impl ClientState {
+    /// Returns the size of the queued commands.
+    pub fn transaction_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.len_bytes())
+    }
+}
+
+impl Client {
+    pub fn state_mut(&mut self) -> &mut ClientState {
+        self.state.get_or_insert_default()
+    }
+
+    pub fn peer_address(&self) -> String {
+        let peer = rustix::net::getpeername(&self.connection.socket).ok().flatten();
+        peer.map_or_else(unknown_address, format_address)
+    }
+
+    /// Changes the client's user, database or protocol version. No operation may be in flight.
+    pub fn set_profile(&mut self, backend: &mut Backend, profile: Profile) {
+        if profile == self.pool.profile {
+            return;
+        }
+        // Subscriptions depend only on the user.
+        let changes_user = profile.credentials != self.pool.profile.credentials;
+        self.close_links(backend, |lane| lane == Lane::Private || changes_user);
+        if let Some(subscriptions) = self.subscriptions_mut() {
+            subscriptions.needs_restore |= changes_user;
+        }
+        self.pool = backend.pool(profile);
+    }
+
+    pub fn subscriptions_mut(&mut self) -> Option<&mut Subscriptions> {
+        self.state.as_mut()?.subscriptions.as_deref_mut()
+    }
+
+    /// Closes the client's links in the selected lanes. Their operations get no reply.
+    pub fn close_links(&mut self, backend: &mut Backend, is_selected: impl Fn(Lane) -> bool) {
+        for key in self.state.iter().flat_map(|state| &state.links) {
+            if backend.links.get(*key).is_some_and(|link| is_selected(link.lane)) {
+                backend.links.remove(*key);
+            }
+        }
+    }
+
+    /// Returns the client's own link to a node, and opens it if necessary.
+    pub(super) fn own_link(
+        &mut self,
+        backend: &mut Backend,
+        pool: Option<Rc<Pool>>,
+        node: usize,
+        lane: Lane,
+    ) -> Result<Key, Errno> {
+        let (owner, pool) = (self.key, pool.unwrap_or_else(|| Rc::clone(&self.pool)));
+        let (state, node_id) = (self.state_mut(), backend.routes.nodes[node].id);
+        state.links.retain(|key| backend.links.get(*key).is_some());
+        let is_match = |key: &&Key| {
+            backend.links.get(**key).is_some_and(|link| {
+                link.node_id == node_id
+                    && link.lane == lane
+                    && (lane == Lane::Subscription || Rc::ptr_eq(&link.pool, &pool))
+            })
+        };
+        state.latest_link = match state.links.iter().find(is_match) {
+            Some(key) => *key,
+            None => {
+                let key = backend.open_link(&pool, node, lane, owner)?;
+                state.links.push(key);
+                key
+            }
+        };
+        Ok(state.latest_link)
+    }
+}

@@ -1,0 +1,143 @@
+//! The proxy: serves a cluster's slots, or a plain port's shard, as one standalone Redis or memcached server.
+//!
+//! An acceptor thread hands each connection to a worker thread. A worker turns its clients' requests into
+//! operations (`client/batch.rs`), sends them over its links to the nodes (`backend/`), and retries them until
+//! they succeed or time out (`client/schedule.rs`). Workers share only the routes, the settings and the script
+//! cache. `dispatch/proxy_link.rs` is the node's side of a link.
+
+mod acceptor;
+mod backend;
+mod client;
+mod connection;
+mod frames;
+mod memcached;
+mod redis;
+mod routes;
+mod shared;
+mod table;
+mod worker;
+
+pub use routes::NodeRoute;
+pub use shared::PortOptions;
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use pycluster_config::Config;
+use pycluster_system::clock::monotonic_us;
+use pycluster_system::descriptors::raise_descriptor_limit;
+use pycluster_tls::TlsSetup;
+
+use routes::Routes;
+use shared::{Settings, Shared, lock};
+
+/// The proxy of one port. Dropping it closes all connections.
+pub struct Proxy {
+    shared: Arc<Shared>,
+    listeners: Vec<OwnedFd>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl Proxy {
+    /// Creates a proxy that does not accept connections yet.
+    ///
+    /// # Errors
+    /// Fails if the file descriptor limit is reached.
+    pub fn new(options: PortOptions, listeners: Vec<OwnedFd>) -> io::Result<Self> {
+        Ok(Self { shared: Arc::new(Shared::new(options)?), listeners, threads: Mutex::default() })
+    }
+
+    /// Applies the nodes' settings, and the secret with which the proxy authenticates to the nodes.
+    ///
+    /// # Errors
+    /// A setting or a certificate is invalid. The previous settings stay in effect.
+    pub fn configure<T: AsRef<[u8]>>(
+        &self,
+        settings: impl IntoIterator<Item = (T, T)>,
+        secret: &[u8],
+    ) -> Result<(), String> {
+        let mut config = Config::default();
+        config.set_at_start(settings).map_err(|error| error.to_string())?;
+        config.tls.is_member = true;
+        // A client may need a link of its own.
+        raise_descriptor_limit(2 * config.maxclients as u64);
+        let tls = TlsSetup::new(&config.tls)?;
+        *lock(&self.shared.settings) = Arc::new(Settings { config, tls, secret: secret.to_vec() });
+        self.shared.wake_workers();
+        Ok(())
+    }
+
+    /// Replaces the routes.
+    pub fn set_nodes(&self, nodes: Vec<NodeRoute>) {
+        let mut routes = lock(&self.shared.routes);
+        if let Some(changed) = Routes::after(&routes, nodes, self.shared.options.is_sharded, monotonic_us()) {
+            *routes = Arc::new(changed);
+            drop(routes);
+            self.shared.wake_workers();
+        }
+    }
+
+    /// Starts the threads.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot be created.
+    pub fn start(&mut self) -> io::Result<()> {
+        for index in 0..self.shared.workers.len() {
+            self.spawn("proxy-worker", move |shared| worker::Worker::new(shared, index)?.run())?;
+        }
+        let listeners = std::mem::take(&mut self.listeners);
+        self.spawn("proxy-acceptor", move |shared| acceptor::run(&shared, &listeners))
+    }
+
+    /// Returns the gauges and counters, summed over the workers.
+    pub fn stats(&self) -> [(&'static str, u64); 8] {
+        self.shared.stats()
+    }
+
+    /// Returns the reason why a thread has stopped, if one has.
+    pub fn failure(&self) -> Option<String> {
+        lock(&self.shared.failure).clone()
+    }
+
+    /// Stops accepting, closes each client once it has its last reply or after `timeout`, and joins the threads.
+    pub fn drain(&self, timeout: Duration) {
+        let deadline_us = monotonic_us().saturating_add(timeout.as_micros() as u64);
+        self.shared.drain_deadline_us.store(deadline_us, Ordering::SeqCst);
+        self.shared.acceptor_waker.wake();
+        for thread in lock(&self.threads).drain(..) {
+            // The thread catches its panics, and has recorded them as its failure.
+            let _ = thread.join();
+        }
+    }
+
+    fn spawn(
+        &self,
+        name: &str,
+        run: impl FnOnce(Arc<Shared>) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let shared = Arc::clone(&self.shared);
+        let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
+            let failure = match catch_unwind(AssertUnwindSafe(|| run(Arc::clone(&shared)))) {
+                Ok(Ok(())) => return,
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "a thread panicked".to_owned(),
+            };
+            lock(&shared.failure).get_or_insert(failure);
+            shared.stop_accepting();
+        });
+        // Without an acceptor, nothing else would stop the workers that have already started.
+        lock(&self.threads).push(spawned.inspect_err(|_| self.shared.stop_accepting())?);
+        Ok(())
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.drain(Duration::ZERO);
+    }
+}

@@ -1,0 +1,163 @@
+//! The Redis front end: turns each request into operations, or answers it locally.
+
+mod blocking;
+mod client_list;
+mod info;
+mod keyed;
+mod keyless;
+mod merge;
+mod pubsub;
+mod search;
+mod session;
+mod transaction;
+
+pub use client_list::describe;
+pub use merge::Merge;
+pub use pubsub::{Subscriptions, deliver_message, is_subscribing, restore_subscriptions};
+pub use session::{Credentials, log_in, push_login};
+pub use transaction::{Transaction, Watch};
+
+use std::ops::Range;
+
+use pycluster_protocol::{CommandError, Entry, Flags, SubscriptionKind, is_http_request};
+use pycluster_resp::Args;
+use pycluster_resp::slot::SlotIndex;
+
+use super::backend::Backend;
+use super::client::{self, Client, Handled};
+
+/// What to do with the replies to a request.
+pub enum Completion {
+    Merge(Merge),
+    /// Clear the script cache if all nodes have flushed theirs.
+    ScriptsFlushed,
+    /// WAIT or WAITAOF.
+    Waited,
+    /// The replies hold the last entry of each stream, which replaces a `$` in these XREAD arguments.
+    LastIds(Box<blocking::StreamRead>),
+    Session(Box<session::Change>),
+    Watched(Option<SlotIndex>),
+    /// The replies are those of a transaction's parts.
+    Executed(Vec<transaction::SplitCommand>),
+    Subscribed(SubscriptionKind, Vec<Vec<u8>>),
+    Unsubscribed(SubscriptionKind, Vec<Vec<u8>>),
+    Resubscribed,
+    /// CLIENT LIST, with its number.
+    ClientList(u64, client_list::Filter),
+}
+
+impl From<Completion> for client::Completion {
+    fn from(completion: Completion) -> Self {
+        Self::Redis(completion)
+    }
+}
+
+/// Handles one request.
+#[inline]
+pub fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>) -> Handled {
+    if !args.is_empty() {
+        let found = backend.options.commands.registry.find(args.get(0));
+        if let Err(error) =
+            resolve(client, backend, found, args).and_then(|entry| dispatch(client, backend, entry, args))
+        {
+            reject(client, backend, found, args, error);
+        }
+    }
+    Handled::Consumed
+}
+
+/// Writes the response to a request whose operations all have their replies.
+pub fn complete(
+    client: &mut Client,
+    backend: &mut Backend,
+    operations: Range<usize>,
+    completion: Completion,
+) {
+    match completion {
+        Completion::Merge(merge) => merge::complete(client, backend, operations, &merge),
+        Completion::ScriptsFlushed => keyless::complete_script_flush(client, backend, operations),
+        Completion::Waited => blocking::complete_wait(client, backend, operations),
+        Completion::LastIds(read) => blocking::complete_last_ids(client, operations, *read),
+        Completion::Session(change) => session::complete(client, backend, operations, *change),
+        Completion::Watched(slot) => transaction::complete_watch(client, operations.start, slot),
+        Completion::Executed(commands) => transaction::complete_split(client, backend, operations, &commands),
+        Completion::Subscribed(kind, names) => {
+            pubsub::complete_subscribe(client, backend, operations, kind, names)
+        }
+        Completion::Unsubscribed(kind, names) => pubsub::complete_unsubscribe(client, backend, kind, &names),
+        Completion::ClientList(number, filter) => {
+            client_list::complete(client, backend, operations.start, number, &filter)
+        }
+        Completion::Resubscribed => pubsub::complete_restore(client, operations),
+    }
+}
+
+#[inline]
+fn resolve(
+    client: &Client,
+    backend: &Backend,
+    found: Option<Entry>,
+    args: Args<'_>,
+) -> Result<Entry, CommandError> {
+    if client.access != client::Access::Granted
+        && !found.is_some_and(|entry| entry.spec.flags.contains(Flags::NO_AUTH))
+    {
+        return Err(CommandError::NO_AUTH);
+    }
+    backend.options.commands.registry.resolve_and_check_arity(found, args)
+}
+
+#[inline]
+fn dispatch(
+    client: &mut Client,
+    backend: &mut Backend,
+    entry: Entry,
+    args: Args<'_>,
+) -> Result<(), CommandError> {
+    let spec = entry.spec;
+    if let Some(state) = &client.state {
+        if state.transaction.is_some()
+            && !matches!(spec.name, "exec" | "discard" | "multi" | "quit" | "reset")
+        {
+            return transaction::queue(client, backend, entry, args);
+        }
+        if state.subscriptions.is_some()
+            && !client.output.is_resp3()
+            && pubsub::answer_in_subscribed_mode(client, spec, args)?
+        {
+            return Ok(());
+        }
+    }
+    if keyed::is_data_command(spec) {
+        keyed::push(client, backend, spec, args)
+    } else {
+        keyless::push(client, backend, spec, args)
+    }
+}
+
+#[cold]
+fn reject(
+    client: &mut Client,
+    backend: &mut Backend,
+    found: Option<Entry>,
+    args: Args<'_>,
+    mut error: CommandError,
+) {
+    if found.is_none() && is_http_request(args) {
+        return client.abort("it sent an HTTP request");
+    }
+    if found.is_some_and(|entry| entry.spec.name == "exec") {
+        transaction::discard(client, backend);
+        error = error.into_execabort();
+    } else if let Some(transaction) = client.state.as_mut().and_then(|state| state.transaction.as_mut()) {
+        transaction.is_aborted = true;
+    }
+    client.respond(|reply| reply.error_bytes(error.as_bytes()));
+}
+
+/// Returns the error for a command that only a node's own port accepts.
+fn unsupported(name: &str) -> CommandError {
+    CommandError::new(format!(
+        "ERR '{name}' is not supported at a proxy port; connect to a node or to a plain port"
+    ))
+}

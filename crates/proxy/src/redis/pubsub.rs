@@ -1,0 +1,337 @@
+//! Subscriptions. The proxy keeps each client's subscriptions, and repeats them when a link or a route changes.
+//!
+//! Channels and patterns are subscribed on the home shard, which also receives every PUBLISH. Messages
+//! therefore keep their order, and PUBLISH counts its receivers, as on a single server. Each node publishes its
+//! keyspace events only to its own subscribers, so a subscription that can match them is made on all shards.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use indexmap::IndexSet;
+use pycluster_protocol::{
+    CommandError, CommandSpec, SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error,
+};
+use pycluster_resp::Args;
+use pycluster_resp::slot::{SlotIndex, key_slot};
+
+use super::Completion;
+use crate::backend::{Backend, Lane};
+use crate::client::{Batch, Client, Kind, Operation};
+use crate::frames::{elements, error_text, string};
+use crate::routes::{Destination, Route};
+
+const KINDS: [SubscriptionKind; 3] =
+    [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
+const EVENT_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
+
+/// A client's confirmed subscriptions.
+#[derive(Default)]
+pub struct Subscriptions {
+    names: [IndexSet<Vec<u8>>; 3],
+    /// A link has closed or the routes have changed since the subscriptions were made.
+    pub needs_restore: bool,
+    /// While a subscription awaits its confirmation, the messages that must follow it.
+    early: Option<EarlyMessages>,
+}
+
+#[derive(Default)]
+struct EarlyMessages {
+    /// Each message, with the kind and name of its subscription.
+    messages: Vec<(SubscriptionKind, Vec<u8>, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl Subscriptions {
+    pub(super) fn names(&self, kind: SubscriptionKind) -> &IndexSet<Vec<u8>> {
+        &self.names[kind as usize]
+    }
+
+    /// Returns the count that a confirmation reports. Shard channels are counted separately.
+    fn count(&self, kind: SubscriptionKind) -> usize {
+        let is_counted = |other: &&SubscriptionKind| {
+            (**other == SubscriptionKind::Shard) == (kind == SubscriptionKind::Shard)
+        };
+        KINDS.iter().filter(is_counted).map(|kind| self.names(*kind).len()).sum()
+    }
+}
+
+/// Handles a command that subscribes or unsubscribes.
+pub(super) fn push(
+    client: &mut Client,
+    backend: &mut Backend,
+    spec: &CommandSpec,
+    args: Args<'_>,
+) -> Result<(), CommandError> {
+    let is_named = |kind: &SubscriptionKind| <[_; 2]>::from(kind.confirmation_types()).contains(&spec.name);
+    let kind = KINDS.into_iter().find(is_named).ok_or_else(|| super::unsupported(spec.name))?;
+    let subscribes = spec.name == kind.confirmation_types().0;
+    backend.subscribers.push(client.key);
+    // Created now, so that a link that fails before the confirmation is noticed.
+    let subscriptions = client.state_mut().subscriptions.get_or_insert_default();
+    subscriptions.early = subscribes.then(EarlyMessages::default);
+    let names = if args.len() > 1 {
+        args.skip(1).to_vec()
+    } else {
+        subscriptions.names(kind).iter().cloned().collect()
+    };
+    let first = client.batch.operations.len();
+    for (route, names) in place(backend, kind, &names) {
+        // A shard that is down has no subscription to remove.
+        if subscribes || backend.is_available(route) {
+            push_operation(&mut client.batch, route, spec.name, &names);
+        }
+    }
+    let completion =
+        if subscribes { Completion::Subscribed(kind, names) } else { Completion::Unsubscribed(kind, names) };
+    client.batch.barrier_from(first, completion.into());
+    Ok(())
+}
+
+/// Returns whether a client is changing its subscriptions, and a round can wait for the change without a deadlock.
+pub fn is_subscribing(client: &Client) -> bool {
+    let operations = &client.batch.operations[client.batch.head..];
+    operations.last().is_some_and(|operation| operation.lane == Lane::Subscription)
+        && !operations.iter().any(|operation| operation.needs_round)
+}
+
+/// Applies the restrictions of a subscribed RESP2 connection. Returns true if it has answered the command.
+pub(super) fn answer_in_subscribed_mode(
+    client: &mut Client,
+    spec: &CommandSpec,
+    args: Args<'_>,
+) -> Result<bool, CommandError> {
+    if !is_allowed_while_subscribed(spec) {
+        return Err(subscribed_mode_error(spec));
+    }
+    if spec.name != "ping" {
+        return Ok(false);
+    }
+    if args.len() > 2 {
+        return Err(CommandError::wrong_arity(spec.name));
+    }
+    client.respond(|reply| {
+        reply.array(2);
+        reply.bulk(b"pong");
+        reply.bulk(args.get(1));
+    });
+    Ok(true)
+}
+
+pub(super) fn complete_subscribe(
+    client: &mut Client,
+    backend: &mut Backend,
+    operations: Range<usize>,
+    kind: SubscriptionKind,
+    names: Vec<Vec<u8>>,
+) {
+    if let Some(error) =
+        operations.map(|index| client.batch.reply(index)).find(|reply| error_text(reply).is_some())
+    {
+        client.output.raw(error);
+    } else {
+        for name in names {
+            confirm(client, kind, kind.confirmation_types().0, Some(&name), |names| {
+                _ = names.insert(name.clone())
+            });
+        }
+    }
+    let early = client.subscriptions_mut().and_then(|subscriptions| subscriptions.early.take());
+    for (kind, name, frame) in early.unwrap_or_default().messages {
+        write_message(client, kind, &name, &frame);
+    }
+    close_if_unsubscribed(client, backend);
+}
+
+pub(super) fn complete_unsubscribe(
+    client: &mut Client,
+    backend: &mut Backend,
+    kind: SubscriptionKind,
+    names: &[Vec<u8>],
+) {
+    let message_type = kind.confirmation_types().1;
+    if names.is_empty() {
+        confirm(client, kind, message_type, None, |_| {});
+    }
+    for name in names {
+        confirm(client, kind, message_type, Some(name), |names| _ = names.swap_remove(name));
+    }
+    close_if_unsubscribed(client, backend);
+}
+
+/// Repeats a client's subscriptions if necessary, and closes the links that no longer carry any. The batch must be
+/// empty.
+#[inline]
+pub fn restore_subscriptions(client: &mut Client, backend: &mut Backend) {
+    let Some(state) = client.state.as_mut().filter(|_| !client.is_closing) else { return };
+    let Some(subscriptions) =
+        state.subscriptions.as_mut().filter(|subscriptions| subscriptions.needs_restore)
+    else {
+        return;
+    };
+    subscriptions.needs_restore = false;
+    backend.subscribers.push(client.key);
+    let mut node_ids = Vec::new();
+    for kind in KINDS {
+        for (route, names) in place(backend, kind, subscriptions.names(kind)) {
+            // A shard that is down is subscribed to when the routes change again.
+            if let Destination::Node(index) = backend.resolve(route) {
+                node_ids.push(backend.routes.nodes[index].id);
+                push_operation(&mut client.batch, route, kind.confirmation_types().0, &names);
+            }
+        }
+    }
+    for key in &state.links {
+        if backend
+            .links
+            .get(*key)
+            .is_some_and(|link| link.lane == Lane::Subscription && !node_ids.contains(&link.node_id))
+        {
+            backend.links.remove(*key);
+        }
+    }
+    client.batch.barrier_from(0, Completion::Resubscribed.into());
+}
+
+pub(super) fn complete_restore(client: &mut Client, operations: Range<usize>) {
+    let Some(error) = operations.filter_map(|index| error_text(client.batch.reply(index))).next() else {
+        return;
+    };
+    if !error.starts_with(b"CLUSTERDOWN") {
+        client.abort(&format!("its subscriptions cannot be restored: {}", String::from_utf8_lossy(error)));
+    } else if let Some(subscriptions) = client.subscriptions_mut() {
+        subscriptions.needs_restore = true;
+    }
+}
+
+/// Passes a push from a subscription link on to the client, if it is a message that the client should get.
+pub fn deliver_message(client: &mut Client, backend: &Backend, frame: &[u8], is_from_home: bool) {
+    let mut fields = elements(frame).map(|field| string(field).unwrap_or_default());
+    let (Some(message_type), Some(name), Some(subscriptions)) =
+        (fields.next(), fields.next(), client.subscriptions_mut())
+    else {
+        return;
+    };
+    let (kind, channel) = match message_type {
+        b"message" => (SubscriptionKind::Channel, name),
+        b"pmessage" => (SubscriptionKind::Pattern, fields.next().unwrap_or_default()),
+        b"smessage" => (SubscriptionKind::Shard, name),
+        // The node has given up the slot of a shard channel.
+        b"sunsubscribe" => {
+            subscriptions.needs_restore |= subscriptions.names(SubscriptionKind::Shard).contains(name);
+            return;
+        }
+        _ => return,
+    };
+    // A published message reaches every node that has a matching subscription.
+    let is_only_copy = is_from_home || kind == SubscriptionKind::Shard || is_event_channel(channel);
+    if !is_only_copy {
+        return;
+    }
+    let is_confirmed = subscriptions.names(kind).contains(name);
+    let mut early_bytes = 0;
+    match subscriptions.early.as_mut().filter(|early| !is_confirmed || early.bytes > 0) {
+        Some(early) => {
+            early.messages.push((kind, name.to_vec(), frame.to_vec()));
+            early.bytes += frame.len();
+            early_bytes = early.bytes;
+        }
+        None => write_message(client, kind, name, frame),
+    }
+    let limit_bytes = backend.settings.config.output_limits.pubsub.hard_bytes;
+    if limit_bytes > 0 && (client.output.queue.len() + early_bytes) as u64 > limit_bytes {
+        client.abort("its unread messages exceed client-output-buffer-limit");
+    }
+}
+
+/// Writes a message if the client has its subscription.
+fn write_message(client: &mut Client, kind: SubscriptionKind, name: &[u8], frame: &[u8]) {
+    if client.subscriptions_mut().is_some_and(|subscriptions| subscriptions.names(kind).contains(name)) {
+        client.output.raw(if client.output.is_resp3() { b">" } else { b"*" });
+        client.output.raw(&frame[1..]);
+    }
+}
+
+/// Groups names by the routes on which they are subscribed.
+fn place<'a>(
+    backend: &Backend,
+    kind: SubscriptionKind,
+    names: impl IntoIterator<Item = &'a Vec<u8>>,
+) -> Vec<(Route, Vec<&'a [u8]>)> {
+    let names: Vec<&[u8]> = names.into_iter().map(Vec::as_slice).collect();
+    if kind == SubscriptionKind::Shard {
+        let mut by_slot: BTreeMap<u16, Vec<&[u8]>> = BTreeMap::new();
+        names.into_iter().for_each(|name| by_slot.entry(key_slot(name).get()).or_default().push(name));
+        return by_slot
+            .into_iter()
+            .filter_map(|(slot, names)| Some((Route::Slot(SlotIndex::new(slot)?), names)))
+            .collect();
+    }
+    let can_match_events = |name: &&[u8]| {
+        if kind == SubscriptionKind::Pattern { can_match_events(name) } else { is_event_channel(name) }
+    };
+    let events: Vec<&[u8]> = names.iter().copied().filter(can_match_events).collect();
+    let shards = backend
+        .routes
+        .all_shards()
+        .into_iter()
+        .filter(|route| !events.is_empty() && backend.is_available(*route));
+    let mut placed: Vec<_> = shards.map(|route| (route, events.clone())).collect();
+    placed.extend((!names.is_empty()).then_some((Route::Home, names)));
+    placed
+}
+
+fn is_event_channel(channel: &[u8]) -> bool {
+    EVENT_PREFIXES.iter().any(|prefix| channel.starts_with(prefix))
+}
+
+/// Returns whether the text before a pattern's first special character is compatible with an event's channel.
+fn can_match_events(pattern: &[u8]) -> bool {
+    let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default();
+    is_event_channel(literal) || EVENT_PREFIXES.iter().any(|prefix| prefix.starts_with(literal))
+}
+
+/// Adds an operation that subscribes or unsubscribes. Such a command has no reply, so ONCE marks its end.
+fn push_operation(batch: &mut Batch, route: Route, command: &str, names: &[&[u8]]) {
+    let start = batch.position();
+    batch.write_array(1 + names.len());
+    batch.write_arg(command.as_bytes());
+    names.iter().for_each(|name| batch.write_arg(name));
+    let operation = Operation {
+        prefix: start..batch.position(),
+        lane: Lane::Subscription,
+        ..Operation::new(route, Kind::Idempotent)
+    };
+    batch.push_command(operation, &[b"ONCE"]);
+}
+
+/// Applies a change to the client's subscriptions and writes its confirmation.
+fn confirm(
+    client: &mut Client,
+    kind: SubscriptionKind,
+    message_type: &str,
+    name: Option<&[u8]>,
+    change: impl FnOnce(&mut IndexSet<Vec<u8>>),
+) {
+    let subscriptions = client.state_mut().subscriptions.get_or_insert_default();
+    change(&mut subscriptions.names[kind as usize]);
+    let count = subscriptions.count(kind);
+    let out = &mut client.output;
+    out.push(3);
+    out.bulk(message_type.as_bytes());
+    match name {
+        Some(name) => out.bulk(name),
+        None => out.null(),
+    }
+    out.integer(count as i64);
+}
+
+fn close_if_unsubscribed(client: &mut Client, backend: &mut Backend) {
+    let state = client.state_mut();
+    if state
+        .subscriptions
+        .take_if(|subscriptions| subscriptions.names.iter().all(IndexSet::is_empty))
+        .is_some()
+    {
+        client.close_links(backend, |lane| lane == Lane::Subscription);
+    }
+}

@@ -1,0 +1,159 @@
+//! The state that the threads of one port share.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use pycluster_config::Config;
+use pycluster_protocol::CommandTables;
+use pycluster_system::waker::Waker;
+use pycluster_tls::TlsSetup;
+
+use super::backend::ScriptCache;
+use super::routes::Routes;
+
+/// The options of a port, which do not change while the proxy runs.
+#[derive(Clone, Copy, Debug)]
+pub struct PortOptions {
+    pub port: u16,
+    pub is_memcached: bool,
+    /// The database that a new client uses.
+    pub database: usize,
+    /// False for a plain port's shard, which has no slots.
+    pub is_sharded: bool,
+    /// Run a transaction that spans slots as one transaction per slot.
+    pub splits_transactions: bool,
+    /// How long a request waits for its shard.
+    pub timeout_us: u64,
+    pub workers: usize,
+    pub commands: CommandTables,
+}
+
+/// The nodes' settings, which the proxy applies to its own clients too.
+#[derive(Default)]
+pub struct Settings {
+    pub config: Config,
+    pub tls: TlsSetup,
+    pub secret: Vec<u8>,
+}
+
+/// The inbox and the statistics of a worker. The alignment keeps each worker's counters in its own cache lines.
+#[repr(align(128))]
+pub struct WorkerHandle {
+    pub waker: Waker,
+    pub accepted: Mutex<Vec<OwnedFd>>,
+    /// The number of clients, including those in `accepted`.
+    pub clients: AtomicU64,
+    pub links: AtomicU64,
+    pub requests: AtomicU64,
+    pub retries: AtomicU64,
+    pub timeouts: AtomicU64,
+    /// The latest round that the worker has completed, and the latest that it has started (`worker/rounds.rs`).
+    pub completed_round: AtomicU64,
+    pub awaited_round: AtomicU64,
+    /// The worker's clients, and the number of the CLIENT LIST for which it has listed them.
+    pub client_list: Mutex<(u64, Vec<ClientLine>)>,
+}
+
+/// A client's line in the reply to CLIENT LIST.
+#[derive(Clone)]
+pub struct ClientLine {
+    pub id: u64,
+    pub is_subscribed: bool,
+    pub text: String,
+}
+
+/// The state that the threads of one port share.
+pub struct Shared {
+    pub options: PortOptions,
+    pub settings: Mutex<Arc<Settings>>,
+    pub routes: Mutex<Arc<Routes>>,
+    pub scripts: Mutex<ScriptCache>,
+    pub workers: Vec<WorkerHandle>,
+    pub acceptor_waker: Waker,
+    /// The time at which a drain closes the remaining clients, or `u64::MAX` while the proxy is not draining.
+    pub drain_deadline_us: AtomicU64,
+    /// The acceptor has stopped, so the workers drain their clients.
+    pub is_draining: AtomicBool,
+    pub failure: Mutex<Option<String>>,
+    pub connections_received: AtomicU64,
+    pub connections_rejected: AtomicU64,
+    pub last_client_id: AtomicU64,
+    pub latest_round: AtomicU64,
+    pub client_lists_requested: AtomicU64,
+}
+
+impl Shared {
+    pub fn new(options: PortOptions) -> io::Result<Self> {
+        let handle = |_| {
+            let [clients, links, requests, retries, timeouts, completed_round, awaited_round] =
+                Default::default();
+            Ok(WorkerHandle {
+                waker: Waker::new()?,
+                accepted: Mutex::default(),
+                clients,
+                links,
+                requests,
+                retries,
+                timeouts,
+                completed_round,
+                awaited_round,
+                client_list: Mutex::default(),
+            })
+        };
+        Ok(Self {
+            options,
+            settings: Mutex::default(),
+            routes: Mutex::default(),
+            scripts: Mutex::default(),
+            workers: (0..options.workers.max(1)).map(handle).collect::<io::Result<_>>()?,
+            acceptor_waker: Waker::new()?,
+            drain_deadline_us: AtomicU64::new(u64::MAX),
+            is_draining: AtomicBool::new(false),
+            failure: Mutex::default(),
+            connections_received: AtomicU64::new(0),
+            connections_rejected: AtomicU64::new(0),
+            last_client_id: AtomicU64::new(0),
+            latest_round: AtomicU64::new(0),
+            client_lists_requested: AtomicU64::new(0),
+        })
+    }
+
+    pub fn wake_workers(&self) {
+        self.workers.iter().for_each(|worker| worker.waker.wake());
+    }
+
+    /// Makes the acceptor stop and the workers drain their clients.
+    pub fn stop_accepting(&self) {
+        self.is_draining.store(true, Ordering::SeqCst);
+        self.acceptor_waker.wake();
+        self.wake_workers();
+    }
+
+    pub fn connected_clients(&self) -> u64 {
+        self.sum(|worker| &worker.clients)
+    }
+
+    pub fn stats(&self) -> [(&'static str, u64); 8] {
+        [
+            ("workers", self.workers.len() as u64),
+            ("connected_clients", self.connected_clients()),
+            ("node_connections", self.sum(|worker| &worker.links)),
+            ("connections_received", self.connections_received.load(Ordering::Relaxed)),
+            ("rejected_connections", self.connections_rejected.load(Ordering::Relaxed)),
+            ("requests", self.sum(|worker| &worker.requests)),
+            ("retries", self.sum(|worker| &worker.retries)),
+            ("timeouts", self.sum(|worker| &worker.timeouts)),
+        ]
+    }
+
+    fn sum(&self, counter: impl Fn(&WorkerHandle) -> &AtomicU64) -> u64 {
+        self.workers.iter().map(|worker| counter(worker).load(Ordering::Relaxed)).sum()
+    }
+}
+
+/// Locks a mutex, ignoring poisoning: a panic stops the proxy anyway.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

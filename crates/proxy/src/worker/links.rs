@@ -1,0 +1,246 @@
+//! Reads the nodes' replies and gives each to its operation. A link that fails is closed, and its operations
+//! are retried.
+
+use std::os::fd::AsFd;
+use std::rc::Rc;
+
+use pycluster_protocol::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX};
+use pycluster_protocol::{CommandError, error_code};
+use pycluster_resp::HALT_BYTE;
+use pycluster_tls::Transport;
+use rustix::event::epoll::EventFlags;
+use rustix::io::Errno;
+
+use super::{Worker, enqueue};
+use crate::backend::{Lane, Link, Pending};
+use crate::frames::{error_text, string};
+use crate::redis;
+use crate::table::Key;
+
+/// The reason why a link is closed.
+pub(super) enum LinkFailure {
+    /// The node may have executed the requests that were sent.
+    Lost(String),
+    /// The node has executed none of the pending requests.
+    Halted(String),
+    /// The node has not replied within the timeout.
+    Stalled,
+    /// The node has rejected the handshake with an error that a retry would get too.
+    Refused(Vec<u8>),
+}
+
+impl Worker {
+    #[inline]
+    pub(super) fn serve_link(&mut self, key: Key, events: EventFlags) {
+        if events.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR)
+            && let Err(failure) = self.read_link(key)
+        {
+            return self.close_link(key, &failure);
+        }
+        let has_output =
+            |link: &Link| !link.output.queue.is_empty() || link.connection.transport.has_unsent();
+        if events.contains(EventFlags::OUT) || self.backend.links.get(key).is_some_and(has_output) {
+            self.backend.link_for_writing(key);
+        }
+    }
+
+    /// Sends the output of all links that have been written to.
+    #[inline]
+    pub(super) fn flush_links(&mut self) {
+        while let Some(key) = self.backend.unflushed.pop() {
+            let Some(link) = self.backend.links.get_mut(key) else { continue };
+            link.is_queued_for_flush = false;
+            let result = link.connection.send(&mut link.output.queue).and_then(|count| {
+                if count > 0 {
+                    link.unsent = 0;
+                    // A hung node's socket accepts data for a while, so only one large request counts as progress.
+                    if link.lane != Lane::Shared {
+                        link.active_us = self.backend.now.monotonic_us;
+                    }
+                }
+                link.connection.set_interest(self.backend.poll.as_fd(), true, !link.output.queue.is_empty())
+            });
+            if let Err(error) = result {
+                // The node may have explained why it closed the link.
+                let failure = self.read_link(key).err();
+                self.close_link(key, &failure.unwrap_or_else(|| connection_failure(error)));
+            }
+        }
+    }
+
+    #[inline]
+    fn read_link(&mut self, key: Key) -> Result<(), LinkFailure> {
+        let Some(link) = self.backend.links.get_mut(key) else { return Ok(()) };
+        match link.connection.receive(&mut self.spare) {
+            Ok(0) => return Err(LinkFailure::Lost("its primary closed the connection".to_owned())),
+            Ok(_) => link.active_us = self.backend.now.monotonic_us,
+            Err(Errno::AGAIN | Errno::INTR) => {}
+            Err(error) => {
+                let tls_error = if let Transport::Tls(stream) = &link.connection.transport {
+                    stream.error()
+                } else {
+                    None
+                };
+                return Err(tls_error.map_or_else(|| connection_failure(error), LinkFailure::Lost));
+            }
+        }
+        let (mut input, mut scanner) =
+            (std::mem::take(&mut link.connection.input), std::mem::take(&mut link.scanner));
+        let mut start = 0;
+        let invalid = |_| LinkFailure::Lost("its primary sent an invalid reply".to_owned());
+        while let Some(length) = scanner.advance(&input[start..]).map_err(invalid)? {
+            let frame = &input[start..start + length];
+            match self.handle_frame(key, frame)? {
+                // The reply keeps the buffer. A reply that follows others in one read is moved to the front.
+                Some(pending) if length > SHARED_BYTES_MAX => {
+                    let rest = input.split_off(start + length);
+                    input.drain(..std::mem::take(&mut start));
+                    let reply = std::mem::replace(&mut input, rest);
+                    if let Some(client) = self.clients.get_mut(pending.client) {
+                        client.receive_large_reply(&self.backend, pending.operation as usize, reply);
+                        enqueue(&mut self.queued, client);
+                    }
+                    continue;
+                }
+                Some(pending) => self.deliver(key, pending, frame),
+                None => {}
+            }
+            start += length;
+        }
+        input.drain(..start);
+        if let Some(link) = self.backend.links.get_mut(key) {
+            (link.connection.input, link.scanner) = (input, scanner);
+            link.connection.release_input(&mut self.spare);
+        }
+        Ok(())
+    }
+
+    /// Returns the operation that a frame answers, or handles a frame that answers none.
+    #[inline]
+    fn handle_frame(&mut self, key: Key, frame: &[u8]) -> Result<Option<Pending>, LinkFailure> {
+        let Some(link) = self.backend.links.get_mut(key) else { return Ok(None) };
+        if link.awaits_handshake {
+            return self.handle_handshake_reply(key, frame).map(|()| None);
+        }
+        if frame[0] == b'>' && link.lane == Lane::Subscription {
+            let (owner, node_id) = (link.owner, link.node_id);
+            if let Some(client) = self.clients.get_mut(owner) {
+                redis::deliver_message(client, &self.backend, frame, self.home == Some(node_id));
+                enqueue(&mut self.queued, client);
+            }
+            return Ok(None);
+        }
+        let unexpected = || LinkFailure::Lost("its primary sent an unexpected reply".to_owned());
+        let pending = link.pending.front_mut().ok_or_else(unexpected)?;
+        if frame[0] == HALT_BYTE && frame != LARGE_REPLY {
+            let (pending, error) = (*pending, frame[1..].trim_ascii_end());
+            link.pending.pop_front();
+            if let Some(client) = self.clients.get_mut(pending.client) {
+                client.receive_rejection(&mut self.backend, pending.operation as usize, error);
+                enqueue(&mut self.queued, client);
+            }
+            return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
+        }
+        // A subscription command is confirmed by pushes, and has a reply only if it fails.
+        let is_subscription_error =
+            frame[0] == b'-' && link.lane == Lane::Subscription && link.leading_error.is_none();
+        if pending.leading_replies > 0 || is_subscription_error {
+            pending.leading_replies = pending.leading_replies.saturating_sub(1);
+            if frame[0] == b'-' && link.leading_error.is_none() {
+                link.leading_error = Some(frame.to_vec());
+            }
+            return Ok(None);
+        }
+        link.blocked_until_us = 0;
+        Ok(link.pending.pop_front())
+    }
+
+    #[inline]
+    fn deliver(&mut self, key: Key, pending: Pending, frame: &[u8]) {
+        let link = self.backend.links.get_mut(key);
+        let replacement = link.and_then(|link| {
+            let error = link.leading_error.take()?;
+            match error_text(&error) {
+                _ if link.lane == Lane::Subscription => Some(error),
+                // The client has seen QUEUED for the rejected command, so EXEC must name the cause.
+                Some(text) if frame.starts_with(b"-EXECABORT") => {
+                    Some([b"-", CommandError::new(text).into_execabort().as_bytes(), b"\r\n"].concat())
+                }
+                _ => None,
+            }
+        });
+        if let Some(client) = self.clients.get_mut(pending.client) {
+            client.receive_reply(
+                &mut self.backend,
+                pending.operation as usize,
+                replacement.as_deref().unwrap_or(frame),
+            );
+            enqueue(&mut self.queued, client);
+        }
+    }
+
+    #[cold]
+    fn handle_handshake_reply(&mut self, key: Key, frame: &[u8]) -> Result<(), LinkFailure> {
+        let Some(link) = self.backend.links.get_mut(key) else { return Ok(()) };
+        link.awaits_handshake = false;
+        let pool = Rc::clone(&link.pool);
+        let error = error_text(frame).unwrap_or_else(|| frame[1..].trim_ascii_end());
+        match string(frame) {
+            // A certificate whose user has been deleted now stands for another user.
+            Some(user) if pool.user.borrow_mut().get_or_insert_with(|| user.to_vec()) == user => {
+                return Ok(());
+            }
+            None if error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes() => {
+                return Err(LinkFailure::Refused(error.to_vec()));
+            }
+            None if error == CommandError::SYNTAX.as_bytes() => {
+                return Err(LinkFailure::Halted(
+                    "its primary runs a release without proxy support".to_owned(),
+                ));
+            }
+            None if error_code(error) != b"WRONGPASS" => {
+                return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
+            }
+            _ => {}
+        }
+        if !pool.is_revoked.replace(true) {
+            self.backend.pools.remove(&pool.profile);
+            for client in self.clients.values_mut().filter(|client| Rc::ptr_eq(&client.pool, &pool)) {
+                client.abort("its user or password is no longer valid");
+                enqueue(&mut self.queued, client);
+            }
+        }
+        Err(LinkFailure::Refused(CommandError::WRONG_PASS.as_bytes().to_vec()))
+    }
+
+    #[cold]
+    pub(super) fn close_link(&mut self, key: Key, failure: &LinkFailure) {
+        let Some(link) = self.backend.links.remove(key) else { return };
+        let sent_count = link.pending.len().saturating_sub(link.unsent);
+        for (position, pending) in link.pending.iter().enumerate() {
+            let Some(client) = self.clients.get_mut(pending.client) else { continue };
+            let (backend, index, was_sent) =
+                (&mut self.backend, pending.operation as usize, position < sent_count);
+            match failure {
+                LinkFailure::Lost(cause) => client.lose_link(backend, index, cause, was_sent, false),
+                LinkFailure::Halted(cause) => client.lose_link(backend, index, cause, false, false),
+                LinkFailure::Stalled => {
+                    client.lose_link(backend, index, "its primary does not reply", was_sent, true)
+                }
+                LinkFailure::Refused(error) => client.receive_rejection(backend, index, error),
+            }
+            enqueue(&mut self.queued, client);
+        }
+        if link.lane == Lane::Subscription
+            && let Some(client) = self.clients.get_mut(link.owner)
+            && let Some(subscriptions) = client.subscriptions_mut()
+        {
+            subscriptions.needs_restore = true;
+            enqueue(&mut self.queued, client);
+        }
+    }
+}
+
+fn connection_failure(error: Errno) -> LinkFailure {
+    LinkFailure::Lost(format!("the connection to its primary failed: {error}"))
+}

@@ -1,0 +1,154 @@
+//! The network side of `MIGRATE`: one blocking connection to the target server, on its own thread.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use pycluster_tls::LinkTlsConfig;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, StreamOwned};
+
+/// Maximum length of a reply line. No valid reply to these commands is longer.
+const LINE_BYTES_MAX: u64 = 64 << 10;
+
+/// The target address and the commands to send.
+#[derive(Debug)]
+pub struct Transfer {
+    pub host: String,
+    pub port: u16,
+    /// The timeout for connecting and for each read or write.
+    pub timeout: Duration,
+    /// The preamble commands, followed by one command per key. Each gets a one-line reply.
+    pub request: Vec<u8>,
+    pub preamble_count: usize,
+    pub key_count: usize,
+    pub security: LinkTlsConfig,
+}
+
+/// The result of a transfer.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Outcome {
+    /// For each key that got a reply, whether the target stored it.
+    pub stored: Vec<bool>,
+    /// The first error, formatted as the reply for the client.
+    pub error: Option<String>,
+}
+
+impl Transfer {
+    /// Sends the keys and waits for the replies.
+    pub fn run(self) -> Outcome {
+        let mut outcome = Outcome::default();
+        if let Err(error) = self.exchange(&mut outcome) {
+            outcome.error.get_or_insert(error.to_owned());
+        }
+        outcome
+    }
+
+    fn exchange(&self, outcome: &mut Outcome) -> Result<(), &'static str> {
+        let addresses = (self.host.as_str(), self.port).to_socket_addrs();
+        let address = addresses.ok().and_then(|mut addresses| addresses.next());
+        let address = address.ok_or("IOERR error or timeout connecting to the client")?;
+        let stream = self.send(address).map_err(|_| "IOERR error or timeout writing to target instance")?;
+        let mut replies = BufReader::new(stream);
+        for index in 0..self.preamble_count + self.key_count {
+            let reply =
+                read_line(&mut replies).map_err(|_| "IOERR error or timeout reading to target instance")?;
+            let accepted = reply.starts_with('+');
+            if !accepted {
+                let text = reply.strip_prefix('-').unwrap_or(&reply);
+                outcome
+                    .error
+                    .get_or_insert_with(|| format!("ERR Target instance replied with error: {text}"));
+            }
+            if index >= self.preamble_count {
+                // Keys count only if the preamble succeeded. Otherwise they went to the wrong database or
+                // user.
+                outcome.stored.push(accepted);
+            } else if !accepted {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&self, address: SocketAddr) -> io::Result<Box<dyn Read>> {
+        let mut stream = TcpStream::connect_timeout(&address, self.timeout)?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(self.timeout))?;
+        stream.set_write_timeout(Some(self.timeout))?;
+        if let Some(config) = self.security.connector_for(&stream) {
+            let name = ServerName::from(address.ip());
+            let connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
+            let mut stream = StreamOwned::new(connection, stream);
+            stream.write_all(&self.request)?;
+            stream.flush()?;
+            return Ok(Box::new(stream));
+        }
+        stream.write_all(&self.request)?;
+        Ok(Box::new(stream))
+    }
+}
+
+fn read_line(replies: &mut impl BufRead) -> io::Result<String> {
+    let mut line = Vec::new();
+    replies.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
+    match line.strip_suffix(b"\r\n") {
+        Some(line) => Ok(String::from_utf8_lossy(line).into_owned()),
+        None => Err(io::ErrorKind::UnexpectedEof.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::thread;
+
+    use super::*;
+
+    /// Transfers two keys to a mock server that sends `replies`: one for the preamble and one per key.
+    fn transfer_to_mock(replies: &'static [u8]) -> Outcome {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let server = thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            stream.read_exact(&mut [0; 7]).unwrap();
+            stream.write_all(replies).unwrap();
+        });
+        let transfer = Transfer {
+            host: "127.0.0.1".to_owned(),
+            port,
+            timeout: Duration::from_secs(10),
+            request: b"request".to_vec(),
+            preamble_count: 1,
+            key_count: 2,
+            security: LinkTlsConfig::default(),
+        };
+        let outcome = transfer.run();
+        server.join().unwrap();
+        outcome
+    }
+
+    #[test]
+    fn migrate_result_reports_the_stored_keys_and_the_first_error() {
+        let error = |text: &str| Some(text.to_owned());
+        assert_eq!(
+            transfer_to_mock(b"+OK\r\n+OK\r\n+OK\r\n"),
+            Outcome { stored: vec![true, true], error: None }
+        );
+        let busy = "ERR Target instance replied with error: BUSYKEY Target key name already exists.";
+        assert_eq!(
+            transfer_to_mock(b"+OK\r\n-BUSYKEY Target key name already exists.\r\n+OK\r\n"),
+            Outcome { stored: vec![false, true], error: error(busy) }
+        );
+        let denied = "ERR Target instance replied with error: NOAUTH Authentication required.";
+        assert_eq!(
+            transfer_to_mock(b"-NOAUTH Authentication required.\r\n"),
+            Outcome { stored: vec![], error: error(denied) }
+        );
+        let read_error = "IOERR error or timeout reading to target instance";
+        assert_eq!(
+            transfer_to_mock(b"+OK\r\n+OK\r\n+O"),
+            Outcome { stored: vec![true], error: error(read_error) }
+        );
+    }
+}

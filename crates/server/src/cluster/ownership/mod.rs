@@ -1,0 +1,14 @@
+//! Slot ownership: which slots this node serves, and MOVED and ASK redirects for the others.
+
+mod imports;
+pub mod lease;
+mod open_slots;
+mod redirection;
+mod token_horizons;
+mod topology;
+
+pub use imports::Imports;
+pub use lease::Lease;
+pub use redirection::{check_transaction_slot, cluster_slot};
+pub use token_horizons::TokenHorizons;
+pub use topology::Topology;

@@ -1,0 +1,4 @@
+//! The memory limits that a write must pass.
+
+pub mod coordination;
+pub mod memory;

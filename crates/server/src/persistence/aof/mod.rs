@@ -1,0 +1,40 @@
+//! The append-only file (AOF): the replication stream stored on disk and replayed at the next startup.
+//!
+//! The AOF consists of a base, which is a snapshot of the keyspace, and incremental files with the later
+//! commands. A [`Manifest`] lists them. [`Aof`] is the data thread's handle: it passes the stream to the
+//! [`writer`] thread, which appends, fsyncs and rotates files, and reports the offset up to which the stream
+//! is durable. At startup, `loading/` replays the files.
+
+mod annotations;
+mod appender;
+mod check;
+mod convert;
+mod directory;
+mod errors;
+mod manifest;
+mod messages;
+mod position;
+mod probe;
+mod reader;
+pub mod rewrite;
+mod scan;
+mod state;
+mod stream_commands;
+mod task;
+mod thread;
+mod timestamps;
+mod value_commands;
+mod writer;
+mod zero_tail;
+
+pub use check::{Corruption, FileReport, ManifestReport, check_file, check_manifest};
+pub use directory::{AofPaths, DataOrigin, Directory, DirectoryError};
+pub use errors::{LoadError, StartError};
+pub use manifest::{AofFile, BaseFormat, Manifest, ManifestError};
+pub use messages::Event;
+pub use position::PositionTracker;
+pub use probe::{ExistingAof, aof_paths, aof_position, has_rdb_magic, rdb_file_position, truncate};
+pub use reader::{CommandReader, ReplayError};
+pub use rewrite::RewriteState;
+pub use state::{Aof, AofStats};
+pub use value_commands::{KeyWriter, write_memcached_metadata};

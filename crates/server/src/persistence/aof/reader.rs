@@ -1,0 +1,169 @@
+//! An incremental parser for the commands in an AOF file.
+
+use std::fmt;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use pycluster_resp::{Args, Parser, Progress, RequestLimits};
+
+use super::annotations::{Annotation, parse_timestamp, scan_annotation};
+use super::position::PositionTracker;
+use super::zero_tail::ends_in_zeros;
+
+/// Bulk strings are not limited here, because the server that wrote the file enforced its own limit.
+const LIMITS: RequestLimits = RequestLimits {
+    bulk_bytes_max: i64::MAX as u64,
+    unauthenticated: false,
+    allocates_large_bulks: true,
+    request_bytes_max: u64::MAX,
+};
+/// The partial-command buffer is freed after use if its capacity exceeds this size.
+const PENDING_CAPACITY_MAX: usize = 4 << 20;
+
+/// A malformed command, or a command that cannot be executed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplayError {
+    /// The file offset at which the command begins.
+    pub offset: u64,
+    pub reason: String,
+}
+
+impl fmt::Display for ReplayError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at offset {}", self.reason, self.offset)
+    }
+}
+
+impl std::error::Error for ReplayError {}
+
+/// The callback for each command. It receives the file offset and the arguments, and returns a reason if it
+/// rejects the command.
+pub(super) type Handler<'a> = dyn FnMut(u64, Args<'_>) -> Result<(), String> + 'a;
+
+/// Parses commands from a file that is fed in arbitrary chunks.
+#[derive(Debug, Default)]
+pub struct CommandReader {
+    parser: Parser,
+    /// Buffered bytes of an incomplete command.
+    pending: Vec<u8>,
+    /// The number of bytes of the current command that the parser has already consumed from `pending`.
+    consumed_bytes: u64,
+    /// The file offset of the next command.
+    offset: u64,
+    position: PositionTracker,
+    /// The first and last timestamp annotations so far, in Unix seconds.
+    time_range: Option<(i64, i64)>,
+}
+
+impl CommandReader {
+    /// Creates a reader that starts at file offset `offset`.
+    pub fn new(offset: u64) -> Self {
+        Self { offset, ..Self::default() }
+    }
+
+    /// Returns the file offset just after the last complete command or annotation.
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Returns the tracker of the replication position.
+    pub fn position_tracker(&self) -> &PositionTracker {
+        &self.position
+    }
+
+    /// Returns the first and last timestamp annotations so far, if there were any.
+    pub fn time_range(&self) -> Option<(i64, i64)> {
+        self.time_range
+    }
+
+    /// Returns true if a command has been received only in part.
+    pub fn has_partial_command(&self) -> bool {
+        self.consumed_bytes > 0 || !self.pending.is_empty()
+    }
+
+    /// After a parse error, returns true if the rest of the file looks like a torn write rather than
+    /// corruption.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
+    pub fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
+        ends_in_zeros(path, self.offset, &LIMITS)
+    }
+
+    /// Consumes the next chunk and calls `handle` for each command that is now complete.
+    ///
+    /// # Errors
+    /// Returns [`ReplayError`] at the first malformed or rejected command. All earlier commands have been
+    /// handled.
+    pub fn feed(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<(), ReplayError> {
+        let mut pending = std::mem::take(&mut self.pending);
+        if pending.is_empty() {
+            let unconsumed = self.process_complete_commands(bytes, handle)?;
+            pending.extend_from_slice(&bytes[unconsumed]);
+        } else {
+            pending.extend_from_slice(bytes);
+            let unconsumed = self.process_complete_commands(&pending, handle)?;
+            pending.truncate(unconsumed.end);
+            pending.drain(..unconsumed.start);
+            if pending.is_empty() && pending.capacity() > PENDING_CAPACITY_MAX {
+                pending = Vec::new();
+            }
+        }
+        self.pending = pending;
+        Ok(())
+    }
+
+    /// Handles all complete commands in `bytes`. Returns the range that must be passed again in front of the
+    /// next chunk.
+    fn process_complete_commands(
+        &mut self,
+        bytes: &[u8],
+        handle: &mut Handler<'_>,
+    ) -> Result<Range<usize>, ReplayError> {
+        let mut at = 0;
+        loop {
+            let remaining = &bytes[at..];
+            match remaining.first() {
+                None => return Ok(at..at),
+                Some(b'#') => match scan_annotation(remaining) {
+                    Annotation::Complete(length) => {
+                        self.position.on_annotation(&remaining[..length], self.offset);
+                        if let Some(unix_s) = parse_timestamp(&remaining[..length]) {
+                            self.time_range =
+                                Some((self.time_range.map_or(unix_s, |(first, _)| first), unix_s));
+                        }
+                        at += length;
+                        self.offset += length as u64;
+                        continue;
+                    }
+                    Annotation::Partial => return Ok(at..bytes.len()),
+                    Annotation::TooLong => return Err(self.error("unterminated annotation".to_owned())),
+                },
+                Some(b'*') => {}
+                Some(other) => {
+                    let reason = format!("expected '*' at the start of a command, got byte 0x{other:02x}");
+                    return Err(self.error(reason));
+                }
+            }
+            match self.parser.advance(remaining, &LIMITS) {
+                Ok(Progress::Complete { consumed }) => {
+                    let result = handle(self.offset, self.parser.args(remaining));
+                    self.parser.reset();
+                    result.map_err(|reason| self.error(reason))?;
+                    at += consumed;
+                    self.offset += consumed as u64 + std::mem::take(&mut self.consumed_bytes);
+                }
+                Ok(Progress::Incomplete { keep }) => {
+                    self.consumed_bytes += (remaining.len() - keep) as u64;
+                    return Ok(at..at + keep);
+                }
+                Err(error) => return Err(self.error(String::from_utf8_lossy(&error.0).into_owned())),
+            }
+        }
+    }
+
+    fn error(&self, reason: String) -> ReplayError {
+        ReplayError { offset: self.offset, reason }
+    }
+}

@@ -1,0 +1,137 @@
+//! BGREWRITEAOF: writes a snapshot as the new AOF base.
+
+use std::io;
+
+use pycluster_store::keyspace::Keyspace;
+use pycluster_system::log_lines;
+
+use crate::persistence::aof::{BaseFormat, Directory, Event, aof_paths};
+use crate::persistence::disk::PageCachePolicy;
+use crate::persistence::snapshot::Purpose;
+use crate::server::{Core, Server, snapshots};
+
+impl Core {
+    /// Starts a scheduled rewrite unless a snapshot or script is running. Must be called between commands, so
+    /// that the snapshot and the new incremental file start at the same stream offset.
+    #[inline]
+    pub fn rewrite_if_scheduled(&mut self) {
+        let can_begin =
+            self.server.persistence.snapshots.running.is_none() && !self.server.scripting.scripts.is_busy();
+        if self.server.persistence.aof.rewrites.scheduled && can_begin {
+            begin_rewrite(&mut self.keyspace, &mut self.server);
+        }
+    }
+
+    /// Schedules a rewrite if the AOF has grown enough, lacks a base, or may have lost data in a failed
+    /// fsync.
+    pub fn schedule_rewrite_if_due(&mut self) {
+        let Server { persistence, config, now, .. } = &mut self.server;
+        let aof = &mut persistence.aof;
+        if !aof.is_enabled() || aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some()
+        {
+            return;
+        }
+        let sizes = aof.stats();
+        let base_bytes = sizes.base_bytes.max(1);
+        let growth_percent = u128::from(sizes.current_bytes) * 100 / u128::from(base_bytes);
+        let threshold_percent = 100 + config.aof.rewrite_percentage as u128;
+        let grown = config.aof.rewrite_percentage > 0
+            && sizes.current_bytes > config.aof.rewrite_min_bytes
+            && growth_percent >= threshold_percent;
+        let wanted = grown || aof.rewrites.needs_repair || aof.awaits_first_rewrite();
+        aof.rewrites.scheduled = wanted && aof.rewrites.backoff_elapsed(*now);
+    }
+
+    /// Handles events from the AOF writer thread.
+    pub fn handle_aof_events(&mut self) {
+        let Self { keyspace, server, .. } = self;
+        // Local clients or the primary may be waiting for the data that has become durable.
+        server.replication.acks_changed = true;
+        server.send_ack();
+        for event in server.persistence.aof.take_events() {
+            match event {
+                Event::Rotated(Ok(())) => {}
+                Event::Rotated(Err(error)) => {
+                    log_lines::add(&format!("cannot create a new incremental append only file: {error}"));
+                    // Cancelling the snapshot also fails the rewrite.
+                    snapshots::cancel_snapshot(keyspace, server, Purpose::Rewrite);
+                }
+                Event::Converted(result) => {
+                    let result = result.and_then(|()| install_base_file(server, BaseFormat::Aof));
+                    if let Err(error) = result {
+                        on_snapshot_finished(server, Err(error.to_string()));
+                    }
+                }
+                Event::Installed(result) => on_base_installed(server, result),
+                Event::RewriteNeeded => server.persistence.aof.rewrites.request_repair(),
+            }
+        }
+    }
+}
+
+fn begin_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
+    let (path, folder) = match server.persistence.aof.temporary_base_path() {
+        Some(path) => (path, Ok(())),
+        None => {
+            let directory = Directory::open_unchecked(aof_paths(&server.config));
+            (directory.temporary_base_path(), directory.create_directory())
+        }
+    };
+    let place = server.replication_info(keyspace);
+    server.persistence.aof.rotate(&server.stream.log, place, server.stream_db());
+    server.persistence.aof.rewrites.begin(server.now);
+    if let Err(error) = folder.and_then(|()| {
+        snapshots::begin_file_snapshot(keyspace, server, Purpose::Rewrite, path, PageCachePolicy::Release)
+    }) {
+        on_snapshot_finished(server, Err(error.to_string()));
+    }
+}
+
+/// Continues the rewrite after its snapshot has been written and renamed, or has failed.
+pub fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
+    let started = result.and_then(|()| {
+        let next = if server.config.aof.use_rdb_preamble {
+            install_base_file(server, BaseFormat::Rdb)
+        } else {
+            convert_base_to_commands(server)
+        };
+        next.map_err(|error| error.to_string())
+    });
+    if let Err(reason) = started {
+        log_lines::add(&format!("rewriting the append only file failed: {reason}"));
+        server.persistence.aof.abort_rewrite(server.now);
+    }
+}
+
+fn install_base_file(server: &mut Server, format: BaseFormat) -> io::Result<()> {
+    server.persistence.aof.install_base(format, || Directory::open_unchecked(aof_paths(&server.config)))
+}
+
+fn convert_base_to_commands(server: &mut Server) -> io::Result<()> {
+    let fresh = || Directory::open_unchecked(aof_paths(&server.config)).temporary_base_path();
+    let path = server.persistence.aof.temporary_base_path().unwrap_or_else(fresh);
+    // The snapshot is a point-in-time view, so keep the keys that have expired since.
+    let options = server.config.load_options(i64::MIN);
+    server.persistence.aof.convert_to_commands(path, options, server.config.databases as usize)
+}
+
+fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
+    match result {
+        Ok(base_bytes) => {
+            server.persistence.aof.rewrites.base_bytes = base_bytes;
+            server.persistence.aof.rewrites.end(true, server.now);
+            server.persistence.aof.finish_first_rewrite();
+        }
+        Err(error) => {
+            log_lines::add(&format!("cannot install the rewritten append only file: {error}"));
+            server.persistence.aof.abort_rewrite(server.now);
+        }
+    }
+}
+
+/// Aborts a running rewrite because the AOF is being stopped or restarted.
+pub fn abort_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
+    snapshots::cancel_snapshot(keyspace, server, Purpose::Rewrite);
+    server.persistence.aof.cancel_task();
+    server.persistence.aof.rewrites.cancel();
+}

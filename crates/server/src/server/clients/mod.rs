@@ -1,0 +1,20 @@
+//! Client operations that involve several subsystems: permissions, deferred replies, pub/sub, tracking and
+//! limits.
+
+mod access;
+mod blocking;
+mod command_names;
+mod confirmation;
+pub mod deferred;
+mod output_limit;
+mod pause;
+mod permission;
+mod pubsub;
+mod stalled;
+mod tracking;
+mod transactions;
+
+pub use command_names::CommandNames;
+pub use confirmation::ExecutedCommand;
+pub use deferred::DeferredClients;
+pub use permission::{AclRequest, needs_replication_check};

@@ -1,0 +1,137 @@
+//! Loads files into the keyspace in time slices, while clients get LOADING errors.
+
+use std::path::PathBuf;
+use std::{fmt, io};
+
+use pycluster_store::rdb::read::RdbError;
+use pycluster_system::clock::{Now, monotonic_us};
+
+use super::Core;
+use crate::persistence::aof::StartError;
+
+/// The length of a slice. Clients wait up to this long for their LOADING error.
+const SLICE_US: u64 = 4_000;
+
+/// An error from loading a file.
+#[derive(Debug)]
+pub struct LoadError {
+    pub path: PathBuf,
+    pub cause: LoadErrorCause,
+}
+
+/// The cause of a [`LoadError`].
+#[derive(Debug)]
+pub enum LoadErrorCause {
+    /// The file could not be read.
+    Io(io::Error),
+    /// The file is not an RDB file, or is corrupt.
+    Rdb(RdbError),
+    /// The AOF's files can't be loaded or reopened for appending.
+    Aof(StartError),
+}
+
+impl fmt::Display for LoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = self.path.display();
+        match &self.cause {
+            LoadErrorCause::Io(error) => write!(f, "cannot read {path}: {error}"),
+            LoadErrorCause::Rdb(error) => write!(f, "cannot load {path}: {error}"),
+            LoadErrorCause::Aof(error) => write!(f, "cannot load {path}: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for LoadError {}
+
+/// The progress of a loading job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The total number of bytes to load, as far as it is known.
+    pub total_bytes: u64,
+    pub loaded_bytes: u64,
+    pub keys_loaded: u64,
+    /// Keys skipped because they had expired.
+    pub keys_expired: u64,
+    /// The memory usage of the server that wrote the file, if the file records it.
+    pub writer_used_bytes: u64,
+    /// Function libraries that were skipped because they are invalid.
+    pub ignored: u64,
+}
+
+/// A job that loads one or more files incrementally.
+pub trait Job: Send {
+    /// Loads the next chunk, taking at most a millisecond or two. Returns true when loading is complete.
+    ///
+    /// # Errors
+    /// The file is unreadable or corrupt. The data loaded so far must not be used.
+    fn step(&mut self, core: &mut Core) -> Result<bool, LoadError>;
+
+    /// Returns the progress so far.
+    fn progress(&self) -> Progress;
+}
+
+/// The server's loading state.
+#[derive(Default)]
+pub struct Loading {
+    job: Option<Box<dyn Job>>,
+    started: Option<Now>,
+    /// The progress of the current or most recent job.
+    pub progress: Progress,
+    failure: Option<LoadError>,
+}
+
+impl fmt::Debug for Loading {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Loading {{ {:?} since {:?} }}", self.progress, self.started)
+    }
+}
+
+impl Loading {
+    /// Returns whether data is being loaded, and so must not be served yet.
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.started.is_some()
+    }
+
+    /// Returns when loading started, if it is in progress.
+    pub fn start_time(&self) -> Option<Now> {
+        self.started
+    }
+
+    /// Starts a job.
+    pub fn begin(&mut self, job: Box<dyn Job>, now: Now) {
+        self.progress = job.progress();
+        self.job = Some(job);
+        self.started = Some(now);
+    }
+
+    /// Takes the error that aborted loading. Loading stays active, so that the partial data is never served.
+    pub fn take_failure(&mut self) -> Option<LoadError> {
+        self.failure.take()
+    }
+}
+
+impl Core {
+    /// Continues loading for one time slice. Returns true if more remains.
+    pub fn run_load_slice(&mut self) -> bool {
+        let Some(mut job) = self.server.persistence.loading.job.take() else { return false };
+        let start_us = monotonic_us();
+        let result = loop {
+            match job.step(self) {
+                Ok(false) if monotonic_us() - start_us < SLICE_US => {}
+                result => break result,
+            }
+        };
+        let loading = &mut self.server.persistence.loading;
+        loading.progress = job.progress();
+        match result {
+            Ok(false) => {
+                loading.job = Some(job);
+                return true;
+            }
+            Ok(true) => loading.started = None,
+            Err(error) => loading.failure = Some(error),
+        }
+        false
+    }
+}

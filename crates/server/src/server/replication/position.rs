@@ -1,0 +1,86 @@
+//! The replication position of this node's data, by which `cluster/replication_position.py` orders the
+//! replicas of a shard.
+//!
+//! A primary keeps no stream while there is no reader, so its offset would not advance. It then counts
+//! keyspace changes instead of bytes, so that newer data still has a higher position.
+
+use pycluster_store::keyspace::Keyspace;
+use pycluster_store::rdb::write::ReplicationInfo;
+
+use crate::replication::{DataVersion, Log};
+use crate::server::{Core, Server};
+
+impl Server {
+    /// Returns the replication position to store in a snapshot or the AOF.
+    pub fn replication_info(&self, keyspace: &Keyspace) -> ReplicationInfo {
+        let replication = &self.replication;
+        ReplicationInfo {
+            // Only a replica needs this, because a primary emits SELECT for every new reader.
+            db: replication.upstream.as_ref().map(|_| self.replication.stream_db(&self.clients)),
+            // A standalone node has no cluster map. It counts its starts as versions, so that its newest file
+            // can be identified.
+            version: replication
+                .version
+                .version_at(self.stream.log.end())
+                .max(u64::from(!self.ownership.is_member)),
+            shard: replication.data_shard.clone(),
+            id: replication.history.id.clone(),
+            offset: self.position_offset(keyspace) as i64,
+            is_resumable: replication.has_backlog,
+        }
+    }
+
+    /// Returns the stream offset plus the number of changes that were made without a stream.
+    pub fn position_offset(&self, keyspace: &Keyspace) -> u64 {
+        let since = self.replication.streamless_since_changes;
+        self.stream.log.end() + since.map_or(0, |since| keyspace.stats.dirty.saturating_sub(since))
+    }
+
+    /// Advances the stream offset past the changes that were made without a stream.
+    pub fn skip_unreplicated_changes(&mut self, keyspace: &Keyspace) {
+        let offset = self.position_offset(keyspace);
+        if offset > self.stream.log.end() {
+            self.stream.log = Log::starting_at(offset);
+            self.replication.notified_offset = offset;
+        }
+        if let Some(since) = &mut self.replication.streamless_since_changes {
+            *since = keyspace.stats.dirty;
+        }
+    }
+
+    /// Switches between counting stream bytes and counting changes, depending on whether the stream is
+    /// `wanted`.
+    pub(crate) fn update_offset_counting(&mut self, keyspace: &Keyspace, wanted: bool) {
+        let is_streamless = !wanted && !self.replication.is_replica();
+        if is_streamless != self.replication.streamless_since_changes.is_some() {
+            self.skip_unreplicated_changes(keyspace);
+            self.replication.streamless_since_changes = is_streamless.then_some(keyspace.stats.dirty);
+        }
+    }
+
+    /// Writes the replication position to the AOF after the replication id or data version has changed.
+    pub fn on_position_changed(&mut self, keyspace: &mut Keyspace) {
+        if self.persistence.aof.is_enabled() {
+            self.dispatch_changes(keyspace);
+            self.persistence.aof.flush_to_writer(&self.stream.log);
+            self.persistence.aof.write_position_marker(self.replication_info(keyspace));
+        }
+    }
+}
+
+impl Core {
+    /// Records that this node's data is the primary's data in this version of the shard's cluster map entry.
+    pub fn set_data_version(&mut self, version: u64, shard: &str) {
+        let replication = &mut self.server.replication;
+        let previous = replication.version;
+        if replication.is_replica() {
+            replication.version.update(version);
+        } else {
+            replication.version = DataVersion::new(version);
+        }
+        if (previous, replication.data_shard.as_str()) != (replication.version, shard) {
+            shard.clone_into(&mut replication.data_shard);
+            self.server.on_position_changed(&mut self.keyspace);
+        }
+    }
+}

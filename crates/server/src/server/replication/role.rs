@@ -1,0 +1,244 @@
+//! Role changes between primary and replica, and the replica's handling of its link.
+
+use pycluster_protocol::{Category, Flags};
+use pycluster_store::keyspace::{ExpiryMode, Keyspace};
+
+use crate::acl::superuser;
+use crate::changes::UnblockReason;
+use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
+use crate::replication::{
+    DataVersion, FullSync, Handshake, History, LinkState, Log, ReplicationEvent, Upstream,
+    free_in_background, new_replication_id, write_command,
+};
+use crate::server::{Core, Server};
+
+impl Server {
+    /// Returns how lookups treat expired keys. Only the node that is authoritative for the data deletes them.
+    pub fn expiry_mode(&self) -> ExpiryMode {
+        if self.replication.is_replica() || self.config.import_mode {
+            ExpiryMode::Hide
+        } else {
+            ExpiryMode::Remove
+        }
+    }
+}
+
+impl Core {
+    /// Makes this node a replica of the primary at this address. The link is established later.
+    pub fn set_primary(&mut self, host: &str, port: u16) {
+        let server = &mut self.server;
+        let now_us = server.now.monotonic_us;
+        let down_since_us = server.replication.upstream.as_ref().and_then(|upstream| match upstream.link {
+            LinkState::Up => Some(now_us),
+            LinkState::Down | LinkState::Loading => upstream.down_since_us,
+        });
+        server.replication.close_upstream(&mut server.clients);
+        server.fail_export(&mut self.keyspace, "this node is no longer the primary of its shard");
+        server.ownership.imports.abort_all(&mut server.clients);
+        if !server.replication.is_replica() {
+            server.dispatch_changes(&mut self.keyspace);
+            server.replication.upstream_db = 0;
+            if !server.replication.has_backlog {
+                // Changes were made without a stream, so the old replication id no longer identifies this
+                // data.
+                server.replication.history = History::new(new_replication_id(&mut server.rng));
+            }
+            server.unblock_clients_on_demotion();
+            // A reply that waits only for the fsync can still succeed: the append-only file continues until a
+            // full sync.
+            server.fail_deferred_replies(|durability| durability.replicas > 0);
+        }
+        let mut upstream = Upstream::new(host.to_owned(), port, server.now.monotonic_us);
+        upstream.down_since_us = down_since_us;
+        server.replication.upstream = Some(upstream);
+        server.replication.has_backlog = true;
+        // Only the primary deletes expired keys. A replica with a fast clock would otherwise lose keys that
+        // other nodes still have.
+        self.keyspace.expiry_mode = ExpiryMode::Hide;
+        server.update_stream_enabled(&mut self.keyspace);
+        server.on_position_changed(&mut self.keyspace);
+    }
+
+    /// Promotes this node to primary. The node switches to a new replication id. Its own replicas and the old
+    /// primary's replicas can continue with a partial resync.
+    pub fn become_primary(&mut self) {
+        self.server.promote(&mut self.keyspace);
+    }
+
+    /// Turns this client's connection into the link to the primary.
+    pub fn attach_primary_session(&mut self, session: &mut Session, handshake: Handshake) {
+        let Handshake { replication_id, offset, full, data_version, version_since } = handshake;
+        let options = self.server.config.load_options(i64::MIN);
+        let sync =
+            full.then(|| FullSync::new(options, self.keyspace.empty_like(), replication_id.clone(), offset));
+        let server = &mut self.server;
+        session.flags.remove(SessionFlags::UNAUTHENTICATED);
+        session.set_user(superuser());
+        // The primary is sent acknowledgements only, never replies.
+        session.flags.insert(SessionFlags::PRIMARY | SessionFlags::REPLY_OFF);
+        session.db = server.replication.upstream_db;
+        if !full {
+            server.reset_change_tracking();
+            let is_new_id = !replication_id.is_empty() && replication_id != server.replication.history.id;
+            if is_new_id {
+                server.replication.history.shift_replication_id(replication_id, server.stream.log.end());
+                server.replication.close_replicas(&mut server.clients);
+            }
+            let (previous_version, end) = (server.replication.version, server.stream.log.end());
+            if let Some(version) = data_version {
+                server.replication.version.adopt_primary_version(version, version_since, end);
+            }
+            if is_new_id || previous_version != server.replication.version {
+                server.on_position_changed(&mut self.keyspace);
+            }
+        }
+        let now_us = server.now.monotonic_us;
+        if let Some(upstream) = &mut server.replication.upstream {
+            upstream.client = Some(session.key);
+            upstream.link = if full { LinkState::Loading } else { LinkState::Up };
+            upstream.last_received_us = now_us;
+            upstream.ack_requested = !full;
+            upstream.executed_bytes.clear();
+            upstream.sync = sync.map(Box::new);
+        }
+    }
+
+    /// Replaces the keyspace with the data received in a full sync.
+    pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
+        self.server.scripting.libraries = sync.take_libraries();
+        let FullSync { keyspace, replication_id, offset, .. } = sync;
+        let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
+        self.server.invalidate_history_offsets(offset);
+        self.server.pause_aof(&mut self.keyspace);
+        let old = std::mem::replace(&mut self.keyspace, keyspace);
+        free_in_background(old);
+        self.keyspace.expiry_mode = ExpiryMode::Hide;
+        let server = &mut self.server;
+        session.db = stream_db.unwrap_or(0);
+        server.replication.close_replicas(&mut server.clients);
+        server.replication.history = History::new(replication_id);
+        (server.replication.version, server.replication.data_shard) = (DataVersion::new(version), shard);
+        server.replication.notified_offset = offset;
+        server.stream.log = Log::starting_at(offset);
+        server.replication.progress.reset();
+        server.on_keyspace_replaced(&mut self.keyspace);
+        if let Some(upstream) = &mut server.replication.upstream {
+            upstream.link = LinkState::Up;
+            upstream.ack_requested = true;
+        }
+        server.resume_aof(&mut self.keyspace);
+        server.replication.queue_event(ReplicationEvent::Synced);
+    }
+}
+
+impl Server {
+    /// Implements [`Core::become_primary`].
+    pub fn promote(&mut self, keyspace: &mut Keyspace) {
+        if !self.replication.is_replica() {
+            return;
+        }
+        self.replication.close_upstream(&mut self.clients);
+        self.replication.upstream = None;
+        self.replication.was_promoted = true;
+        let (id, end) = (new_replication_id(&mut self.rng), self.stream.log.end());
+        self.replication.history.shift_replication_id(id, end);
+        self.replication.version = DataVersion::new(self.replication.version.version_at(end));
+        // Disconnect the replicas, so that they learn the new id in a partial resync.
+        self.replication.close_replicas(&mut self.clients);
+        self.replication.no_replicas_since_us = self.now.monotonic_us;
+        self.mark_loaded_data_unconfirmed();
+        keyspace.expiry_mode = self.expiry_mode();
+        self.update_stream_enabled(keyspace);
+        self.on_position_changed(keyspace);
+    }
+
+    /// Returns the address of this node's primary, or `None` if this node is a primary.
+    pub fn primary_address(&self) -> Option<(&str, u16)> {
+        match &self.replication.upstream {
+            Some(upstream) => Some((&upstream.host, upstream.port)),
+            None => self.ownership.topology.primary_of_replica(),
+        }
+    }
+
+    /// Returns the database selected in the stream, or `None` if the next command will emit SELECT.
+    pub fn stream_db(&self) -> Option<usize> {
+        if self.replication.is_replica() {
+            Some(self.replication.stream_db(&self.clients))
+        } else {
+            self.stream.selected_db()
+        }
+    }
+
+    /// Runs once per second: acknowledges the offset to the primary, and closes the link if it has timed out.
+    pub(super) fn check_upstream(&mut self) {
+        let now_us = self.now.monotonic_us;
+        let timeout_us = self.config.replication.timeout_s as u64 * 1_000_000;
+        let Some(upstream) = &mut self.replication.upstream else { return };
+        let Some(key) = upstream.client else { return };
+        if now_us.saturating_sub(upstream.last_received_us) > timeout_us {
+            upstream.close_reason =
+                Some("no data was received from the primary within repl-timeout".to_owned());
+            return self.clients.kill(key);
+        }
+        if upstream.link == LinkState::Up {
+            self.send_ack();
+        } else if let Some(client) = self.clients.get_mut(key) {
+            // During a full sync, the primary expects only newlines as keepalives.
+            client.reply.raw(b"\n");
+            self.clients.schedule_processing(key);
+        }
+    }
+
+    /// Unblocks all blocked clients with an error, because only a primary can serve them.
+    fn unblock_clients_on_demotion(&mut self) {
+        for key in self.replication.take_waits() {
+            if let Some(client) = self.clients.get_mut(key) {
+                client.reply.error(
+                    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
+                );
+                client.session.waiting = WaitReason::No;
+                self.clients.schedule_processing(key);
+            }
+        }
+        let waiting: Vec<ClientKey> = self.waiting.blocking.clients().collect();
+        for key in waiting {
+            if !self.clients.get_mut(key).is_some_and(|client| survives_demotion(&client.session)) {
+                self.waiting.blocking.schedule_unblock(key, UnblockReason::RoleChanged);
+            }
+        }
+    }
+}
+
+/// Returns whether a blocked client waits for a search command that can continue on a replica. A change ends
+/// with `READONLY` there, which is misleading unless the client can retry with its token.
+fn survives_demotion(session: &Session) -> bool {
+    let has_token = session.blocked.as_ref().is_some_and(|blocked| blocked.token.is_some());
+    session.last_command.is_some_and(|spec| {
+        spec.categories().contains(Category::SEARCH) && (has_token || !spec.flags.contains(Flags::WRITE))
+    })
+}
+
+impl Server {
+    /// Encodes `REPLCONF ACK` with this replica's offset and, if it has a loadable AOF, its fsynced offset.
+    pub fn encode_ack(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let (mut digits, mut synced_digits) = Default::default();
+        let offset = itoa::Buffer::format(&mut digits, self.stream.log.end());
+        let synced = itoa::Buffer::format(&mut synced_digits, self.persistence.aof.synced_offset());
+        let args: [&[u8]; 5] = [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes()];
+        let count = if self.persistence.aof.is_loadable() { 5 } else { 3 };
+        write_command(&mut bytes, args.into_iter().take(count));
+        bytes
+    }
+
+    /// Sends an acknowledgement to the primary, if the link is up.
+    pub fn send_ack(&mut self) {
+        let upstream = self.replication.upstream.as_ref().filter(|upstream| upstream.link == LinkState::Up);
+        let Some(key) = upstream.and_then(|upstream| upstream.client) else { return };
+        let encode_ack = self.encode_ack();
+        if let Some(client) = self.clients.get_mut(key) {
+            client.reply.raw(&encode_ack);
+            self.clients.schedule_processing(key);
+        }
+    }
+}

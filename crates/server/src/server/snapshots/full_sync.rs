@@ -1,0 +1,147 @@
+//! The primary's side of a full sync: sends a snapshot to replicas.
+
+use pycluster_store::keyspace::Keyspace;
+use pycluster_store::rdb::Format;
+use pycluster_store::rdb::write::write_eof;
+
+use super::save;
+use crate::clients::{Client, ClientKey, ReplicaLink, ReplicaState};
+use crate::persistence::snapshot::{BufferedSnapshot, Framing, Purpose, ReplicaSink, RunningSnapshot, Sink};
+use crate::replication::new_replication_id;
+use crate::server::{Core, Server};
+
+impl Core {
+    /// Starts a snapshot for the waiting replicas, once the diskless sync delay allows it. Only an automatic
+    /// save is preempted for that.
+    #[inline]
+    pub fn start_full_sync_if_due(&mut self) {
+        if self.server.replication.has_waiting_replicas
+            && !self.server.scripting.scripts.is_busy()
+            && (self.server.persistence.snapshots.running.is_none()
+                || self.server.persistence.saves.is_preemptible())
+        {
+            begin_if_due(&mut self.keyspace, &mut self.server);
+        }
+    }
+}
+
+#[cold]
+fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
+    let settings = server.config.replication;
+    let now_us = server.now.monotonic_us;
+    let without_keys = waiting_replicas(server).filter(|(_, link)| link.without_keys);
+    let requests =
+        without_keys.map(|(client, link)| (client.key, link.supports_eof_marker, link.without_functions));
+    for (key, reads_to_mark, without_functions) in requests.collect::<Vec<_>>() {
+        // A replica that supports EOF markers acknowledges a snapshot only if the snapshot ends with an EOF
+        // marker. The stream waits for that acknowledgement.
+        let framing = if reads_to_mark {
+            Framing::EofMarker(new_replication_id(&mut server.rng))
+        } else {
+            Framing::Length(BufferedSnapshot::default())
+        };
+        send_keyless_snapshot(keyspace, server, key, framing, !without_functions);
+    }
+    // Tools without EOF marker support are served immediately, without waiting for more replicas.
+    let length_prefixed = waiting_replicas(server).filter(|(_, link)| !link.supports_eof_marker);
+    let keys: Vec<ClientKey> = length_prefixed.map(|(client, _)| client.key).collect();
+    if !keys.is_empty() {
+        begin_full_sync(keyspace, server, keys, Framing::Length(BufferedSnapshot::default()));
+        return;
+    }
+    let waiting = waiting_replicas(server).map(|(client, link)| (client.key, link.waiting_since_us));
+    let (keys, since): (Vec<ClientKey>, Vec<u64>) = waiting.unzip();
+    let Some(first_us) = since.into_iter().min() else {
+        // Some replicas may still be in backoff.
+        let any =
+            server.replication.replicas(&server.clients).any(|(_, link)| link.state == ReplicaState::Waiting);
+        server.replication.has_waiting_replicas = any;
+        return;
+    };
+    let waited_us = now_us.saturating_sub(first_us);
+    let enough = settings.sync_replicas_max > 0 && keys.len() as i64 >= settings.sync_replicas_max;
+    if enough || waited_us >= settings.sync_delay_s as u64 * 1_000_000 {
+        let mark = new_replication_id(&mut server.rng);
+        begin_full_sync(keyspace, server, keys, Framing::EofMarker(mark));
+    }
+}
+
+/// Iterates over the replicas that wait for a snapshot and are not in backoff.
+fn waiting_replicas(server: &Server) -> impl Iterator<Item = (&Client, &ReplicaLink)> {
+    let now_us = server.now.monotonic_us;
+    let replicas = server.replication.replicas(&server.clients);
+    replicas.filter(move |(_, link)| link.state == ReplicaState::Waiting && link.sync_not_before_us <= now_us)
+}
+
+/// Sends a complete snapshot without keys in one step.
+fn send_keyless_snapshot(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    replica: ClientKey,
+    framing: Framing,
+    functions: bool,
+) {
+    let mut sink = ReplicaSink { replicas: vec![replica], framing };
+    announce_full_resync(keyspace, server, &sink);
+    let mut encoder = super::start::encode_base_header(keyspace, server, Purpose::Sync, Format::Redis10);
+    if functions {
+        super::start::write_libraries(server, &mut encoder);
+    }
+    write_eof(&mut encoder);
+    if sink.end(&mut server.clients, encoder.take_pieces(), server.now.monotonic_us).is_err() {
+        sink.abandon(&mut server.clients);
+    }
+}
+
+fn begin_full_sync(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    mut replicas: Vec<ClientKey>,
+    framing: Framing,
+) {
+    save::preempt_automatic_save(keyspace, server);
+    let mut format = Format::Redis10;
+    if super::has_field_expiries(keyspace) {
+        // Redis and Valkey encode field TTLs differently. Replicas that need the other format wait for the
+        // next snapshot.
+        let format_of = |key: &ClientKey| {
+            let link = server.clients.get(*key).and_then(|client| client.session.replica.as_ref());
+            link.map_or(Format::Valkey80, |link| link.field_expiry_format())
+        };
+        format = replicas.first().map_or(format, format_of);
+        replicas.retain(|key| format_of(key) == format);
+    }
+    let sink = ReplicaSink { replicas, framing };
+    announce_full_resync(keyspace, server, &sink);
+    let header = super::start::encode_full_header(keyspace, server, Purpose::Sync, format);
+    keyspace.begin_snapshot_walk(header, server.config.maxmemory_policy);
+    server.persistence.snapshots.running = Some(RunningSnapshot::new(Purpose::Sync, Sink::Replicas(sink)));
+    server.persistence.snapshots.pacer.restart(server.now.monotonic_us);
+}
+
+/// Announces a snapshot at the current offset to the replicas (`+FULLRESYNC`).
+fn announce_full_resync(keyspace: &mut Keyspace, server: &mut Server, sink: &ReplicaSink) {
+    // The snapshot includes all changes so far, and the stream continues from this offset.
+    server.dispatch_changes(keyspace);
+    if !server.replication.is_replica() {
+        server.stream.force_select();
+    }
+    let offset = server.stream.log.end();
+    let reply = format!("+FULLRESYNC {} {offset}\r\n", server.replication.history.id);
+    for key in &sink.replicas {
+        let Some(client) = server.clients.get_mut(*key) else { continue };
+        let Some(link) = &mut client.session.replica else { continue };
+        link.state = ReplicaState::Receiving;
+        link.position = offset;
+        if link.uses_psync {
+            client.reply.raw(reply.as_bytes());
+        }
+        if let Framing::EofMarker(mark) = &sink.framing {
+            client.reply.raw(format!("$EOF:{mark}\r\n").as_bytes());
+        }
+        server.clients.schedule_processing(*key);
+    }
+    let others =
+        server.replication.replicas(&server.clients).any(|(_, link)| link.state == ReplicaState::Waiting);
+    server.replication.has_waiting_replicas = others;
+}

@@ -1,0 +1,76 @@
+//! Keeps the search indexes in step with the keys.
+
+use pycluster_search::{Definition, Document, KeyType};
+use pycluster_system::clock::monotonic_us;
+
+use super::space::Keyspace;
+use crate::search::{INDEXED_DB, with_document};
+
+/// Indexes include hash fields until they are deleted, so that their contents do not depend on the clock.
+const BEFORE_ANY_EXPIRY_MS: i64 = i64::MIN;
+
+impl Keyspace {
+    /// Updates the search indexes after `key` was modified or removed.
+    #[inline]
+    pub fn reindex(&mut self, db: usize, key: &[u8]) {
+        if self.search.has_indexes() {
+            self.update_indexes(db, key);
+        }
+    }
+
+    #[inline(never)]
+    fn update_indexes(&mut self, db: usize, key: &[u8]) {
+        if !self.search.covers(db, key) {
+            return;
+        }
+        match self.databases[db].find(&self.hasher.hash_key(key)) {
+            Some(entry) => with_document(entry, BEFORE_ANY_EXPIRY_MS, |value| self.search.update(key, value)),
+            None => self.search.update(key, None),
+        }
+    }
+
+    /// Returns the keys that a complete index with this definition would contain, or fail to index.
+    pub fn keys_covered_by(&self, definition: &Definition) -> Vec<Vec<u8>> {
+        let (mut keys, mut cursor) = (Vec::new(), 0);
+        loop {
+            cursor = self.databases[INDEXED_DB].scan(cursor, usize::MAX, |entry| {
+                with_document(entry, BEFORE_ANY_EXPIRY_MS, |document| {
+                    let key_type = document.map(|document| match document {
+                        Document::Hash(_) => KeyType::Hash,
+                        Document::Json(_) => KeyType::Json,
+                    });
+                    if key_type == Some(definition.key_type) && definition.matches_key(entry.key()) {
+                        keys.push(entry.key().to_vec());
+                    }
+                });
+            });
+            if cursor == 0 {
+                return keys;
+            }
+        }
+    }
+
+    /// Continues the backfills for about `limit_us`. Keys that change meanwhile are indexed by their writes.
+    pub fn backfill_indexes(&mut self, limit_us: u64) {
+        let (database, start_us) = (&self.databases[INDEXED_DB], monotonic_us());
+        let has_time = || monotonic_us() - start_us < limit_us;
+        while let Some((live, retired)) = self.search.next_to_backfill() {
+            let mut cursor = live.begin_backfill_slice(start_us);
+            loop {
+                cursor = database.scan_including_hidden(cursor, 1, |entry| {
+                    let (index, key) = (&mut live.index, entry.key());
+                    if index.definition().matches_key(key) && !index.contains(key) {
+                        with_document(entry, BEFORE_ANY_EXPIRY_MS, |document| index.update(key, document));
+                    }
+                });
+                if cursor == 0 || !has_time() {
+                    break;
+                }
+            }
+            live.end_backfill_slice(cursor, retired);
+            if !has_time() {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! One index and the progress of its backfill.
+
+use std::sync::Arc;
+
+use pycluster_memory::disable_deferred_coalescing;
+use pycluster_resp::slot::SLOT_COUNT;
+use pycluster_search::{Definition, Document, Index, IndexStats};
+
+/// Queries wait for a backfill until it has run for this long, so that small indexes are always complete.
+const BACKFILL_WAIT_US: u64 = 1_000_000;
+
+/// The reason why existing keys must be indexed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackfillCause {
+    /// The index was created or altered. As in Redis, queries may see a partial index meanwhile.
+    NewDefinition,
+    /// The keys were loaded or swapped. Clients expect a complete index, so queries never see a partial one.
+    ReplacedKeys,
+}
+
+struct Backfill {
+    cause: BackfillCause,
+    /// The SCAN cursor of the next key.
+    cursor: u64,
+    /// The time of the first slice, on the monotonic clock.
+    started_us: Option<u64>,
+    slices: u64,
+    /// The complete index of the previous definition, which serves queries until the backfill ends.
+    previous: Option<Index>,
+}
+
+pub struct LiveIndex {
+    pub name: Vec<u8>,
+    pub index: Index,
+    backfill: Option<Box<Backfill>>,
+}
+
+impl LiveIndex {
+    pub(super) fn new(name: &[u8], definition: Arc<Definition>, cause: BackfillCause) -> Self {
+        disable_deferred_coalescing();
+        let is_skipped = definition.skips_initial_scan && cause == BackfillCause::NewDefinition;
+        let backfill = (!is_skipped).then(|| Backfill::new(cause, None));
+        Self { name: name.to_vec(), index: Index::new(definition), backfill }
+    }
+
+    /// Returns the index for a changed definition. It is built from the keys, in addition to the old one.
+    pub(super) fn redefine(
+        self,
+        definition: Arc<Definition>,
+        mut cause: BackfillCause,
+        retired: &mut Vec<Index>,
+    ) -> Self {
+        let mut previous = match self.backfill {
+            None => Some(self.index),
+            Some(backfill) => {
+                retired.push(self.index);
+                if backfill.cause == BackfillCause::ReplacedKeys {
+                    cause = backfill.cause;
+                }
+                backfill.previous
+            }
+        };
+        // A merged catalog can skip versions, and so replace an index by an unrelated one.
+        retired.extend(previous.take_if(|index| {
+            cause == BackfillCause::ReplacedKeys || !definition.extends(index.definition())
+        }));
+        Self {
+            name: self.name,
+            index: Index::new(definition),
+            backfill: Some(Backfill::new(cause, previous)),
+        }
+    }
+
+    pub(super) fn retire(self, retired: &mut Vec<Index>) {
+        retired.extend(self.backfill.and_then(|backfill| backfill.previous));
+        retired.push(self.index);
+    }
+
+    pub fn definition(&self) -> &Arc<Definition> {
+        self.index.definition()
+    }
+
+    /// Returns the complete index of the previous definition, while an altered index is being built.
+    pub fn previous(&self) -> Option<&Index> {
+        self.backfill.as_ref()?.previous.as_ref()
+    }
+
+    pub(super) fn update(&mut self, key: &[u8], document: Option<Document<'_>>) {
+        if self.definition().matches_key(key) {
+            self.index.update(key, document);
+            if let Some(previous) = self.backfill.as_mut().and_then(|backfill| backfill.previous.as_mut()) {
+                previous.update(key, document);
+            }
+        }
+    }
+
+    pub fn stats(&self) -> IndexStats {
+        let mut stats = self.index.stats();
+        stats.is_indexing = self.is_backfilling();
+        stats.scanned_share = self
+            .backfill
+            .as_ref()
+            .map_or(1.0, |backfill| (backfill.cursor % u64::from(SLOT_COUNT)) as f64 / f64::from(SLOT_COUNT));
+        stats
+    }
+
+    pub fn is_backfilling(&self) -> bool {
+        self.backfill.is_some()
+    }
+
+    pub fn backfill_cause(&self) -> Option<BackfillCause> {
+        self.backfill.as_ref().map(|backfill| backfill.cause)
+    }
+
+    /// Returns whether a query should wait for the backfill.
+    pub fn delays_queries(&self, now_us: u64) -> bool {
+        let is_recent = |started_us| now_us < started_us + BACKFILL_WAIT_US;
+        self.backfill.as_ref().is_some_and(|backfill| backfill.started_us.is_none_or(is_recent))
+    }
+
+    pub(super) fn backfill_slices(&self) -> u64 {
+        self.backfill.as_ref().map_or(0, |backfill| backfill.slices)
+    }
+
+    /// Starts a slice of the backfill. Returns the SCAN cursor at which it continues.
+    pub fn begin_backfill_slice(&mut self, now_us: u64) -> u64 {
+        self.backfill.as_mut().map_or(0, |backfill| {
+            backfill.started_us.get_or_insert(now_us);
+            backfill.slices += 1;
+            backfill.cursor
+        })
+    }
+
+    /// Ends a slice at `cursor`. The cursor 0 completes the backfill.
+    pub fn end_backfill_slice(&mut self, cursor: u64, retired: &mut Vec<Index>) {
+        match &mut self.backfill {
+            Some(backfill) if cursor != 0 => backfill.cursor = cursor,
+            backfill => retired.extend(backfill.take().and_then(|backfill| backfill.previous)),
+        }
+    }
+}
+
+impl Backfill {
+    fn new(cause: BackfillCause, previous: Option<Index>) -> Box<Self> {
+        Box::new(Self { cause, cursor: 0, started_us: None, slices: 0, previous })
+    }
+}

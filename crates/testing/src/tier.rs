@@ -1,0 +1,11 @@
+//! Scales seeded tests to the test tier.
+
+/// Returns how many cases a seeded test runs: `full` under `scripts/test --all`, and otherwise a fifth.
+pub fn case_count(full: u32) -> u32 {
+    if std::env::var("PYCLUSTER_TEST_ALL").as_deref() == Ok("1") { full } else { full.div_ceil(5) }
+}
+
+/// Returns the step size for a test that visits every offset of a file under `scripts/test --all`.
+pub fn offset_step() -> usize {
+    (5 / case_count(5)) as usize
+}
