@@ -48,12 +48,12 @@ if COMPILING & set(sys.argv) and (lack := missing()):
     )
 
 MODULES = {
-    "pycluster.node._engine": "node/engine",
-    "pycluster.client.protocol.accelerator._native": "client/protocol/accelerator",
+    "pycluster.node._engine": "crates/engine",
+    "pycluster.client.protocol.accelerator._native": "crates/accelerator",
 }
 # The scripts of a checkout set this variable, and build the load generator when it is first used.
 if not os.environ.get("PYCLUSTER_SKIP_LOADGEN"):
-    MODULES["pycluster.bench._loadgen"] = "bench/loadgen"
+    MODULES["pycluster.bench._loadgen"] = "crates/loadgen"
 
 setup(
     rust_extensions=[
@@ -66,7 +66,7 @@ setup(
         # The relay is a standalone executable, because a Python process would use many times as much memory.
         RustExtension(
             {"pycluster-relay": "pycluster.node.pycluster-relay"},
-            "node/relay/Cargo.toml",
+            "crates/relay/Cargo.toml",
             binding=Binding.Exec,
             debug=False,
         ),

@@ -1,7 +1,7 @@
 """Sends this host's relay the address of the primary behind each plain port.
 
-The relay is a small TCP proxy (``node/relay``) that accepts clients while the primary is on another host. It
-receives the full routing table after each change and once per second, so it can be restarted at any time.
+The relay is a small TCP proxy (``crates/relay``) that accepts clients while the primary is on another host.
+It receives the full routing table after each change and once per second, so it can be restarted at any time.
 """
 
 import hmac
@@ -83,7 +83,7 @@ class RelayRouteSender:
 
     async def _format_routes(self, primary: NodeRecord) -> str:
         """Return the route lines for a primary's ports, in the format parsed by
-        ``node/relay/src/routes.rs``.
+        ``crates/relay/src/routes.rs``.
         """
         destination = await self._route_destination(primary)
         memcached_ports = [

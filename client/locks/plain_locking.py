@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 TOKEN_PREFIX: Final = b"pyc-lock".hex()
 """Marks a token, so that a pycluster node does not evict the lock
-(``node/engine/src/evict/coordination.rs``). The token keeps redis-py's format of 32 hex digits.
+(``crates/store/src/evict/coordination.rs``). The token keeps redis-py's format of 32 hex digits.
 """
 
 MARKER_SUFFIX: Final = b":pyc-lock"

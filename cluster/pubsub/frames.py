@@ -1,7 +1,7 @@
 """Parses the frames on pub/sub links between nodes, as far as the bus needs to forward them. No I/O.
 
-The complete format is defined in `node/engine/src/links/frame.rs`. The bus parses only the recipients of a
-batch and not its messages, so the parsing cost does not depend on the number of messages.
+The complete format is defined in `crates/server/src/cluster/links/frame.rs`. The bus parses only the
+recipients of a batch and not its messages, so the parsing cost does not depend on the number of messages.
 """
 
 import struct

@@ -1,7 +1,8 @@
 """TCP connections between hosts that recover within two seconds after a network partition.
 
 TCP doubles its retransmission timeout for as long as a partition lasts, so a stalled connection is reset and
-reopened instead. ``node/engine/src/tcp_liveness.rs`` explains the rule and applies it to the engine's links.
+reopened instead. ``crates/system/src/tcp_liveness.rs`` explains the rule and applies it to the engine's
+links.
 """
 
 import socket

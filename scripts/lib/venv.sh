@@ -59,8 +59,7 @@ build_state() {
     (
         cd "$root"
         [[ -z "${PYCLUSTER_BUILD:-}" ]] || echo "$PYCLUSTER_BUILD build"
-        find pyproject.toml setup.py Cargo.toml Cargo.lock node/engine node/json node/relay node/search node/sketch \
-            node/vector bench/loadgen client/protocol/accelerator \
+        find pyproject.toml setup.py Cargo.toml Cargo.lock crates \
             \( -name target -o -name fuzz -o -name tests \) -prune -o \
             -type f \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.lua' -o -name setup.py \) \
             -printf '%p %s %T@\n' 2>/dev/null || true

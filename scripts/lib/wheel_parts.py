@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 CRATES = {
-    "node/engine": ["--features", "python"],
-    "node/relay": [],
-    "client/protocol/accelerator": ["--features", "python"],
-    "bench/loadgen": ["--features", "python"],
+    "crates/engine": ["--features", "python"],
+    "crates/relay": [],
+    "crates/accelerator": ["--features", "python"],
+    "crates/loadgen": ["--features", "python"],
 }
 """The crates in the wheel, with their cargo feature flags."""
 

@@ -24,7 +24,7 @@ def make_next_version(folder: Path) -> None:
     sources = Path(release.__file__).parents[2]
     package = folder / "pycluster"
     for name in PACKAGES:
-        ignored = shutil.ignore_patterns("__pycache__", "engine", "*.so")
+        ignored = shutil.ignore_patterns("__pycache__", "*.so")
         shutil.copytree(sources / name, package / name, ignore=ignored)
     for engine in (sources / "node").glob("*.so"):
         (package / "node" / engine.name).symlink_to(engine.resolve())

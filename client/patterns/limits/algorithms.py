@@ -1,7 +1,7 @@
 """The rate limiting algorithms, as server-side Lua scripts. Both clients run the same steps.
 
 A pycluster node recognises the limiters' keys, and does not evict them
-(``node/engine/src/evict/coordination.rs``).
+(``crates/store/src/evict/coordination.rs``).
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ partitioned, or a primary fails before the lock is replicated. Each holder there
 is higher than all earlier tokens. The store of the protected data should reject lower tokens.
 
 A pycluster node recognises the owner and fencing tokens, and does not evict them
-(``node/engine/src/evict/coordination.rs``).
+(``crates/store/src/evict/coordination.rs``).
 """
 
 from __future__ import annotations

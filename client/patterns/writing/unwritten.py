@@ -1,7 +1,7 @@
 """Cached values whose change is still in the write-behind journal.
 
 Without such a value, readers would load the old value from the database. It therefore carries a flag, which
-protects it from eviction on a pycluster node (``node/engine/src/evict/coordination.rs``). Once the change is
+protects it from eviction on a pycluster node (``crates/store/src/evict/coordination.rs``). Once the change is
 written, the value is *settled*: it loses the flag, and any older value under its key is deleted.
 
 Until then, the value has a lease in addition to its TTL, which the journal's writer renews. It does not

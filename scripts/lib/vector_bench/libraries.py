@@ -38,7 +38,7 @@ class Library(Protocol):
 
 
 class Crate:
-    """Our index, in a process that runs `node/vector/examples/bench_worker.rs`."""
+    """Our index, in a process that runs `crates/vector/examples/bench_worker.rs`."""
 
     name = "pycluster"
 

@@ -13,7 +13,7 @@ from pycluster.cluster.map.cluster_map import HostRecord
 
 OTHER_HOST_ID, RUN_ID = "c" * 40, "f" * 40
 TOKEN = "db92b269731f6e3cba5b571194274fef9ba098b66809092b8ed1e7fe821eb746"
-"""The same test vector as in node/engine/src/clients/challenge.rs."""
+"""The same test vector as in crates/protocol/src/internal_login.rs."""
 
 
 class FakeCluster:

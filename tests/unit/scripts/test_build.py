@@ -23,13 +23,13 @@ Collecting trio>=0.27 (from pycluster==0.1.0)
   Running command Building editable for pycluster (pyproject.toml)
      Compiling libc v0.2.186
        Running `rustc --crate-name libc`
-     Compiling pycluster-engine v0.1.0 (/checkout/node/engine)
+     Compiling pycluster-engine v0.1.0 (/checkout/crates/engine)
 Successfully installed pycluster-0.1.0
 """
 FAILURE = """
-     Compiling pycluster-engine v0.1.0 (/checkout/node/engine)
+     Compiling pycluster-engine v0.1.0 (/checkout/crates/engine)
   error[E0425]: cannot find value `nothing` in this scope
-    --> node/engine/src/lib.rs:3:5
+    --> crates/engine/src/lib.rs:3:5
      |
 
   For more information about this error, try `rustc --explain E0425`.

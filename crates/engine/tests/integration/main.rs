@@ -4,7 +4,7 @@
 mod acknowledged {
     pub mod node;
 }
-/// Input generators and checks, which the targets in `node/engine/fuzz` also include.
+/// Input generators and checks, which the targets in `crates/fuzz` also include.
 mod fuzz {
     pub mod commands;
     pub mod node;
