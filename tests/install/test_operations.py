@@ -18,9 +18,11 @@ PAGES = (
     "reference/cli/node.md",
     "reference/cli/chaos.md",
     "reference/cli/files.md",
-    "guides/access.md",
+    "guides/users.md",
+    "guides/tls.md",
     "guides/import.md",
     "guides/backup.md",
+    "guides/restore.md",
 )
 """These pages run in this order, against one cluster."""
 
@@ -60,6 +62,7 @@ def test_guide_shell_examples_run_in_order(tmp_path: Path) -> None:
     require_program("redis-cli")
     lines = [line for page in PAGES for line in shell_lines(CHECKOUT / "docs" / page, samples=True)]
     assert len(lines) > 20
-    output = run_shell_lines(lines, tmp_path, timeout_s=220)
+    use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
+    output = run_shell_lines([use_this_environment, *lines], tmp_path, timeout_s=220)
     for expected in ("7006 and 7007 have joined", "moved 4096 slots", "7006 and 7007 have left", "PONG"):
         assert expected in output

@@ -1,4 +1,4 @@
-"""Checks that the ACL rules listed in docs/guides/access.md are sufficient for each client class."""
+"""Checks that the ACL rules listed in docs/guides/users.md are sufficient for each client class."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -22,7 +22,7 @@ from pycluster.client.patterns import (
     WriteThrough,
 )
 
-SECTION = (CHECKOUT / "docs/guides/access.md").read_text().partition("### Users of the client")[2]
+SECTION = (CHECKOUT / "docs/guides/users.md").read_text().partition("## Permissions for the Python")[2]
 RULES = {
     name: [rule.replace("\\", "") for rule in re.findall(r"`([~+-][^`]+)`", rules)]
     for classes, rules in re.findall(r"^\| (`.*?) \| (.*) \|$", SECTION, re.M)
