@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.programs import require_program
 from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
 START_CLUSTER = "pycluster up --detach"
@@ -26,3 +27,10 @@ def test_guide_commands_succeed(tmp_path: Path, page: str, setup: list[str], exp
     assert lines
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
     assert expected in run_shell_lines([use_this_environment, *setup, *lines], tmp_path, timeout_s=180)
+
+
+def test_first_secure_setup_accepts_a_client(tmp_path: Path) -> None:
+    require_program("redis-cli")
+    use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
+    lines = [use_this_environment, *shell_lines(CHECKOUT / "docs/guides/access.md")]
+    assert "PONG" in run_shell_lines(lines, tmp_path, timeout_s=180).splitlines()
