@@ -26,11 +26,16 @@ nav:
       - kubernetes.md
       - sizing.md
       - access.md
+      - users.md
+      - tls.md
       - import.md
       - production-checklist.md
   - Operations:
       - operations.md
       - monitoring.md
+      - inspect.md
       - backup.md
+      - restore.md
       - upgrading.md
+      - upgrade-notes.md
       - troubleshooting.md
