@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pycluster.bench.servers import STOP_TIMEOUT_S, BenchError, require_program, stop
+from pycluster.bench.errors import BenchError, require_program
+from pycluster.bench.servers import STOP_TIMEOUT_S, stop
 
 CHROMIUM_FLAGS = (
     "--headless",

@@ -10,11 +10,12 @@ import click
 
 from pycluster.bench import results_file
 from pycluster.bench.definitions.kinds import Benchmark
+from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import SAMPLES_MIN
 from pycluster.bench.results import Comparison, RowResult, format_estimate, format_number
 from pycluster.bench.runners.rounds import measure_rounds
 from pycluster.bench.runners.setup import Cores
-from pycluster.bench.servers import BenchError, ServerKind
+from pycluster.bench.servers import ServerKind
 from pycluster.runtime import clock
 from pycluster.supervisor.errors import SupervisorError
 

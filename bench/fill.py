@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pycluster.bench import _loadgen
 from pycluster.bench.definitions.kinds import Command, Dataset
-from pycluster.bench.servers import BenchError
+from pycluster.bench.errors import BenchError
 from pycluster.bench.wire import Connection, encode
 
 FILL_CONNECTIONS = 4

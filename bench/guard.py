@@ -12,11 +12,12 @@ from pycluster.bench.compare import UnknownBenchmarkError
 from pycluster.bench.definitions.kinds import ClosedLoop, RequestLoad
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.entry_point import run_command
+from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import SAMPLES_MIN, Estimate
 from pycluster.bench.results import RowResult
 from pycluster.bench.runners.rounds import batch_by_server_config, measure_rounds
 from pycluster.bench.runners.setup import choose_cores
-from pycluster.bench.servers import BenchError, commit_kind, server_kind
+from pycluster.bench.servers import commit_kind, server_kind
 from pycluster.runtime import clock
 
 LIMITS_PERCENT = {

@@ -4,7 +4,7 @@ import socket
 from collections.abc import Iterable
 from typing import Self
 
-from pycluster.bench.servers import BenchError
+from pycluster.bench.errors import BenchError
 
 
 class MemcachedConnection:

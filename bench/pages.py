@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.bench.chart import draw_chart
+from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import Estimate
 from pycluster.bench.published_runs import Published, PublishedMetric, PublishedRun
 from pycluster.bench.results import format_estimate, format_number, markdown_table
-from pycluster.bench.servers import BenchError
 
 PAGE, RESULTS = "docs/benchmarks.md", "bench/results.md"
 VALKEY = "valkey"

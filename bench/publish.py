@@ -12,9 +12,10 @@ from pycluster.bench import pages, published_runs, results_file
 from pycluster.bench.definitions.kinds import COMMIT_PREFIX
 from pycluster.bench.definitions.report import HEADLINE_ROWS, RELEASE_RATIO_MAX
 from pycluster.bench.entry_point import run_command
+from pycluster.bench.errors import BenchError
 from pycluster.bench.published_runs import Published, PublishedRun, summarize
 from pycluster.bench.results import Comparison, format_estimate, judge, markdown_table
-from pycluster.bench.servers import REPOSITORY_ROOT, BenchError
+from pycluster.bench.servers import REPOSITORY_ROOT
 
 RUNS, SECTIONS = "bench/published/runs.json", "bench/published/sections.toml"
 GOALS, CHANGELOG = "bench/goals.md", "CHANGELOG.md"

@@ -13,7 +13,7 @@ from typing import Any
 import attrs
 
 from pycluster.bench.definitions.kinds import KEY_RANGE
-from pycluster.bench.servers import BenchError, require_program
+from pycluster.bench.errors import BenchError, require_program
 
 TIMEOUT_S = 300.0
 REQUESTS_MAX = 2_000_000_000

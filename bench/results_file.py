@@ -6,8 +6,8 @@ from pathlib import Path
 import attrs
 
 from pycluster.bench.definitions.table import BENCHMARKS
+from pycluster.bench.errors import BenchError
 from pycluster.bench.results import Comparison, MetricResult, RowResult
-from pycluster.bench.servers import BenchError
 
 
 def save(comparison: Comparison, path: Path) -> None:

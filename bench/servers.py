@@ -9,17 +9,15 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 
 from pycluster.bench.definitions.kinds import COMMIT_PREFIX, FLOOR_SERVER
+from pycluster.bench.errors import BenchError
+from pycluster.bench.tls_port import TlsPort
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.provisioning.ports import find_free_port_range
-
-if TYPE_CHECKING:
-    from pycluster.bench.tls_port import TlsPort
 
 # Disable persistence, so that only the in-memory data path is compared.
 NO_PERSISTENCE_OPTIONS = ("--save", "", "--appendonly", "no")
@@ -32,10 +30,6 @@ START_POLL_INTERVAL_S, POLL_INTERVAL_S = 0.005, 0.01
 # clients.
 VERSION_FIELDS = ("pycluster_version", "valkey_version", "redis_version")
 REPOSITORY_ROOT = Path(__file__).resolve().parent.parent
-
-
-class BenchError(Exception):
-    """A benchmark could not be run. The message gives the reason in one line."""
 
 
 @attrs.frozen(kw_only=True)
@@ -63,7 +57,7 @@ class Server:
     kind: ServerKind
     port: int
     pid: int
-    tls: "TlsPort | None" = None
+    tls: TlsPort | None = None
 
 
 def server_kind(name: str) -> ServerKind:
@@ -242,13 +236,6 @@ def is_serving_slots(port: int) -> bool:
 def server_pid(port: int) -> int:
     """Return the pid of the process that serves ``port``."""
     return int(info(port, "server")["process_id"])
-
-
-def require_program(name: str, debian_package: str) -> str:
-    """Return the path of a program, or raise `BenchError` if it is not installed."""
-    if (program := shutil.which(name)) is None:
-        raise BenchError(f"{name} is not installed (Debian: apt-get install {debian_package})")
-    return program
 
 
 def query_server_version(kind: ServerKind) -> str:

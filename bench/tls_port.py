@@ -6,7 +6,7 @@ from typing import Self
 
 import attrs
 
-from pycluster.bench.servers import BenchError, require_program
+from pycluster.bench.errors import BenchError, require_program
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 

@@ -5,7 +5,8 @@ import json
 import socket
 from collections.abc import Iterator, Sequence
 
-from pycluster.bench.servers import Server, ServerKind, require_program, running_process, temporary_directory
+from pycluster.bench.errors import require_program
+from pycluster.bench.servers import Server, ServerKind, running_process, temporary_directory
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 

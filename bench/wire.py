@@ -8,7 +8,7 @@ from typing import Self
 import hiredis
 
 from pycluster.bench.definitions.kinds import Command
-from pycluster.bench.servers import BenchError
+from pycluster.bench.errors import BenchError
 
 READ_BYTES = 1 << 20
 TIMEOUT_S = 120.0

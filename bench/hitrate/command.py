@@ -10,13 +10,13 @@ import click
 from rich.console import Console
 
 from pycluster.bench.entry_point import check_output_path, run_command
+from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.recorded import read_recording
 from pycluster.bench.hitrate.replay import ServerCache
 from pycluster.bench.hitrate.results import ReplayResult, build_table, save_plot
 from pycluster.bench.hitrate.simulators import LIBCACHESIM_POLICIES, Caffeine, SimulatedCache
 from pycluster.bench.hitrate.traces import Trace, fixed_traces, mixed_traces
 from pycluster.bench.results import wide_console
-from pycluster.bench.servers import BenchError
 
 _OUTPUT_WIDTH = 200
 _QUICK_SCALE = 0.1

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import attrs
 
+from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.traces import Trace
-from pycluster.bench.servers import BenchError
 from pycluster.client.protocol.command_table import BUILT_IN_SPECS, Access, command_name
 from pycluster.client.protocol.resp import encode
 

@@ -10,8 +10,9 @@ from tempfile import NamedTemporaryFile
 
 import attrs
 
+from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.traces import Trace
-from pycluster.bench.servers import REPOSITORY_ROOT, BenchError
+from pycluster.bench.servers import REPOSITORY_ROOT
 
 LIBCACHESIM_POLICIES = {
     "LRU": "LRU",

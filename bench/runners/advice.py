@@ -4,10 +4,11 @@ import attrs
 
 from pycluster.bench import processes
 from pycluster.bench.definitions.kinds import EvictionAdvice
+from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.replay import connect, replay, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError, info
+from pycluster.bench.servers import info
 
 # Neither policy depends on a clock, so the replay speed does not matter.
 POLICIES = ("allkeys-s3fifo", "allkeys-wtinylfu")

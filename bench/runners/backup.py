@@ -5,13 +5,13 @@ import time
 from pathlib import Path
 
 from pycluster.bench.definitions.kinds import Backup
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill_dataset
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.durability import MEGABYTE, time_bgsave_with_probe
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import (
     WAIT_TIMEOUT_S,
-    BenchError,
     Server,
     pinned_to_core,
     send_inline,

@@ -10,13 +10,13 @@ import psutil
 
 from pycluster.bench import _loadgen, processes
 from pycluster.bench.definitions.kinds import FullSync, SaveAndLoad, SaveUnderWrites, SyncReplication
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill, fill_dataset
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.setup import Measurements, Setup, background_load
 from pycluster.bench.servers import (
     POLL_INTERVAL_S,
-    BenchError,
     Server,
     info,
     running_server,

@@ -5,9 +5,9 @@ import select
 import time
 
 from pycluster.bench.definitions.kinds import ExpiryLag, ExpiryStorm
+from pycluster.bench.errors import BenchError
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError
 from pycluster.bench.wire import Connection, execute
 from pycluster.runtime import clock
 

@@ -14,9 +14,10 @@ import attrs
 
 from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.definitions.kinds import FilterAccuracy, FilterCost, FilterStall
+from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.durability import MEGABYTE, NO_SYNC_DELAY_OPTIONS
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import WAIT_TIMEOUT_S, BenchError, Server, info, temporary_directory
+from pycluster.bench.servers import WAIT_TIMEOUT_S, Server, info, temporary_directory
 from pycluster.bench.wire import Connection, encode, execute
 from pycluster.runtime.polling import poll
 

@@ -5,8 +5,9 @@ from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 from pycluster.bench import _loadgen, processes
+from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.setup import Measurements
-from pycluster.bench.servers import BenchError, Server
+from pycluster.bench.servers import Server
 
 Result = TypeVar("Result")
 

@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterator
 
 from pycluster.bench import _loadgen, processes, redis_benchmark
 from pycluster.bench.definitions.kinds import ClosedLoop, OpenLoop, RequestLoad, SteadyLoad
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.floor_server import running_floor_server
 from pycluster.bench.runners.laps import Lap, connect_load
 from pycluster.bench.runners.setup import Measurements, background_load
 from pycluster.bench.runners.structures import measure_request_load
-from pycluster.bench.servers import WAIT_TIMEOUT_S, BenchError, Server, info
+from pycluster.bench.servers import WAIT_TIMEOUT_S, Server, info
 from pycluster.bench.wire import execute
 from pycluster.runtime.polling import poll
 

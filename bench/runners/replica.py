@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 
 from pycluster.bench import processes
 from pycluster.bench.definitions.kinds import KEY_RANGE, ReplicaCost
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.durability import (
     NO_SYNC_DELAY_OPTIONS,
@@ -13,7 +14,7 @@ from pycluster.bench.runners.durability import (
 )
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError, Server, info, wait_for
+from pycluster.bench.servers import Server, info, wait_for
 
 VALUE_BYTES = 100
 REQUESTS = 64_000

@@ -10,6 +10,7 @@ import attrs
 
 from pycluster.bench.definitions import kinds as types
 from pycluster.bench.definitions.kinds import Benchmark, ClosedLoop, SteadyLoad
+from pycluster.bench.errors import BenchError
 from pycluster.bench.results import RowResult, build_row_result
 from pycluster.bench.runners.durability import NO_SYNC_DELAY_OPTIONS, start_replication
 from pycluster.bench.runners.eviction import PEER_POLICY
@@ -17,7 +18,7 @@ from pycluster.bench.runners.laps import Lap, alternate, run_laps
 from pycluster.bench.runners.loads import floor_laps, steady_laps
 from pycluster.bench.runners.measure import LAP_RUNNERS, PINNED_RUNNERS, UNPINNED_LAPS, UNPINNED_RUNNERS
 from pycluster.bench.runners.setup import Cores, Measurements, Setup
-from pycluster.bench.servers import FLOOR, BenchError, Server, ServerKind, pinned_to_core, temporary_directory
+from pycluster.bench.servers import FLOOR, Server, ServerKind, pinned_to_core, temporary_directory
 from pycluster.bench.tls_port import TlsPort
 
 BATCH_ROWS_MAX = 6

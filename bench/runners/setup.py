@@ -10,7 +10,8 @@ from typing import TypeAlias
 import attrs
 
 from pycluster.bench import processes
-from pycluster.bench.servers import BenchError, Server, ServerKind, running_server
+from pycluster.bench.errors import BenchError
+from pycluster.bench.servers import Server, ServerKind, running_server
 from pycluster.runtime.threads import in_background
 
 Measurements: TypeAlias = dict[str, float]

@@ -8,16 +8,14 @@ tracks its attempts.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.command_table import Access
-
-if TYPE_CHECKING:
-    from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.request import Request, SplitParts
 
 
 @attrs.define(eq=False)
@@ -45,6 +43,16 @@ class FanOut:
     @replies.default
     def _empty_replies(self) -> list[Any]:
         return [None] * len(self.commands)
+
+    @classmethod
+    def from_split_parts(cls, parts: SplitParts) -> FanOut:
+        """Encode the parts of a split command. Raises ``ArgumentError`` if an argument cannot be encoded."""
+        operation = parts.operation
+        commands = accelerator.pack_parts(
+            operation.name, operation.args, operation.trailing_args, parts.slots, parts.part_indexes
+        )
+        token_count = len(commands) if operation.access is WRITE else 0
+        return cls(commands, lambda index: parts[index].request, token_count, operation.access)
 
     def access_at(self, position: int) -> Access:
         """Return whether a command writes and is safe to retry."""

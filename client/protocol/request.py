@@ -19,7 +19,6 @@ from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import OVERWRITING_COMMANDS, WRITE, Access, command_name
-from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.resp import Argument
 
 R = TypeVar("R")
@@ -203,17 +202,6 @@ class SplitParts(Sequence[Part]):
     operation: SplitRequest[Any]
     slots: list[int]
     part_indexes: list[int]
-
-    def to_fan_out(self) -> FanOut:
-        """Encode all parts as a :class:`FanOut`. Raises ``ArgumentError`` if an argument cannot be
-        encoded.
-        """
-        operation = self.operation
-        commands = accelerator.pack_parts(
-            operation.name, operation.args, operation.trailing_args, self.slots, self.part_indexes
-        )
-        token_count = len(commands) if operation.access is WRITE else 0
-        return FanOut(commands, lambda index: self[index].request, token_count, operation.access)
 
     @functools.cached_property
     def _args(self) -> list[list[Argument]]:

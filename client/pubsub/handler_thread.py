@@ -4,15 +4,24 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
-
-if TYPE_CHECKING:
-    from pycluster.client.pubsub.pubsub import PubSub
+from typing import Any, Final, Protocol, TypeVar
 
 POLL_INTERVAL_S_MIN: Final = 0.1
 """Minimum interval between checks of the stop flag. Messages are still handled as they arrive."""
 
-ErrorHandler = Callable[[BaseException, "PubSub", "SubscriberThread"], Any]
+S = TypeVar("S")
+ErrorHandler = Callable[[BaseException, S, "SubscriberThread"], Any]
+"""Called with an exception, the subscriber and its thread."""
+
+
+class MessageSource(Protocol):
+    """The methods of a subscriber that its thread calls."""
+
+    def get_message(self, ignore_subscribe_messages: bool, timeout: float) -> object:
+        """Wait up to ``timeout`` seconds for a message, and pass it to its handler."""
+
+    def close(self) -> None:
+        """Close the connections."""
 
 
 class SubscriberThread(threading.Thread):
@@ -27,7 +36,11 @@ class SubscriberThread(threading.Thread):
     """
 
     def __init__(
-        self, subscriber: PubSub, sleep_time: float, daemon: bool, exception_handler: ErrorHandler | None
+        self,
+        subscriber: MessageSource,
+        sleep_time: float,
+        daemon: bool,
+        exception_handler: ErrorHandler[Any] | None,
     ) -> None:
         super().__init__(name="pycluster subscriber", daemon=daemon)
         self._subscriber, self._wait_s = subscriber, max(sleep_time, POLL_INTERVAL_S_MIN)

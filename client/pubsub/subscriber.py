@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, Self, cast
 
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.executors.executor import Executor
-from pycluster.client.pubsub.handler_thread import ErrorHandler, SubscriberThread
+from pycluster.client.pubsub.handler_thread import ErrorHandler, MessageSource, SubscriberThread
 from pycluster.client.pubsub.subscriptions import Connect, RefreshSlots, Send, SubscriberSteps, WaitReadable
 from pycluster.runtime import clock
-
-if TYPE_CHECKING:
-    from pycluster.client.pubsub.pubsub import PubSub
 
 
 class Subscriber(SubscriberSteps):
@@ -29,7 +26,7 @@ class Subscriber(SubscriberSteps):
         self,
         sleep_time: float = 0.0,
         daemon: bool = False,
-        exception_handler: ErrorHandler | None = None,
+        exception_handler: ErrorHandler[Self] | None = None,
     ) -> SubscriberThread:
         """Start a thread that dispatches messages to their handlers until its ``stop()`` is called.
 
@@ -38,7 +35,7 @@ class Subscriber(SubscriberSteps):
         """
         if unhandled := self._names_without_handler():
             raise UsageError(f"{unhandled[0]!r} has no handler")
-        thread = SubscriberThread(cast("PubSub", self), sleep_time, daemon, exception_handler)
+        thread = SubscriberThread(cast(MessageSource, self), sleep_time, daemon, exception_handler)
         thread.start()
         return thread
 

@@ -119,7 +119,7 @@ class Batch:
             ArgumentError: A command cannot be encoded. In that case none is added.
         """
         if isinstance(parts, SplitParts):
-            return self.add_fan_out(parts.to_fan_out())
+            return self.add_fan_out(FanOut.from_split_parts(parts))
         items = self.add(parts)
         return lambda: [item.reply for item in items]
 

@@ -8,7 +8,6 @@ from pycluster.cluster.map.cluster_map import HostId, Incarnation, MemberRecord,
 from pycluster.cluster.messages.constants import SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.replication_position import is_up_to_date
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
 
@@ -156,3 +155,29 @@ class IncarnationTable:
             return True
         current = known.incarnations.get(incarnation.node_id)
         return incarnation not in known.exited and (current is None or current.incarnation == incarnation)
+
+
+def is_up_to_date(
+    replica: IncarnationReport | None,
+    primary: Incarnation | None,
+    primary_report: IncarnationReport | None,
+) -> bool:
+    """Whether a replica is up to date: it replicates from the current primary, and that primary confirms that
+    the replica keeps up.
+
+    Args:
+        replica: The report on the replica's current incarnation, or None if there is none.
+        primary: The shard's primary incarnation. If None, no replica is up to date.
+        primary_report: The report on the primary. Without its replication state, the lag is unknown and no
+            replica is up to date.
+    """
+    if replica is None or not replica.is_connected or replica.data is None:
+        return False
+    if primary_report is None or primary_report.incarnation != primary or primary_report.data is None:
+        return False
+    if replica.data.upstream_run_id != primary_report.incarnation.run_id:
+        return False
+    confirmed = primary_report.data.up_to_date_replicas
+    # The first releases do not measure lag, so their replicas could otherwise never join the in-sync set. A
+    # failover does not rely on this answer.
+    return confirmed is None or replica.incarnation.run_id in confirmed

@@ -36,14 +36,6 @@ MAY_IMPORT = {
     "package": ("cli",),
 }
 RELEASED_ENTRY_POINT = {("supervisor/cli.py", f"pycluster.cli.main.{name}") for name in ("cli", "main")}
-TYPE_ONLY_CYCLES = {
-    ("bench.servers", "bench.tls_port"),
-    ("client.protocol.fan_out", "client.protocol.request"),
-    ("client.pubsub.handler_thread", "client.pubsub.pubsub"),
-    ("client.pubsub.subscriber", "client.pubsub.pubsub"),
-    ("cluster.replication_position", "cluster.messages.incarnations"),
-}
-"""Imports under `TYPE_CHECKING` that close a cycle, as (importer, imported) pairs. Do not add any."""
 IO_MODULES = {"asyncio", "mmap", "os", "pathlib", "signal", "socket", "ssl", "subprocess", "time", "trio"}
 
 
@@ -98,8 +90,7 @@ def test_modules_have_no_import_cycles(with_types: bool):
         for full_name in filter(is_ours, imported(path, with_types=with_types)):
             name = full_name.removeprefix("pycluster.")
             needed = name if name in paths else name.rpartition(".")[0]
-            if not (with_types and (module, needed) in TYPE_ONLY_CYCLES):
-                sorter.add(module, needed)
+            sorter.add(module, needed)
     sorter.prepare()  # raises CycleError, which names the modules
 
 

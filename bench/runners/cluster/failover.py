@@ -8,6 +8,7 @@ import statistics
 import time
 
 from pycluster.bench.definitions.kinds import AcknowledgedFailover, Failover
+from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.lifecycle import (
     PRIMARIES,
     connect_cluster,
@@ -16,7 +17,7 @@ from pycluster.bench.runners.cluster.lifecycle import (
     running_cluster,
 )
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError, server_pid, wait_for
+from pycluster.bench.servers import server_pid, wait_for
 from pycluster.bench.wire import Connection, encode
 from pycluster.client import Cluster, ClusterError
 

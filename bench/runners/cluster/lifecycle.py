@@ -7,8 +7,8 @@ import os
 from collections.abc import Iterator
 from typing import Any
 
+from pycluster.bench.errors import BenchError
 from pycluster.bench.servers import (
-    BenchError,
     ServerKind,
     info,
     is_serving_slots,

@@ -8,11 +8,12 @@ from functools import partial
 
 from pycluster.bench import _loadgen
 from pycluster.bench.definitions.kinds import SlotMigration
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.lifecycle import connect_cluster, running_cluster
 from pycluster.bench.runners.laps import Lap
 from pycluster.bench.runners.setup import Measurements, Setup, background_load
-from pycluster.bench.servers import BenchError, wait_for
+from pycluster.bench.servers import wait_for
 from pycluster.bench.wire import Connection, encode
 from pycluster.client import Cluster
 from pycluster.runtime.threads import in_background

@@ -7,8 +7,9 @@ from http import HTTPStatus
 
 import attrs
 
+from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.lifecycle import InstalledCluster
-from pycluster.bench.servers import BenchError, ServerKind, wait_for
+from pycluster.bench.servers import ServerKind, wait_for
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.ports import find_free_port_range

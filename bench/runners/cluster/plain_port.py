@@ -15,12 +15,13 @@ import attrs
 
 from pycluster.bench import processes
 from pycluster.bench.definitions.kinds import KEY_RANGE, MemcachedFailover, PlainFailover, PlainPort
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.failover import MIN_UPTIME_S
 from pycluster.bench.runners.cluster.lifecycle import InstalledCluster
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError, Server, ServerKind, info, server_pid, wait_for
+from pycluster.bench.servers import Server, ServerKind, info, server_pid, wait_for
 from pycluster.runtime.threads import in_background
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.report.report import NodeReport

@@ -18,12 +18,13 @@ from pycluster.bench.definitions.kinds import (
     ProxyLatency,
     ProxyNodeCpu,
 )
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.lifecycle import PRIMARIES, InstalledCluster
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.memcached import MEMORY_MB, running_memcached
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError, Server, info, server_kind, server_pid
+from pycluster.bench.servers import Server, info, server_kind, server_pid
 from pycluster.bench.twemproxy import running_twemproxy
 from pycluster.bench.wire import Connection, encode
 from pycluster.supervisor.directory.layout import ClusterDirectory

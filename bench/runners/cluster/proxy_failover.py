@@ -11,10 +11,11 @@ from functools import partial
 import attrs
 
 from pycluster.bench.definitions.kinds import ProxyFailover
+from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.failover import MIN_UPTIME_S
 from pycluster.bench.runners.cluster.lifecycle import PRIMARIES, InstalledCluster, is_healthy
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError, pycluster_command, wait_for
+from pycluster.bench.servers import pycluster_command, wait_for
 from pycluster.bench.wire import Connection, encode
 from pycluster.runtime.threads import in_background
 from pycluster.supervisor.report.report import NodeReport

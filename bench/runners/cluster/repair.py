@@ -5,6 +5,7 @@ import subprocess
 import time
 
 from pycluster.bench.definitions.kinds import LargeValue, RollingRestart
+from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.lifecycle import (
     PRIMARIES,
@@ -14,7 +15,7 @@ from pycluster.bench.runners.cluster.lifecycle import (
     running_cluster,
 )
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import BenchError, info, wait_for
+from pycluster.bench.servers import info, wait_for
 from pycluster.bench.wire import Connection, encode
 
 NODE_TIMEOUT_MS = 15_000

@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from pycluster.bench.browser import find_chromium, launch_browser
-from pycluster.bench.servers import BenchError
+from pycluster.bench.errors import BenchError
 
 
 def test_missing_chromium_error_has_install_hint(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

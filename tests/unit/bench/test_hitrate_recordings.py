@@ -3,10 +3,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.command import main
 from pycluster.bench.hitrate.recorded import read_recording
 from pycluster.bench.hitrate.traces import fixed_traces
-from pycluster.bench.servers import BenchError
 
 MONITOR_OUTPUT = rb"""OK
 1766570400.100000 [0 127.0.0.1:50000] "GET" "a"

@@ -1,7 +1,7 @@
 import pytest
 
+from pycluster.bench.errors import BenchError
 from pycluster.bench.redis_benchmark import ClosedLoopResult, parse_csv
-from pycluster.bench.servers import BenchError
 
 HEADER = (
     '"test","rps","avg_latency_ms","min_latency_ms","p50_latency_ms","p95_latency_ms","p99_latency_ms",'

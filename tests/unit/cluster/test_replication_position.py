@@ -4,8 +4,9 @@ import attrs
 import pytest
 from unit.cluster.plans import incarnation_of, run_id
 
+from pycluster.cluster.controller.incarnation_table import is_up_to_date
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
-from pycluster.cluster.replication_position import ReplicationPosition, is_up_to_date
+from pycluster.cluster.replication_position import ReplicationPosition
 
 
 def position(version: int, replication_id: str, offset: int) -> ReplicationPosition:
