@@ -41,7 +41,7 @@ from pycluster.supervisor.diagnostics.remedies import (
 from pycluster.supervisor.diagnostics.replication_checks import check_replication
 from pycluster.supervisor.diagnostics.resource_checks import check_resources
 from pycluster.supervisor.diagnostics.setting_checks import check_database_counts, check_setting_drift
-from pycluster.supervisor.diagnostics.versions import incompatible_nodes
+from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import state_file_problem
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -61,7 +61,7 @@ def run_checks(
     directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
 ) -> list[Finding]:
     """Run all checks once. If the cluster is down, only its files are checked. Blocks."""
-    if old := incompatible_nodes(directory, config):
+    if old := outdated_processes(directory, config):
         # Skip the other checks, because they would misreport the old bus's reply as a separate problem.
         problem = (
             f"running an old version that cannot be upgraded online; `{format_cmd('down')}` saves all data"

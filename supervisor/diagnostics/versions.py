@@ -1,5 +1,6 @@
 """Determines which pycluster versions run on a host, and whether this version can replace them."""
 
+import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
     from pycluster.supervisor.state.host import HostState
 
 SUPERVISOR, BUS = "supervisor", "bus"
+PREVIOUS_RELEASE = (0, 4)
+"""The oldest release that this version upgrades online. Releases 0.2.0 and 0.3.0 report version 0.1.0."""
+_PREVIOUS_RELEASE_NAME = "{}.{}.0".format(*PREVIOUS_RELEASE)
 
 
 def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
@@ -54,13 +58,43 @@ def mixed_version_notes(versions: Mapping[str, str]) -> list[str]:
     ]
 
 
-def incompatible_nodes(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Return the running nodes whose release uses an incompatible protocol to elect primaries.
+def outdated_processes(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return the running processes whose release is too old for an online upgrade."""
+    return [
+        name
+        for name, record in _running_process_records(directory, config)
+        # A starting process has an empty record. A node of release 0.1.0 records no version.
+        if record.keys() & {"version", "run_id"} and _is_outdated(str(record.get("version", "")))
+    ]
 
-    A shard that mixed both protocols would get two primaries. Compatible releases record their version.
-    """
-    records = _running_process_records(directory, config)
-    return [name for name, record in records if "run_id" in record and "version" not in record]
+
+def check_process_versions(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raise `InputError` if a running process of this host is too old for an online upgrade."""
+    if outdated := outdated_processes(directory, config):
+        down, up = (format_command(command, directory.path) for command in ("down", "up"))
+        raise InputError(
+            f"{join_truncated(outdated)}: running an old version that cannot be upgraded online. Run "
+            f"`{down}` to save the data and stop the nodes, then `{up}` to start this version. To avoid the "
+            f"downtime from release 0.2.0 or later, upgrade one release at a time to "
+            f"{_PREVIOUS_RELEASE_NAME} first"
+        )
+
+
+def check_host_versions(versions: Mapping[str, str]) -> None:
+    """Raise `InputError` if `known_versions` includes a host that is too old to work with this version."""
+    if outdated := [
+        name for name, version in versions.items() if name.startswith("host ") and _is_outdated(version)
+    ]:
+        raise InputError(
+            f"{join_truncated(outdated)}: running an old version that cannot be upgraded online to "
+            f"{VERSION}. Upgrade all hosts to {_PREVIOUS_RELEASE_NAME} first"
+        )
+
+
+def _is_outdated(version: str) -> bool:
+    """Return whether a version is empty or older than `PREVIOUS_RELEASE`."""
+    found = re.match(r"(\d+)\.(\d+)", version)
+    return tuple(map(int, found.groups())) < PREVIOUS_RELEASE if found else not version
 
 
 def check_upgrade(directory: ClusterDirectory, config: ClusterConfig) -> None:
@@ -76,12 +110,7 @@ def check_upgrade(directory: ClusterDirectory, config: ClusterConfig) -> None:
 
 def check_running_processes(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """Raise `InputError` if this version cannot replace the running processes."""
-    if old := incompatible_nodes(directory, config):
-        down, up = (format_command(command, directory.path) for command in ("down", "up"))
-        raise InputError(
-            f"{join_truncated(old)}: running an old version that cannot be upgraded online. Run `{down}` to "
-            f"save the data and stop the nodes, then `{up}` to start this version"
-        )
+    check_process_versions(directory, config)
     for _name, record in _running_process_records(directory, config):
         if problem := file_format_problem(record):
             raise InputError(f"pycluster {VERSION} cannot take over this cluster: {problem}")

@@ -5,7 +5,7 @@ from functools import partial
 
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.connections import control
-from pycluster.supervisor.diagnostics.versions import check_upgrade
+from pycluster.supervisor.diagnostics.versions import check_host_versions, check_upgrade, known_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -17,6 +17,7 @@ from pycluster.supervisor.rolling_restart.replacement import (
     replace_supervisor,
     replace_witness,
 )
+from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.wording import join_truncated
 
 Report = Callable[[str], None]
@@ -41,6 +42,7 @@ def rolling_restart_host(
     get_state = partial(collect_cluster_state, directory, config)
     with rolling_restart_lock(directory) as lock:
         check_upgrade(directory, config)
+        check_host_versions(known_versions(HostState(directory, config)))
         state = wait_until_healthy(get_state, report_note)
         if config.nodes or adoption.running_supervisor(directory) is not None:
             if unreplicated := unreplicated_primaries(state):

@@ -118,15 +118,15 @@ def _sigterm_shutdown_options(target: Target) -> list[str]:
     return [option for option in options if option in ("save", "nosave", "now")]
 
 
-def request_shutdown(target: Target, *, saves: bool = False, is_forced: bool = False) -> str:
+def request_shutdown(target: Target, *, is_forced: bool = False) -> str:
     """Send SHUTDOWN to a node. Return the node's error if it keeps serving, for example because it cannot
     save data that no other node has. Otherwise return an empty string.
 
-    Blocks until the node has saved. `saves` forces a save, and `is_forced` makes it exit without writing
-    anything. An unresponsive node is left to `stop_nodes`.
+    Blocks until the node has saved. `is_forced` makes it exit without writing anything. An unresponsive
+    node is left to `stop_nodes`.
     """
     try:
-        saves = saves or "save" in _sigterm_shutdown_options(target)
+        saves = "save" in _sigterm_shutdown_options(target)
         options = ["NOSAVE", "FORCE"] if is_forced else ["SAVE"] if saves else []
         [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=SAVING_TIMEOUT_MS // 1_000)
     except OSError:

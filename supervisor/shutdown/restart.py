@@ -1,18 +1,14 @@
 """Shuts a node down for a restart without losing its data.
 
-A node of this version switches over or saves its data by itself. Earlier versions close their connections
-while clients are still using them, so the supervisor performs the switchover first. A legacy version also
-writes no restart snapshot, so its RDB file takes that role.
+A node switches over or saves its data by itself. A node of an earlier version may close its connections while
+clients are still using them, so the supervisor performs the switchover first.
 """
 
-import contextlib
 import logging
 import time
-from pathlib import Path
 
 import hiredis
 
-from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory.bus_state import load_cluster_map
@@ -30,19 +26,9 @@ REDIRECT_GRACE_S = 1.0
 """Grace period for clients to learn of the new primary."""
 
 
-def runs_legacy_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
-    """True if the node runs a version that exits without waiting for pending acknowledgements."""
-    return RESTART_FILE_NAME not in read_record(directory.node_record_file(plan)).get("formats", ())
-
-
 def runs_other_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
     """True if the node's version differs from the supervisor's, as it does during an upgrade."""
     return bool(read_record(directory.node_record_file(plan)).get("version") != VERSION)
-
-
-def needs_restart_snapshot(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:
-    """True if the node would lose its data in a restart without a replica, unless it is made to save."""
-    return runs_legacy_version(directory, plan) and not config.has_persistence
 
 
 def shut_down_for_restart(
@@ -51,10 +37,9 @@ def shut_down_for_restart(
     plan: NodePlan,
     *,
     has_no_replica: bool,
-    saves: bool,
     is_forced: bool,
 ) -> None:
-    """Make the node switch over or save its data, and exit. Blocks. For the flags, see `request_shutdown`.
+    """Make the node switch over or save its data, and exit. Blocks. See `request_shutdown` for `is_forced`.
 
     Raises:
         StartError: the node cannot preserve its data, so it keeps serving.
@@ -62,7 +47,7 @@ def shut_down_for_restart(
     needs_switchover = runs_other_version(directory, plan) and not (has_no_replica or is_forced)
     if needs_switchover and switch_over_early(directory, config, plan):
         time.sleep(REDIRECT_GRACE_S)
-    if error := request_shutdown(Target.for_local_node(config, plan), saves=saves, is_forced=is_forced):
+    if error := request_shutdown(Target.for_local_node(config, plan), is_forced=is_forced):
         is_busy = error.startswith("BUSY")
         reason = f"{plan.name} is busy running a script" if is_busy else save_failure_message(directory, plan)
         raise StartError(
@@ -97,11 +82,3 @@ def switch_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: 
         f"was promoted before {plan.name} stops" if is_promoted else f"could not be promoted: {reply}",
     )
     return is_promoted
-
-
-def stage_restart_snapshot(path: Path, config: ClusterConfig) -> None:
-    """Rename the node's RDB file so that the next start loads it once, and a restart after a crash does
-    not.
-    """
-    with contextlib.suppress(FileNotFoundError):
-        (path / config.settings.get("dbfilename", "dump.rdb")).replace(path / RESTART_FILE_NAME)

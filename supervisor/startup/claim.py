@@ -11,7 +11,7 @@ import attrs
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor
-from pycluster.supervisor.diagnostics.versions import check_running_processes
+from pycluster.supervisor.diagnostics.versions import check_process_versions, check_running_processes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import (
     has_other_hosts,
@@ -154,6 +154,7 @@ def _claim_existing(
     before = directory.load_config()
     if before is None:
         raise InputError(f"the cluster in {directory.path} has just been deleted")
+    check_process_versions(directory, before)
     config, up_options, kept = plan_change(directory, before, up_options)
     check_running_nodes(directory, before, config)
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)

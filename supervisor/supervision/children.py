@@ -31,7 +31,6 @@ class Child:
     Attributes:
         plan: The node's configuration; None for the bus.
         crash_reason: A diagnosis of the last crash, for the user.
-        has_restart_snapshot: Whether the snapshot saved on exit is meant only for the next start.
         spawned: Set once the first process has been started or adopted.
         exited: Set when the process has exited and its exit status has been collected, if it is available.
         removed: Set when the node has left the cluster. It is not restarted afterwards.
@@ -50,7 +49,6 @@ class Child:
     crash_reason: str = ""
     backoff: Backoff = attrs.field(factory=Backoff)
     restart_requested: bool = False
-    has_restart_snapshot: bool = False
     node_reply: NodeInfo | None = None
     is_loading: bool = False
     usage: Usage | None = None

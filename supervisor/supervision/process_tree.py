@@ -28,7 +28,7 @@ from pycluster.supervisor.shutdown.nodes import (
     stop_nodes,
     unsaved_data_message,
 )
-from pycluster.supervisor.shutdown.restart import needs_restart_snapshot, shut_down_for_restart
+from pycluster.supervisor.shutdown.restart import shut_down_for_restart
 from pycluster.supervisor.supervision.bus_link import BusLink
 from pycluster.supervisor.supervision.child_manager import ChildManager
 from pycluster.supervisor.supervision.children import Child, ChildEvent, Listener, State
@@ -165,13 +165,8 @@ class ProcessTree:
         """
         before, plan = node.identity, node.plan
         if plan is not None and before is not None and before.is_alive():
-            saves = (
-                has_no_replica and not is_forced and needs_restart_snapshot(self.directory, self.config, plan)
-            )
-            node.restart_requested, node.has_restart_snapshot = True, saves
-            shut_down = partial(
-                shut_down_for_restart, has_no_replica=has_no_replica, saves=saves, is_forced=is_forced
-            )
+            node.restart_requested = True
+            shut_down = partial(shut_down_for_restart, has_no_replica=has_no_replica, is_forced=is_forced)
             try:
                 await trio.to_thread.run_sync(shut_down, self.directory, self.config, plan)
             except StartError:

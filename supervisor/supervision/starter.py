@@ -14,7 +14,6 @@ from pycluster.supervisor.processes.fork_requests import bus_request, node_reque
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.processes.process import stop_all
-from pycluster.supervisor.shutdown.restart import stage_restart_snapshot
 from pycluster.supervisor.supervision.children import Child
 
 log = logging.getLogger(__name__)
@@ -71,9 +70,6 @@ class ChildLauncher:
             if self._directory.config_file.exists():
                 # The node's directory may have been deleted. The node then resyncs from its shard.
                 self._directory.node_directory(child.plan).mkdir(parents=True, exist_ok=True)
-            if child.has_restart_snapshot:
-                stage_restart_snapshot(self._directory.node_directory(child.plan), config)
-                child.has_restart_snapshot = False
             sockets = self._sockets.descriptors(config.client_ports(child.plan.plain_port))
             request = node_request(self._directory, config, child.plan, child.run_id, nodes_count=nodes_count)
             return await self._forker.fork(request, sockets)

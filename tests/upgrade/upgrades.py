@@ -22,15 +22,13 @@ from upgrade.programs import VenvCommandLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import client_factory
-from pycluster.supervisor.diagnostics.versions import incompatible_nodes
+from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
 ROLLING_TIMEOUT_S = 600
 CHECKOUT = Path(__file__).resolve().parents[2]
-CLUSTER_SETTINGS_MODULES = ("cluster/charter/common_settings.py", "cluster/map/cluster_settings.py")
-"""The module that implements cluster-wide settings: its path in release 36cf50a3, and in later versions."""
 
 
 @pytest.mark.parametrize("process", ["supervisor", "bus"])
@@ -51,7 +49,7 @@ def test_running_process_can_import_the_new_modules_after_an_in_place_upgrade(
 def test_single_host_upgrade_and_rollback_lose_no_writes(before: Path, tmp_path: Path, settings: str) -> None:
     old, new, writer = start(before, tmp_path, *SETTINGS[settings])
     try:
-        if incompatible_nodes(new.directory, new.config):
+        if outdated_processes(new.directory, new.config):
             pytest.skip("nodes of the old version cannot be upgraded online")
         with writer.running():
             for cli, build in ((new, CHECKOUT), (old, before), (new, CHECKOUT)):
@@ -66,7 +64,7 @@ def test_single_host_upgrade_and_rollback_lose_no_writes(before: Path, tmp_path:
 def test_incompatible_nodes_refuse_online_upgrade_and_keep_their_data(before: Path, tmp_path: Path) -> None:
     _old, new, writer = start(before, tmp_path)
     try:
-        if not incompatible_nodes(new.directory, new.config):
+        if not outdated_processes(new.directory, new.config):
             pytest.skip("nodes of the old version can be upgraded online")
         with writer.running():
             with writer.paused():
@@ -171,7 +169,7 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
 
 
 @pytest.mark.timeout(0)
-def test_cluster_wide_settings_require_a_supporting_version_on_all_hosts(
+def test_cluster_wide_settings_reach_an_older_host_and_survive_a_rollback(
     before: Path, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     installed = [tmp_path / f"installed-{number}" for number in range(2)]
@@ -187,28 +185,12 @@ def test_cluster_wide_settings_require_a_supporting_version_on_all_hosts(
     change = ("config", "set", "hz", "20")
     install(installed[0], CHECKOUT / ".venv")
     first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-    if any((before / module).exists() for module in CLUSTER_SETTINGS_MODULES):
-        # The old version supports cluster-wide settings, so it must apply them, and a rollback is allowed.
-        first.cli.succeed(*change)
-        assert second.node().config_get("hz") == {"hz": "20"}
-        install(installed[0], before / ".venv")
-        first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-        assert builds_of_nodes(first.cli) == {before.resolve()}
-        assert first.node().config_get("hz") == {"hz": "20"}
-        return
-    refused = first.cli.run(*change)
-    assert refused.returncode == 2, refused.stderr
-    # The reason may come from a process of either version.
-    assert "older version" in refused.stderr or "earlier version" in refused.stderr, refused.stderr
-    install(installed[1], CHECKOUT / ".venv")
-    second.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
     first.cli.succeed(*change)
     assert second.node().config_get("hz") == {"hz": "20"}
-    install(installed[1], before / ".venv")
-    refused = second.cli.run("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-    # This message comes from the old version.
-    assert (refused.returncode, "only a later version knows" in refused.stderr) == (2, True), refused.stderr
-    assert builds_of_nodes(VenvCommandLine(second.cli.path, environment=CHECKOUT / ".venv")) == {CHECKOUT}
+    install(installed[0], before / ".venv")
+    first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    assert builds_of_nodes(first.cli) == {before.resolve()}
+    assert first.node().config_get("hz") == {"hz": "20"}
 
 
 def install(symlink: Path, environment: Path) -> None:

@@ -14,7 +14,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.formats import pid_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.shutdown import restart
-from pycluster.supervisor.shutdown.restart import runs_legacy_version, runs_other_version, switch_over_early
+from pycluster.supervisor.shutdown.restart import runs_other_version, switch_over_early
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = CONFIG.nodes
@@ -63,17 +63,9 @@ def test_switchover_promotes_only_an_in_sync_replica(
     assert contacted_ports == ([] if reply is None else [REPLICA.port])
 
 
-def test_node_record_with_old_formats_is_detected_as_a_legacy_version(directory: ClusterDirectory) -> None:
-    record = directory.node_record_file(PRIMARY)
-    record.write_text('{"formats": {"bus.state": 1}}')
-    assert runs_legacy_version(directory, PRIMARY)
-    record.write_text(json.dumps(pid_record()))
-    assert not runs_legacy_version(directory, PRIMARY)
-
-
 def test_node_of_the_previous_release_is_detected_as_another_version(directory: ClusterDirectory) -> None:
     record = directory.node_record_file(PRIMARY)
-    record.write_text(json.dumps(pid_record() | {"version": "0.1.0"}))
+    record.write_text(json.dumps(pid_record() | {"version": "0.4.0"}))
     assert runs_other_version(directory, PRIMARY)
     record.write_text(json.dumps(pid_record()))
     assert not runs_other_version(directory, PRIMARY)
