@@ -14,6 +14,7 @@ from pathlib import Path
 
 import trio
 
+from pycluster.bus.certificate_care import keep_new
 from pycluster.bus.connections import Bus
 from pycluster.bus.hosts import Peers
 from pycluster.bus.plain.loading_responder import LoadingResponder
@@ -119,10 +120,6 @@ async def serve(
                 )
                 tasks.start_soon(route_sender.run)
             if spec.certificate_names:
-                # Imported lazily: most clusters do not generate certificates, and imports slow down every
-                # start.
-                from pycluster.bus.certificate_care import keep_new
-
                 tasks.start_soon(keep_new, spec.directory, spec.secret, spec.certificate_names)
             tasks.start_soon(bus.pubsub.run)
             if spec.bus_port:

@@ -4,17 +4,29 @@ The CA key is derived from the cluster secret, so every host has it. A joining h
 on its first connection, and losing a host never loses the key.
 """
 
+from __future__ import annotations
+
 import hashlib
 import ipaddress
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 import attrs
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from pycluster.runtime.lazy_module import LazyModule
+
+if TYPE_CHECKING:
+    from cryptography import x509
+    from cryptography.hazmat.primitives import hashes, serialization
+    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.x509 import oid
+else:
+    # The fork server loads this module, and the library would add several megabytes to each node.
+    x509, oid = LazyModule("cryptography.x509"), LazyModule("cryptography.x509.oid")
+    hashes = LazyModule("cryptography.hazmat.primitives.hashes")
+    serialization = LazyModule("cryptography.hazmat.primitives.serialization")
+    ec = LazyModule("cryptography.hazmat.primitives.asymmetric.ec")
 
 SCRYPT_COST = 2**14
 """The CA's public key is public, so derivation must be slow to resist brute-forcing a human-chosen secret."""
@@ -80,8 +92,8 @@ class CertificateAuthority:
         valid_for: timedelta,
     ) -> bytes:
         """Issue a host certificate for these hostnames and IP addresses, valid for server and client auth."""
-        subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, HOST_COMMON_NAME)])
-        usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+        subject = x509.Name([x509.NameAttribute(oid.NameOID.COMMON_NAME, HOST_COMMON_NAME)])
+        usages = [oid.ExtendedKeyUsageOID.SERVER_AUTH, oid.ExtendedKeyUsageOID.CLIENT_AUTH]
         issuer_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
         certificate = (
             _certificate_builder(
@@ -99,7 +111,9 @@ class CertificateAuthority:
     @property
     def _subject_name(self) -> x509.Name:
         digest = x509.SubjectKeyIdentifier.from_public_key(self.key.public_key()).digest
-        return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"pycluster authority {digest.hex()[:8]}")])
+        return x509.Name(
+            [x509.NameAttribute(oid.NameOID.COMMON_NAME, f"pycluster authority {digest.hex()[:8]}")]
+        )
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:

@@ -14,18 +14,15 @@ import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 
 from pycluster.runtime import clock
 from pycluster.runtime.bind import is_loopback
+from pycluster.runtime.certificate_authority import CertificateAuthority, key_to_pem, new_key, read_key
 from pycluster.runtime.certificates import CertificateError, TlsFiles, Validity
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.own_tls_files import AUTHORITY_CERTIFICATE, AUTHORITY_KEY, files_in
-
-if TYPE_CHECKING:
-    from pycluster.runtime.certificate_authority import CertificateAuthority
 
 VALID_BEFORE_ISSUE_S, VALID_AFTER_ISSUE_S = 360 * 86_400, 460 * 86_400
 """The validity period before and after the time of issue. It tolerates clocks that are off by months, and
@@ -98,8 +95,6 @@ class OwnCertificate:
 
     def _issue(self, now_ms: int) -> None:
         # Imported lazily: it is slow to load and only needed once a month.
-        from pycluster.runtime.certificate_authority import key_to_pem, new_key, read_key
-
         authority = self._load_or_create_ca()
         files = {name: Path(path) for name, path in files_in(self.folder).items()}
         try:
@@ -112,10 +107,8 @@ class OwnCertificate:
         certificate = authority.issue(key, sorted(self._required_names()), not_before, valid_for)
         replace_file(files["tls-cert-file"], certificate, mode=0o600)
 
-    def _load_or_create_ca(self) -> "CertificateAuthority":
+    def _load_or_create_ca(self) -> CertificateAuthority:
         """Load the cluster's CA, recreating its files if they are missing or corrupt."""
-        from pycluster.runtime.certificate_authority import CertificateAuthority
-
         certificate, key = self.folder / AUTHORITY_CERTIFICATE, self.folder / AUTHORITY_KEY
         try:
             authority = CertificateAuthority.from_pem(key.read_bytes())

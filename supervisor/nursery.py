@@ -5,19 +5,25 @@ A fork takes a millisecond or two, whereas a new interpreter spends 200 ms on im
 stay shared copy-on-write. The fork server must therefore stay single-threaded and small: it runs no event
 loop and imports neither the command line nor the client.
 
+It loads all code of its children at its start, because an upgrade may replace the files afterwards. The
+exception is the metrics process; see `_run_metrics`.
+
 Its only peer is the supervisor, with which it exchanges frames over a socket pair. It exits when the
 supervisor does, and leaves its children running for the next supervisor to adopt.
 """
 
 import importlib
+import json
 import os
 import signal
 import socket
 import sys
 import traceback
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
+from pycluster.runtime.lifecycle.loaded_code import loaded_code_fingerprint
 from pycluster.supervisor.processes.lean_imports import lean_imports
 from pycluster.supervisor.processes.shared_pages import keep_pages_shared
 
@@ -25,7 +31,7 @@ PRELOADED_MODULES = (
     "pycluster.supervisor.processes.fork_server",
     "pycluster.bus.process",
     "pycluster.node.member.process",
-    "pycluster.supervisor.directory.formats",
+    "pycluster.node.proxy.process",
     # Python imports this codec on demand to resolve another node's address.
     "encodings.idna",
 )
@@ -45,11 +51,15 @@ def main() -> NoReturn:
 
         channel.sendall(encode_frame({"v": 1, "t": "Failed", "reason": f"{type(exc).__name__}: {exc}"}))
         os._exit(1)
+    from pycluster.runtime.lifecycle.process_title import set_process_title
     from pycluster.supervisor.processes.fork_server import ForkServer
 
+    set_process_title("fork server", short_name="fork-server")
+    run_metrics = partial(_run_metrics, loaded_code_fingerprint())
     keep_pages_shared()
-    entry_points = {"bus": _run_bus, "node": _run_node, "metrics": _run_metrics, "proxy": _run_proxy}
-    ForkServer(channel, entry_points).serve()
+    ForkServer(
+        channel, {"bus": _run_bus, "node": _run_node, "metrics": run_metrics, "proxy": _run_proxy}
+    ).serve()
     os._exit(0)
 
 
@@ -86,13 +96,20 @@ def _run_node(spec: dict[str, Any], log_file: Path, core: int | None) -> None:
     run_member(NodeSpec(**{**spec, **paths, "log_file": log_file, "cpu": core}))
 
 
-def _run_metrics(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
-    from pycluster.supervisor.metrics.process import MetricsSpec, run
+def _run_metrics(fingerprint: int | None, spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
+    """Run the metrics process, whose modules are not preloaded because they would add 4 MB to each node.
 
+    If an upgrade has replaced the files of the loaded modules, a new interpreter runs it instead.
+    """
     # Monitoring must not take CPU time from the nodes.
     os.nice(10)
     del spec["plain_sockets"]
-    run(MetricsSpec(**{**spec, "directory": Path(spec["directory"]), "log_file": log_file}))
+    spec_json = json.dumps({**spec, "log_file": str(log_file)})
+    if fingerprint is None or loaded_code_fingerprint() != fingerprint:
+        os.execv(sys.executable, [sys.executable, "-m", "pycluster.supervisor.metrics.process", spec_json])
+    from pycluster.supervisor.metrics.process import main
+
+    main(spec_json)
 
 
 def _run_proxy(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:

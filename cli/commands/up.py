@@ -18,6 +18,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.lifecycle.daemon import daemonize
+from pycluster.runtime.lifecycle.loaded_code import import_now
 from pycluster.runtime.lifecycle.pid_file import pid_file
 from pycluster.runtime.lifecycle.service_manager import notify_ready
 from pycluster.runtime.reporting import logs
@@ -64,6 +65,7 @@ from pycluster.supervisor.startup.change_messages import (
     print_notes,
 )
 from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
+from pycluster.supervisor.supervision.deferred_modules import DEFERRED_MODULES
 from pycluster.supervisor.supervision.display import DisplayOptions, make_display
 from pycluster.supervisor.wording import join_truncated
 
@@ -430,6 +432,7 @@ def _serve(
 
     from pycluster.supervisor.supervision.run import SupervisorRun
 
+    import_now(*DEFERRED_MODULES)
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)
     display = make_display(audience)
     try:

@@ -11,6 +11,7 @@ import trio
 from pycluster.node._engine import Proxy
 from pycluster.node.proxy.routes import Routes
 from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
+from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.sockets.client_sockets import port_of
 
 log = logging.getLogger(__name__)
@@ -59,6 +60,8 @@ class ProxyPorts:
             self.descriptors[:] = [each.fileno() for each in sockets]
             if self._is_stopping:
                 raise OSError("the proxy is stopping")
+            numbers = ", ".join(str(each.port) for each in config.ports)
+            set_process_title(f"proxy {numbers}", short_name="pycluster-proxy")
             outdated = [
                 self._running.pop(number)
                 for number, each in [*self._running.items()]

@@ -1,5 +1,6 @@
 """The process that serves `/metrics` and the console. Nothing depends on it, so it may exit at any time."""
 
+import json
 import logging
 import signal
 import sys
@@ -11,9 +12,13 @@ import attrs
 import trio
 
 from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.loaded_code import import_now
+from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.sockets.trio_listeners import listen_at
+from pycluster.supervisor.console.monitor import ClusterMonitor
+from pycluster.supervisor.console.site import ConsoleSite
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -41,6 +46,14 @@ NODE_TIMEOUT_S = 2.0
 """Timeout for querying a node. Prometheus's default scrape timeout is ten seconds."""
 CACHE_TTL_MS = 100
 """The rendered page is cached for this long."""
+DEFERRED_MODULES = (
+    "bus.runner.shared_lease",
+    "cluster.consensus.recovery",
+    "cluster.messages.versions",
+    "node.acl_file",
+    "node.settings.units",
+)
+"""The modules that this process could otherwise import after its start."""
 UP = ("redis_up", "Whether the node is responding")
 
 
@@ -60,8 +73,19 @@ class MetricsSpec:
     log_file: Path
 
 
+def main(spec_json: str) -> None:
+    """Run the process with a `MetricsSpec` in JSON."""
+    fields = json.loads(spec_json)
+    run(MetricsSpec(**fields | {name: Path(fields[name]) for name in ("directory", "log_file")}))
+
+
 def run(spec: MetricsSpec) -> None:
     """Serve until SIGTERM. If serving fails, log one line and exit with status 1."""
+    import_now(*DEFERRED_MODULES)
+    ports = {"metrics": spec.port, "console": spec.console_port}
+    set_process_title(
+        ", ".join(f"{role} {port}" for role, port in ports.items() if port), short_name="metrics"
+    )
     logs.setup("metrics", log_format=spec.log_format, file=spec.log_file, output=logs.STDOUT_STDERR_FDS)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
@@ -82,10 +106,6 @@ async def _serve(spec: MetricsSpec) -> None:
                 tasks.start_soon(partial(trio.serve_listeners, server.serve, listeners))
                 log.info("serving /metrics on port %d", spec.port)
             if spec.console_port:
-                # Imported lazily to keep startup fast; most clusters have no console.
-                from pycluster.supervisor.console.monitor import ClusterMonitor
-                from pycluster.supervisor.console.site import ConsoleSite
-
                 monitor = ClusterMonitor(directory)
                 server = HttpListener(
                     metrics.config, ConsoleSite(monitor, metrics.config, metrics.auth).respond
@@ -186,3 +206,7 @@ class MetricsHandler:
                 self._limited_log.warning("cannot report the state of the hosts: %s", exc)
         self._failovers.add_to(cluster)
         return page.encode()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

@@ -1,6 +1,5 @@
 """Sets up a child of the fork server and runs it as a node, the bus or a helper process."""
 
-import contextlib
 import os
 import resource
 import socket
@@ -9,7 +8,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
+from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.sockets.private_socket import bind_privately
+from pycluster.supervisor.directory.formats import pid_record
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.processes.cpu_affinity import pin_to_core
 
@@ -22,8 +23,6 @@ EntryPoints = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
 
 def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPoints) -> int:
     """Run the process that `request` describes, with the given plain port sockets. Return its exit status."""
-    from pycluster.supervisor.directory.formats import pid_record
-
     os.setsid()
     _redirect_output(Path(request["log"]))
     # The lock ensures that two processes never share a directory or a port.
@@ -32,10 +31,13 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
         print(f"{lock.path} is locked by a running process", file=sys.stderr)
         return STATUS_PID_FILE_LOCKED
     lock.write({**request["fields"], **pid_record()})
-    _set_process_name(request["name"])
+    set_process_title(_describe(request["kind"], request["spec"]), short_name=request["name"])
     _disable_core_dumps()
     if request["kind"] == "relay":
         _exec_relay(request["spec"], [lock.descriptor, *sockets])
+    if request["kind"] == "metrics":
+        # The lock must survive if the process restarts in a new interpreter.
+        os.set_inheritable(lock.descriptor, True)
     claim = pin_to_core(request["cores"])
     spec = {**request["spec"], "plain_sockets": tuple(sockets)}
     entry_points[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
@@ -59,10 +61,12 @@ def _disable_core_dumps() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0 if hard == 0 else 1, hard))
 
 
-def _set_process_name(name: str) -> None:
-    # The name shown by ps and top is limited to 15 characters.
-    with contextlib.suppress(OSError):
-        Path("/proc/self/comm").write_text(name[:15])
+def _describe(kind: str, spec: Mapping[str, Any]) -> str:
+    """Return a process's role and ports. The proxy and the metrics process add their ports themselves."""
+    if kind == "node":
+        plain_port = f" for plain port {spec['plain_port']}" if spec["plain_port"] else ""
+        return f"node {spec['port']}{plain_port}"
+    return f"bus {spec['bus_port']}" if kind == "bus" and spec["bus_port"] else kind
 
 
 def _exec_relay(spec: dict[str, Any], descriptors: list[int]) -> NoReturn:

@@ -11,11 +11,13 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 import redis
 from prometheus_client.parser import text_string_to_metric_families
 from support.certificates import Authority
 from support.command_line import CommandLine
+from support.next_version import make_next_version
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
@@ -151,6 +153,39 @@ def test_error_names_with_line_separators_are_escaped(cli: CommandLine) -> None:
     # INFO escapes both line separators, and the exposition format escapes the backslashes.
     wait_until(lambda: r'err="a\\x0c\\u2028b"} 1' in get(cli)[1], "the error's metric")
     assert get(cli, "/ready") == (200, "ready\n")
+
+
+def test_processes_show_their_role_and_port_in_ps(command_line: CommandLine) -> None:
+    port = find_free_port_range(4)
+    ports = ("--port", port, "--bus-port", port + 1, "--proxy-port", port + 2, "--metrics-port", port + 3)
+    # A prefix makes the command run in an interpreter of its own, which has a real command line.
+    fresh = CommandLine(command_line.path, command_prefix=("env",))
+    fresh.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *map(str, ports))
+    roles = ("fork server", f"node {port}", f"bus {port + 1}", f"proxy {port + 2}", f"metrics {port + 3}")
+
+    def titles() -> set[str]:
+        processes = psutil.Process(command_line.supervisor.pid).children(recursive=True)
+        return {" ".join(each.as_dict(["cmdline"])["cmdline"] or ()).strip() for each in processes}
+
+    wait_until(lambda: titles() >= {f"pycluster: {role}" for role in roles}, "the process titles")
+
+
+@pytest.mark.extended("test_fingerprint_changes_when_a_loaded_file_is_replaced in test_loaded_code.py")
+def test_metrics_process_starts_after_an_in_place_upgrade(command_line: CommandLine, tmp_path: Path) -> None:
+    installed = tmp_path / "installed"
+    make_next_version(installed)
+    cli = CommandLine(command_line.path, command_prefix=("env", f"PYTHONPATH={installed}"))
+    port = find_free_port_range(2)
+    cli.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port))
+    # The new metrics module needs a name that the fork server's loaded version of `clock` lacks.
+    with (installed / "pycluster/runtime/clock.py").open("a") as clock:
+        clock.write("NEW_NAME = 1\n")
+    with (installed / "pycluster/supervisor/metrics/exposition.py").open("a") as exposition:
+        exposition.write("from pycluster.runtime.clock import NEW_NAME\n")
+    cli.succeed("up", "--metrics-port", str(port + 1))
+    wait_until(lambda: is_served(port + 1), "the metrics server's startup")
+    assert get(cli)[0] == 200
+    assert adoption.lock_holder(cli.directory.metrics_pid_file) is not None
 
 
 def test_killed_metrics_process_is_restarted(cli: CommandLine) -> None:

@@ -17,16 +17,30 @@ LOADED_AT_START = {
 }
 
 
-def deferred_imports() -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield the modules and names that the functions of the loaded modules import."""
+def deferred_imports() -> Iterator[tuple[str, str, tuple[str, ...]]]:
+    """Yield each import of pycluster in a function of a loaded module: the function, module and names."""
     for name, module in sys.modules.items():
         if not (name.startswith("pycluster.") and (file := module.__file__ or "").endswith(".py")):
             continue
         nodes = ast.walk(ast.parse(Path(file).read_text()))
-        functions = [node for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-        for node in (node for function in functions for node in ast.walk(function)):
-            if isinstance(node, ast.ImportFrom) and (source := node.module or "").startswith("pycluster."):
-                yield source.removeprefix("pycluster."), tuple(alias.name for alias in node.names)
+        for function in (node for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)):
+            importer = f"{name}.{function.name}"
+            for node in ast.walk(function):
+                if isinstance(node, ast.ImportFrom) and (source := node.module or "").startswith(
+                    "pycluster."
+                ):
+                    yield importer, source, tuple(alias.name for alias in node.names)
+                elif isinstance(node, ast.Import):
+                    yield from ((importer, each.name, ()) for each in node.names if "pycluster." in each.name)
+
+
+def unloaded_imports() -> list[tuple[str, str]]:
+    """Return the functions that would load another pycluster module from disk, each with that module."""
+    return [
+        (importer, source)
+        for importer, source, names in deferred_imports()
+        if source not in sys.modules or not all(name in vars(sys.modules[source]) for name in names)
+    ]
 
 
 def main(process: str, checkout: Path) -> None:
@@ -39,8 +53,8 @@ def main(process: str, checkout: Path) -> None:
     for name, module in sys.modules.items():
         if name.partition(".")[0] == "pycluster" and hasattr(module, "__path__"):
             module.__path__ = [str(checkout.joinpath(*name.split(".")[1:] or ["package"]))]
-    for name, attributes in deferred:
-        module = __import__(f"pycluster.{name}", fromlist=attributes)
+    for _importer, name, attributes in deferred:
+        module = __import__(name, fromlist=attributes)
         for attribute in attributes:
             getattr(module, attribute)
         # An editable install falls back to the release's own files, which a real upgrade has replaced.

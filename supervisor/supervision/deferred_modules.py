@@ -1,0 +1,15 @@
+"""The modules that a supervisor could otherwise import after its start, and so after an upgrade."""
+
+DEFERRED_MODULES = (
+    "bus.peers.stream",
+    "cluster.consensus.recovery",
+    "cluster.controller.replica_placement",
+    "cluster.messages.versions",
+    "node.acl_file",
+    "node.settings.override_file",
+    "node.settings.units",
+    "runtime.own_certificate",
+    "supervisor.provisioning.cluster_wide_options",
+    "supervisor.provisioning.data_loss",
+    "supervisor.terminal",
+)
