@@ -12,7 +12,7 @@ from pycluster.runtime import clock
 
 INTERNAL_USER = "internal connection"
 """The username of the cluster's own processes. No ACL user can have this name."""
-WRONG_SECRET_MESSAGE = "it does not know the cluster's secret"
+WRONG_SECRET_MESSAGE = "it failed to authenticate with the cluster secret"
 
 NONCE_DIGITS = 64
 

@@ -38,7 +38,7 @@ SHARE_BYTES_MAX = 100
 ENCRYPTION_NONCE_BYTES = 12
 VERSION_CHARS_MAX = 40
 
-WRONG_SECRET = "the secret is another one"
+WRONG_SECRET = "authentication failed, because the cluster secrets differ"
 
 M = TypeVar("M")
 

@@ -37,6 +37,13 @@ CONNECT_TIMEOUT_S = 1.0
 FRAME_TIMEOUT_S = 10.0
 """Timeout for receiving the rest of a partially received frame."""
 
+_REFUSALS_ON_WIRE = {
+    WRONG_SECRET: "the secret is another one",
+    ONLY_TLS: "the caller has to use TLS, and does not: it needs --tls-cert-file, and --tls-cluster yes",
+}
+"""The wire names of the refusals whose exact text hosts of release 0.4.0 match."""
+_REFUSALS_BY_WIRE_NAME = {wire_name: reason for reason, wire_name in _REFUSALS_ON_WIRE.items()}
+
 Connection = trio.SocketStream | TlsStream
 
 
@@ -167,6 +174,11 @@ async def _connect(
     except trio.BrokenResourceError as exc:
         await trio.aclose_forcefully(connected)
         raise PeerError("the connection was lost") from exc
+    except PeerError as exc:
+        await trio.aclose_forcefully(connected)
+        if reason := _REFUSALS_BY_WIRE_NAME.get(str(exc)):
+            raise PeerError(reason) from exc
+        raise
     except BaseException:
         await trio.aclose_forcefully(connected)
         raise
@@ -226,7 +238,7 @@ async def accept_peer(
         except PeerError as exc:
             if handshake.has_received_hello:
                 with suppress(trio.BrokenResourceError):
-                    await stream.send_all(handshake.refuse(str(exc)))
+                    await stream.send_all(handshake.refuse(_REFUSALS_ON_WIRE.get(str(exc), str(exc))))
             raise
         except trio.BrokenResourceError as exc:
             raise PeerError("the peer disconnected before authenticating") from exc

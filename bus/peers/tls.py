@@ -24,7 +24,7 @@ smaller.
 CHUNK_BYTES = 256 * 1024
 """The number of bytes encrypted at a time."""
 NO_TLS = "the peer does not use TLS; set --tls-cluster no until all hosts have certificates"
-ONLY_TLS = "the caller has to use TLS, and does not: it needs --tls-cert-file, and --tls-cluster yes"
+ONLY_TLS = "TLS is required: the connecting host needs --tls-cert-file and --tls-cluster yes"
 UNEXPECTED_TLS = "the peer uses TLS, but this host has no --tls-cert-file and --tls-ca-cert-file"
 
 

@@ -30,7 +30,7 @@ from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 
 log = logging.getLogger(__name__)
 
-OLDER_VERSION_ERROR = "it is of an earlier version"
+OLDER_VERSION_ERROR = "it runs an older version that does not support this request"
 REPLY_TIMEOUT_S = 5.0
 """Timeout for another host's reply."""
 HISTORY_BYTES_MAX = 4 * 1024 * 1024

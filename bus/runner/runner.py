@@ -58,6 +58,7 @@ SAVE_RETRY_DELAY_MS = 1_000
 COMMIT_TIMEOUT_S = 5.0
 """How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
 NOT_COMMITTED_ERROR = "the cluster could not decide"
+"""Hosts of release 0.4.0 match this exact prefix."""
 NO_QUORUM_ERROR = f"{NOT_COMMITTED_ERROR}: a quorum of hosts is not reachable, or the bus has just started"
 NOT_RECEIVED_ERROR = f"{NOT_APPLIED_ERROR}: it has lost contact with the coordinator"
 

@@ -249,6 +249,9 @@ def up(
     Options are stored in the cluster directory, so a later start needs only --dir. Options given later update
     the stored ones, even while the cluster is running.
 
+    To require a password, pass --requirepass-file FILE, which reads the file's first line, or set
+    PYCLUSTER_REQUIREPASS. --requirepass PASSWORD works too, but leaves the password in the shell history.
+
     Any other Redis setting can be passed as --NAME VALUE and applies to all nodes, such as --save 900 1.
     Repeat --save for more save points, or pass them together: --save "900 1 300 10".
 
@@ -256,6 +259,7 @@ def up(
     Examples:
       pycluster up --nodes 6 --replicas 1
       pycluster up --detach --cache 8gb --plain-port 6379
+      pycluster up --bind 10.0.0.1 --requirepass-file password.txt
       pycluster up --bind 10.0.0.2 --join 10.0.0.1:17000 --secret-file secret
     """
     started_ms = clock.monotonic_ms()

@@ -10,8 +10,8 @@ from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettin
 from pycluster.cluster.view import is_counter
 
 SETTINGS_CONFLICT_ERROR = "somebody else has changed settings just now: look at them, and try again"
-"""The rejection of a change that is based on outdated settings. Released supervisors match this exact
-text.
+"""The rejection of a change that is based on outdated settings. This is a wire name: hosts of release 0.4.0
+match the exact text. Commands replace it with their own message.
 """
 
 

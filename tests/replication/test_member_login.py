@@ -33,7 +33,7 @@ def test_login_does_not_send_the_secret_and_cannot_be_replayed() -> None:
             member.sendall(b"CLUSTER IMPORTLINK 1\r\n")
             assert member.recv(100).startswith(b"-TRYAGAIN ")
             assert not any(SECRET.encode() in data for data in member.sent)
-            with pytest.raises(PermissionError, match="does not know the cluster's secret"):
+            with pytest.raises(PermissionError, match="failed to authenticate with the cluster secret"):
                 log_in_blocking(other, "another")
             for data in member.sent[:2]:
                 replayer.sendall(data)

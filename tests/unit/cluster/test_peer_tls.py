@@ -124,6 +124,20 @@ async def test_both_sides_report_why_a_certificate_is_rejected(
             assert server_error in await until_refused(refused)
 
 
+async def test_refusals_keep_the_text_that_older_hosts_match(
+    settings: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(peer_stream, "_REFUSALS_BY_WIRE_NAME", {})
+    async with echo_server(settings) as (port, _refused):
+        with pytest.raises(
+            PeerError, match=r"^the caller has to use TLS, and does not: .* --tls-cluster yes$"
+        ):
+            await connect(port, {})
+    async with echo_server({}) as (port, _refused):
+        with pytest.raises(PeerError, match=r"^the secret is another one$"):
+            await call("127.0.0.1", port, CLIENT, "wrong", HostTls({}))
+
+
 async def test_both_sides_report_a_mismatch_between_tls_and_plaintext(settings: dict[str, str]) -> None:
     async with echo_server(settings) as (port, refused):
         with pytest.raises(PeerError, match=ONLY_TLS):

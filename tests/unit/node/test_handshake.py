@@ -168,7 +168,7 @@ def test_cluster_members_authenticate_each_other_by_challenge_and_proof() -> Non
         ["AUTH", INTERNAL_USER, "PROOF", CLIENT_PROOF],
         ["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord"],
     ]
-    with pytest.raises(AccessRefusedError, match="does not know the cluster's secret"):
+    with pytest.raises(AccessRefusedError, match="failed to authenticate with the cluster secret"):
         log_in(noauth + challenge + b"+%b\r\n" % CLIENT_PROOF.encode())
 
 

@@ -257,7 +257,10 @@ async def test_tryagain_from_the_target_is_retried(target: FakeTarget, nursery: 
     ("replies", "problem"),
     [
         ((b"-WRONGPASS no\r\n",), "cluster authentication: '-WRONGPASS no'"),
-        ((b"+%b\r\n" % (b"5" * 64), b"+%b\r\n" % (b"5" * 64)), "it does not know the cluster's secret"),
+        (
+            (b"+%b\r\n" % (b"5" * 64), b"+%b\r\n" % (b"5" * 64)),
+            "it failed to authenticate with the cluster secret",
+        ),
         ((*AUTH_REPLIES, b"-NOPERM no\r\n"), "CLUSTER IMPORTLINK: '-NOPERM no'"),
         ((b"+" + b"x" * 10_000,), "reply is too long"),
     ],
