@@ -310,10 +310,11 @@ def test_built_in_command_table_matches_the_server(valkey_cluster: ValkeyCluster
                 frozenset(flag.encode() if isinstance(flag, str) else flag for flag in flags),
                 first,
             )
-    only_in_redis = {"DELEX", "DIGEST", "INCREX"}
-    assert not only_in_redis & known.keys()
+    not_in_valkey = {"DELEX", "DIGEST", "GETORLOCK", "INCREX"}
+    not_in_valkey |= {"XACKDEL", "XCFGSET", "XDELEX", "XIDMPRECORD", "XNACK"}
+    assert not not_in_valkey & known.keys()
     for name, spec in BUILT_IN_SPECS.items():
-        if name in only_in_redis or "." in name or name.startswith("V"):  # module commands and vector sets
+        if name in not_in_valkey or "." in name or name.startswith("V"):  # module commands and vector sets
             continue
         flags, first = known[name]
         assert spec.stateful or not spec.key_index or spec.key_index == first, name

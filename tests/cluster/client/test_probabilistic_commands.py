@@ -15,7 +15,6 @@ from pycluster.client.search import pack_vector
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 PREFIXES = ("BF.", "CF.", "CMS.", "TOPK.", "TDIGEST.", "V")
-INTERNAL_COMMANDS = {"BF.DEBUG", "CF.COMPACT", "CF.DEBUG", "CMS.LOADCHUNK", "VLOADCHUNK"}
 
 
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
@@ -30,7 +29,7 @@ def test_command_table_matches_the_server(pycluster_cluster: LocalCluster) -> No
         entry[0].decode().upper(): entry for entry in send_command(pycluster_cluster.address, "COMMAND")
     }
     names = {name for name in entries if name.startswith(PREFIXES)}
-    assert names - INTERNAL_COMMANDS == {name for name in BUILT_IN_SPECS if name.startswith(PREFIXES)}
+    assert names == {name for name in BUILT_IN_SPECS if name.startswith(PREFIXES)}
     for name in names & BUILT_IN_SPECS.keys():
         spec, (_, _, flags, first_key, *_) = BUILT_IN_SPECS[name], entries[name]
         is_read_only = bool({"readonly", b"readonly"} & set(flags))

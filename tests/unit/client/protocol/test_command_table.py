@@ -36,6 +36,7 @@ def access(*args: Argument) -> Access:
         (("BITOP", "AND", "dest", "a", "b"), "dest"),
         (("OBJECT", "encoding", "k"), "k"),
         (("MEMORY", "USAGE", "k"), "k"),
+        (("JSON.DEBUG", "MEMORY", "k"), "k"),
         (("XGROUP", "CREATE", "s", "g", "$"), "s"),
         (("EVAL", "return 1", 2, "a", "b", "arg"), "a"),
         (("EVAL", "return 1", 0, "arg"), None),
@@ -140,15 +141,11 @@ def test_no_command_is_listed_in_two_groups() -> None:
     from pycluster.client.protocol import command_table as module
 
     groups = [
-        *module._KEY_AT_INDEX_1.values(),
-        *module._KEY_AT_INDEX_2.values(),
-        *module._KEYS_AFTER_NUMKEYS.values(),
-    ]
-    groups += [
+        *module._ACCESS_OVERRIDES.values(),
         *module._KEYS_AFTER_OPTIONS,
         "SET",
-        *module._KEYLESS_COMMANDS.values(),
         module._STATEFUL_COMMANDS,
     ]
     names = [name for group in groups for name in group.split()]
-    assert len(names) == len(set(names)) == len(BUILT_IN_SPECS)
+    assert len(names) == len(set(names))
+    assert set(names) < BUILT_IN_SPECS.keys()
