@@ -7,10 +7,14 @@ fail() {
     exit 2
 }
 
-check_tools() {
+check_python() {
     find_python || fail "Python 3.11 or later is missing: install it (Debian: apt install python3 python3-venv)"
     "$base_python" -c 'import ensurepip, venv' 2>/dev/null ||
         fail "$base_python has no venv module: install it (Debian: apt install python3-venv)"
+}
+
+check_tools() {
+    check_python
     local rust="${CARGO_HOME:-${HOME:-/root}/.cargo}/bin"
     command -v cargo >/dev/null || export PATH="$PATH:$rust"
     command -v cargo >/dev/null && command -v rustc >/dev/null ||
@@ -55,18 +59,31 @@ check_rust_version() {
 build() {
     local extra="$1" state="$2" started=$SECONDS
     local -A parts=([dev]="test dependencies" [loadgen]="the load generator")
-    mkdir -p "$root/build"
     # Invalidate the stamp until the build finishes, but keep the extra that the environment was built with.
     [[ ! -e "$venv/pycluster.stamp" ]] || echo "$extra" >"$venv/pycluster.stamp"
     echo "pycluster: building${extra:+ (with ${parts[$extra]})}; the first build takes a few minutes" >&2
+    logged install "$extra"
+    printf '%s\n%s\n' "$extra" "$state" >"$venv/pycluster.stamp"
+    echo "pycluster: built in $((SECONDS - started)) s" >&2
+}
+
+build_tools() {
+    local state
+    state="$(packaging_state)"
+    echo "pycluster: installing the test dependencies" >&2
+    logged install_tools
+    printf 'dev\n%s\n' "$state" >"$venv/tools.stamp"
+}
+
+# Runs a build step, with its output in the log and its progress on standard error. Exits if the step fails.
+logged() {
+    mkdir -p "$root/build"
     echo "pycluster: the build's log is $build_log" >&2
     trap interrupted INT
-    if ! { make_venv && install "$extra"; } 2>&1 9<&- | tee "$build_log" | show_steps >&2; then
+    if ! (cd "$root" && "$@") 2>&1 9<&- | tee "$build_log" | show_steps >&2; then
         explain_failure >&2
     fi
     trap - INT
-    printf '%s\n%s\n' "$extra" "$state" >"$venv/pycluster.stamp"
-    echo "pycluster: built in $((SECONDS - started)) s" >&2
 }
 
 interrupted() {
@@ -82,14 +99,30 @@ make_venv() {
 }
 
 install() {
-    local extra="$1" project=. skip_loadgen=
-    [[ "$extra" != dev ]] || project=".[dev]"
+    local extra="$1" pip_extra="" state
+    local -x PYCLUSTER_SKIP_LOADGEN=""
+    [[ "$extra" != dev ]] || pip_extra=dev
     # Remove any previous load generator, so that an outdated one is never used.
-    [[ -n "$extra" ]] || { skip_loadgen=1 && rm -f "$root/bench/_loadgen.abi3.so"; }
+    [[ -n "$extra" ]] || { PYCLUSTER_SKIP_LOADGEN=1 && rm -f bench/_loadgen.abi3.so; }
+    state="$(packaging_state)"
+    if is_current "$pip_extra" "$state" install.stamp; then
+        # The step of pip's installation that runs cargo. It uses the same arguments, and therefore the same build cache.
+        "$python" setup.py build_rust --inplace
+        return
+    fi
+    rm -f "$venv/install.stamp"
     # Without build isolation, cargo always sees the same interpreter and can reuse its build cache.
     # redis-py is for the examples in README.md. With -v, pip streams cargo's output.
-    "$python" -m pip install "setuptools>=77" "setuptools-rust>=1.11" "redis>=5.2" &&
-        (cd "$root" && PYCLUSTER_SKIP_LOADGEN=$skip_loadgen "$python" -m pip install -v --no-build-isolation --editable "$project")
+    make_venv &&
+        "$python" -m pip install "setuptools>=77" "setuptools-rust>=1.11" "redis>=5.2" &&
+        "$python" -m pip install -v --no-build-isolation --editable ".${pip_extra:+[$pip_extra]}" &&
+        printf '%s\n%s\n' "$pip_extra" "$state" >"$venv/install.stamp"
+}
+
+install_tools() {
+    make_venv &&
+        "$python" scripts/lib/requirements.py dev >build/requirements.txt &&
+        "$python" -m pip install --requirement build/requirements.txt
 }
 
 # Prints the steps found in the build output, one per line. On a terminal, it updates a single line with the elapsed time

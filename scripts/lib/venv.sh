@@ -5,11 +5,12 @@
 #   ensure_venv loadgen   the same, with the load generator
 #   ensure_venv dev       the same, with the load generator and the test dependencies
 #   ensure_any_engine     accept an outdated engine; for commands that do not run it
+#   ensure_tools          install only the Python dependencies, including the linters; compiles nothing
 #
 # Set PYCLUSTER_BUILD=quick for a faster development build of the engine: see docs/internals/contributing.md.
 #
 # A stamp file in .venv records the name, size and mtime of every build input. While it matches, the only overhead at
-# startup is one `find`. New or changed Python files need no build.
+# startup is one `find`. New or changed Python files need no build, and changed Rust files need cargo but not pip.
 
 venv="$root/.venv"
 python="$venv/bin/python"
@@ -29,12 +30,7 @@ ensure_venv() {
         return
     fi
     check_tools
-    # Lock the checkout directory, so that only one build runs at a time. Waiters recheck the stamp, and exiting releases the lock.
-    exec 9<"$root"
-    if ! flock -n 9; then
-        echo "pycluster: waiting for a build that is running already; its log is $build_log" >&2
-        flock 9
-    fi
+    lock_checkout
     if ! is_current "$extra" "$state"; then
         # Keep the parts that the environment already has.
         if [[ -r "$venv/pycluster.stamp" ]]; then
@@ -44,6 +40,29 @@ ensure_venv() {
         build "$extra" "$state"
     fi
     exec 9<&-
+}
+
+ensure_tools() {
+    ! has_tools || return 0
+    check_python
+    lock_checkout
+    has_tools || build_tools
+    exec 9<&-
+}
+
+has_tools() {
+    local state
+    state="$(packaging_state)"
+    is_current dev "$state" install.stamp || is_current dev "$state" tools.stamp
+}
+
+# Only one build runs at a time. Waiters must recheck their stamp. Closing descriptor 9, or exiting, releases the lock.
+lock_checkout() {
+    exec 9<"$root"
+    if ! flock -n 9; then
+        echo "pycluster: waiting for a build that is running already; its log is $build_log" >&2
+        flock 9
+    fi
 }
 
 # Querying a running cluster should not wait minutes for a rebuild just because a source file has changed. Build only if the
@@ -59,10 +78,20 @@ build_state() {
     (
         cd "$root"
         [[ -z "${PYCLUSTER_BUILD:-}" ]] || echo "$PYCLUSTER_BUILD build"
+        echo */__init__.py
         find pyproject.toml setup.py Cargo.toml Cargo.lock crates \
             \( -name target -o -name fuzz -o -name tests \) -prune -o \
             -type f \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.lua' -o -name setup.py \) \
             -printf '%p %s %T@\n' 2>/dev/null || true
+    )
+}
+
+# Prints the inputs of pip's editable installation, which records the location of each top-level package.
+packaging_state() {
+    (
+        cd "$root"
+        echo */__init__.py
+        find pyproject.toml setup.py -printf '%p %s %T@\n'
     )
 }
 
@@ -71,9 +100,10 @@ includes() {
     [[ "$1" == dev || "$1" == "$2" || -z "$2" ]]
 }
 
-# The stamp holds the extra ("dev", "loadgen" or empty), followed by the build state.
+# A stamp holds the extra ("dev", "loadgen" or empty), followed by a state. pycluster.stamp is for a complete build,
+# install.stamp for pip's installation of the project, and tools.stamp for the dependencies without the project.
 is_current() {
-    local extra="$1" state="$2" stamp="$venv/pycluster.stamp" content
+    local extra="$1" state="$2" stamp="$venv/${3:-pycluster.stamp}" content
     [[ -x "$python" && -r "$stamp" ]] || return 1
     content="$(<"$stamp")"
     [[ "${content#*$'\n'}" == "$state" ]] && includes "${content%%$'\n'*}" "$extra"

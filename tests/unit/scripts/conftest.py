@@ -24,6 +24,13 @@ BASIC_TOOLS = (
     "mkdir",
     "rm",
     "true",
+    "cat",
+    "env",
+    "ln",
+    "mktemp",
+    "nproc",
+    "renice",
+    "timeout",
 )
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
@@ -85,3 +92,28 @@ def program(tools: Path) -> Callable[..., Path]:
         return path
 
     return write
+
+
+@pytest.fixture
+def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]:
+    """A function that installs fake build tools, whose build prints `output` and exits with `status`.
+
+    Each build adds a line to the file `installs`. Otherwise, Python and cargo print their arguments.
+    """
+
+    def prepare(output: str, status: int = 0) -> None:
+        (checkout / "pip-output").write_text(output)
+        program("cc", "exit 0")
+        program("cargo", 'echo "cargo $*"')
+        program("rustc", "echo rustc 1.99.0")
+        record = f"echo \"${{*: -1}} skip=$PYCLUSTER_SKIP_LOADGEN\" >>'{checkout}/installs'"
+        build = f"{record}; cat '{checkout}/pip-output'; exit {status}"
+        script = f'case "$*" in *--editable* | *build_rust* | *--requirement*) {build};; esac; echo "ran $*"'
+        environment = program(checkout / "python", script)
+        # The fake `python3` only needs to handle `python3 -m venv FOLDER`.
+        make = (
+            f'mkdir -p "$3/bin"; for f in python ruff mypy; do ln -s "{environment}" "$3/bin/$f"; done'
+        )
+        program("python3", f'if [[ "$2" == venv ]]; then {make}; fi')
+
+    return prepare

@@ -42,26 +42,6 @@ ERROR: Could not build wheels for pycluster, which is required to install pyproj
 """
 
 
-@pytest.fixture
-def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]:
-    """A function that installs fake build tools, with a pip that prints `output` and exits with `status`."""
-
-    def prepare(output: str, status: int = 0) -> None:
-        (checkout / "pip-output").write_text(output)
-        for name in ("cc", "cargo"):
-            program(name, "exit 0")
-        program("rustc", "echo rustc 1.99.0")
-        pip = f"while IFS= read -r line; do echo \"$line\"; done <'{checkout}/pip-output'; exit {status}"
-        record = f"echo \"${{*: -1}} skip=$PYCLUSTER_SKIP_LOADGEN\" >>'{checkout}/installs'"
-        script = f'case "$*" in *--editable*) {record}; {pip};; esac; echo "ran $*"'
-        environment = program(checkout / "python", script)
-        # The fake `python3` only needs to handle `python3 -m venv FOLDER`.
-        make = f'mkdir -p "$3/bin"; {shutil.which("ln")} -s "{environment}" "$3/bin/python"'
-        program("python3", f'if [[ "$2" == venv ]]; then {make}; fi')
-
-    return prepare
-
-
 def test_build_prints_log_path_and_progress_and_runs_only_once(
     checkout: Path, run: Run, builder: Callable[..., None]
 ) -> None:
@@ -109,7 +89,7 @@ def test_failed_build_keeps_test_dependencies_for_next_build(
     checkout: Path, run: Run, builder: Callable[..., None]
 ) -> None:
     builder(SUCCESS)
-    run("test", "--only", "ruff")
+    run("test", "--only", "pytest")
     (checkout / "Cargo.toml").write_text((checkout / "Cargo.toml").read_text() + "\n")
     builder(FAILURE, status=1)
     assert run("pycluster", "up").returncode == 2
@@ -125,10 +105,38 @@ def test_load_generator_is_built_on_first_use_and_then_kept_up_to_date(
         run("pycluster", command)
     (checkout / "Cargo.toml").write_text((checkout / "Cargo.toml").read_text() + "\n")
     run("pycluster", "up")
-    run("test", "--only", "ruff")
+    run("test", "--only", "pytest")
     run("pycluster", "bench")
     installs = (checkout / "installs").read_text().splitlines()
-    assert installs == [". skip=1", ". skip=", ". skip=", ".[dev] skip="]
+    assert installs == [". skip=1", "--inplace skip=", "--inplace skip=", ".[dev] skip="]
+
+
+def test_changed_rust_sources_are_built_without_pip_even_after_a_compile_error(
+    checkout: Path, run: Run, builder: Callable[..., None]
+) -> None:
+    builder(SUCCESS)
+    run("pycluster", "up")
+    (checkout / "Cargo.lock").touch()
+    builder(FAILURE, status=1)
+    assert "cannot find value `nothing`" in run("pycluster", "up").stderr
+    builder(SUCCESS)
+    assert run("pycluster", "up").returncode == 0
+    assert (checkout / "installs").read_text().splitlines() == [". skip=1", *["--inplace skip=1"] * 2]
+
+
+@pytest.mark.parametrize("changed", ["pyproject.toml", "setup.py", "new_package/__init__.py"])
+def test_changed_packaging_is_installed_with_pip_until_that_succeeds(
+    checkout: Path, run: Run, builder: Callable[..., None], changed: str
+) -> None:
+    builder(SUCCESS)
+    run("pycluster", "up")
+    (checkout / changed).parent.mkdir(exist_ok=True)
+    (checkout / changed).write_text("")
+    builder(FAILURE, status=1)
+    assert run("pycluster", "up").returncode == 2
+    builder(SUCCESS)
+    assert run("pycluster", "up").returncode == 0
+    assert (checkout / "installs").read_text().splitlines() == [". skip=1"] * 3
 
 
 def test_bench_command_builds_a_missing_load_generator_without_the_launcher(
