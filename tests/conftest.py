@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from support.accelerator import implementation  # noqa: F401
 from support.ports import use_worker_port_range
-from support.tiers import RUN_ALL
+from support.tiers import RUN_ALL, tier_of, tiers_in
 
 # Hypothesis generates the same examples in every run. Deadlines are off because timing depends on the machine
 # and its load.
@@ -37,6 +37,18 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGCHLD)
 
 
+TESTS = Path(__file__).parent
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier",
+        choices=("1", "2", "both"),
+        default="both",
+        help="see tests/support/tiers.py (default: both)",
+    )
+
+
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
@@ -45,11 +57,39 @@ def pytest_configure(config: pytest.Config) -> None:
     )
 
 
+class Folder(pytest.Package):
+    """A test folder as a scope for fixtures, although it has no `__init__.py`.
+
+    Each worker starts a server with `scope="package"` once, and stops it after the tests of its folder. A
+    session-scoped cluster would stay up instead, and its heartbeats cost more than starting it.
+    """
+
+    def setup(self) -> None:
+        """Do not import `__init__.py`."""
+
+
+def pytest_collect_directory(path: Path, parent: pytest.Collector) -> Folder:
+    return Folder.from_parent(parent, path=path)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Avoid importing the files that have no test in the chosen tier."""
+    if (tier := config.getoption("tier")) == "both" or collection_path == TESTS:
+        return None
+    return None if tier in tiers_in(str(collection_path.relative_to(TESTS))) else True
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the tests marked `extended`, unless `scripts/test --all` is running."""
-    if not RUN_ALL:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("extended")])
-        items[:] = [item for item in items if not item.get_closest_marker("extended")]
+    """Deselect the other tier, and the tests marked `extended` unless `scripts/test --all` is running."""
+    tier = config.getoption("tier")
+
+    def is_selected(item: pytest.Item) -> bool:
+        if item.get_closest_marker("extended") and not RUN_ALL:
+            return False
+        return tier == "both" or tier_of(item.nodeid.removeprefix("tests/").partition("[")[0]) == str(tier)
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
+    items[:] = filter(is_selected, items)
 
 
 def pytest_collection() -> None:

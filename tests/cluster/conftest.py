@@ -55,6 +55,13 @@ def cluster() -> Iterator[LocalCluster]:
         yield running
 
 
+@pytest.fixture(scope="module")
+def pycluster_proxy_cluster() -> Iterator[LocalCluster]:
+    """Like the pytest plugin's fixture, but stopped after the module, because few tests use it."""
+    with LocalCluster(nodes=3, replicas=0, proxy_port=0) as running:
+        yield running
+
+
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
 def connect(request: pytest.FixtureRequest, cluster: LocalCluster) -> Iterator[Callable[[int], Any]]:
     """A factory for redis-py cluster clients, seeded with the node at a given index. Flushes on teardown."""

@@ -1,4 +1,4 @@
-"""Session-scoped fixtures for the server under test and the reference servers."""
+"""The server under test and the reference servers, which each worker starts once."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from differential.server import Server, start_oracle, start_redis, start_subject
 from support.redis88 import redis_88_program
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """The reference server, Valkey 9.1."""
     server = start_oracle(tmp_path_factory.mktemp("oracle"))
@@ -17,7 +17,7 @@ def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     server.stop()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """Redis 8.8, the reference for features that Valkey lacks. Skips the test if it is not installed."""
     server = start_redis(tmp_path_factory.mktemp("redis-8.8"), redis_88_program())
@@ -25,7 +25,7 @@ def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     server.stop()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """The server under test, a standalone pycluster node."""
     server = start_subject(tmp_path_factory.mktemp("subject"))
@@ -33,13 +33,13 @@ def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     server.stop()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def pair(subject: Server, oracle: Server) -> Pair:
     """Both servers, with the standard comparison rules."""
     return Pair(subject, oracle, load_rules())
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def supported(subject: Server) -> frozenset[str]:
     """Names of the commands and subcommands that the subject lists, such as ``OBJECT ENCODING``."""
     with subject.connect() as wire:

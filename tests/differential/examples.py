@@ -10,7 +10,7 @@ EXAMPLES_VARIABLE = "PYCLUSTER_DIFFERENTIAL_EXAMPLES"
 
 
 def scaled(count: int) -> int:
-    """Return ``count`` in the longer tier of tests, and a third of it in the default tier."""
+    """Return ``count`` under ``scripts/test --all``, and otherwise a third of it."""
     return count if RUN_ALL else count // 3
 
 

@@ -16,14 +16,14 @@ from support.tiers import RUN_ALL
 SERVERS = ["alone"] if SUBJECT_VARIABLE in os.environ else ["alone", "plain port"]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def standalone_node(tmp_path_factory):
     node = start_subject(tmp_path_factory.mktemp("packages"))
     yield node
     node.stop()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def plain_port():
     with PlainPort() as plain_port:
         yield plain_port
@@ -31,13 +31,13 @@ def plain_port():
 
 @pytest.fixture(scope="module", params=SERVERS)
 def server(request):
-    """Each server in turn. A parametrized session fixture would restart its server for every file."""
+    """Each server in turn. A parametrized package fixture would restart its server for every file."""
     return request.getfixturevalue("standalone_node" if request.param == "alone" else "plain_port")
 
 
 @pytest.fixture(scope="module")
 def failovers():
-    """Whether each test starts during a failover. In the default tier, only the first of a file does."""
+    """Whether each test starts during a failover. Without `--all`, only the first of a file does."""
     return itertools.chain([True], itertools.repeat(RUN_ALL))
 
 

@@ -8,7 +8,7 @@ from client_servers.valkey import ValkeyCluster, send_command
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def valkey_cluster() -> Iterator[ValkeyCluster]:
     """A Valkey cluster shared by all tests. Each test must use its own keys and restore any slots it
     moves.
@@ -16,6 +16,13 @@ def valkey_cluster() -> Iterator[ValkeyCluster]:
     cluster = ValkeyCluster()
     yield cluster
     cluster.stop()
+
+
+@pytest.fixture(scope="package")
+def pycluster_cluster() -> Iterator[LocalCluster]:
+    """Like the pytest plugin's fixture, but stopped after the tests of this folder."""
+    with LocalCluster(nodes=3, replicas=0) as cluster:
+        yield cluster
 
 
 @pytest.fixture(scope="module", autouse=True)

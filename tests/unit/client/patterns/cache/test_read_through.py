@@ -22,7 +22,7 @@ from pycluster.runtime import clock
 
 def seeds(count: int) -> pytest.MarkDecorator:
     """Parametrize with `count` seeds for the server without grants, and a quarter as many for each other
-    server. The default tier of tests runs a quarter of these.
+    server. Without `--all`, a quarter of these run.
     """
     count = count if RUN_ALL else count // 4
     runs = [
