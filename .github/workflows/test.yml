@@ -1,0 +1,42 @@
+# Runs the two tiers of tests as parallel jobs.
+name: Tests
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: tests-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    name: Tier ${{ matrix.tier }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: [1, 2]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      # For Redis 8.8 and Helm.
+      - uses: mamba-org/setup-micromamba@v2
+      # Root can install the outside programs and create network namespaces. Otherwise their tests would be skipped.
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run --tier ${{ matrix.tier }}
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: junit-tier-${{ matrix.tier }}
+          path: build/junit.xml
