@@ -261,7 +261,7 @@ def _pairs(frame: Frame) -> list[bytes]:
 
 
 def _sorted(frame: Frame) -> bytes:
-    items = [_sorted(item) for item in frame]
+    items = [_sorted(item) if item.items else item.head + item.payload for item in frame.items]
     if frame.kind in b"%|":
         items = sorted(key + value for key, value in zip(items[::2], items[1::2], strict=True))
     elif frame.kind in b"*~":

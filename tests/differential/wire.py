@@ -36,6 +36,8 @@ class Frame:
     @property
     def raw(self) -> bytes:
         """The bytes as they were received."""
+        if not self.items:
+            return self.head + self.payload
         return b"".join([self.head, self.payload, *(item.raw for item in self.items)])
 
     @property
