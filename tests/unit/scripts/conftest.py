@@ -111,9 +111,7 @@ def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]
         script = f'case "$*" in *--editable* | *build_rust* | *--requirement*) {build};; esac; echo "ran $*"'
         environment = program(checkout / "python", script)
         # The fake `python3` only needs to handle `python3 -m venv FOLDER`.
-        make = (
-            f'mkdir -p "$3/bin"; for f in python ruff mypy; do ln -s "{environment}" "$3/bin/$f"; done'
-        )
+        make = f'mkdir -p "$3/bin"; for f in python ruff mypy; do ln -s "{environment}" "$3/bin/$f"; done'
         program("python3", f'if [[ "$2" == venv ]]; then {make}; fi')
 
     return prepare
