@@ -1,8 +1,12 @@
 nav:
+  - failover.md
   - consensus.md
   - node.md
   - engine.md
+  - storage.md
+  - replication.md
   - proxy.md
   - search.md
   - contributing.md
+  - extending.md
   - documentation.md
