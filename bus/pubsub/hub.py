@@ -1,4 +1,8 @@
-"""Distributes each node's subscriptions to all other connected nodes and hosts."""
+"""Distributes each node's subscriptions to all other connected nodes and hosts.
+
+While the bus is down, nodes keep their links and the subscriptions that they know. Each node sends all its
+subscriptions to the next bus, and those that are missing from the complete list are then removed.
+"""
 
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping

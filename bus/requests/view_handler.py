@@ -1,4 +1,7 @@
-"""Streams the view to this host's proxy."""
+"""Streams the view to this host's proxy.
+
+The proxy gets each view without the delay that a failover imposes on the nodes of other shards.
+"""
 
 from contextlib import suppress
 

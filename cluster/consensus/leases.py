@@ -4,6 +4,8 @@ A host sends a request to all voters four times a second. Once a majority has gr
 until one second after the request was sent. Each voter honours its grant 5% longer on its own clock, to allow
 for clock drift. To replace a host's primaries, the cluster map fences the host: its lease is no longer
 renewed, and its shards fail over once a quorum has seen the last lease expire.
+
+Grants are not persisted, so a restarted voter waits for a full grant before it reports any lease as expired.
 """
 
 import attrs

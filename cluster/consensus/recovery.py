@@ -4,6 +4,9 @@ An operator must have confirmed that these hosts are off. Data stored only on th
 version and the ballot jump far above anything that the lost hosts can have reached. If a lost host returns
 anyway, it learns that it no longer belongs to the cluster, and its nodes redirect their clients to the
 remaining hosts.
+
+The new map makes the surviving host the only voter, cancels all slot migrations, and drops the shards that
+existed only on the lost hosts.
 """
 
 from collections.abc import Collection

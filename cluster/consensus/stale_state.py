@@ -7,6 +7,9 @@ misses promises that were seen only by hosts that are unreachable or have since 
 
 Granting leases needs current state too, but a host without a lease cannot accept writes. A starting voter
 therefore withholds leases only briefly.
+
+A stale voter reports its state in its heartbeat replies. The coordinator then removes it and adds it again,
+provided that the other voters form a quorum.
 """
 
 from pycluster.cluster.consensus.acceptor import AcceptorState

@@ -3,6 +3,10 @@
 In eventual mode, a replica is eligible for promotion if it has everything that the primary had one second
 before it failed. In acknowledged mode it needs every acknowledged write, and under `appendfsync always` it
 needs the primary's complete stream.
+
+Key counts and write times are compared only if a position is unknown, because a node has no files or an
+earlier release wrote them. Even then, a running in-sync replica or the restarted primary outranks any data at
+a lower offset. A node that rejects writes is promoted only if no other replica is up to date.
 """
 
 from collections.abc import Mapping, Sequence

@@ -3,6 +3,10 @@
 Each replica is first fenced: once it has reported its offset, it accepts nothing more from the old primary.
 If a replica was up to date when the primary failed, it is promoted at once. Otherwise the failover waits for
 the old primary to restart and load its files, and then promotes the node with the most data.
+
+The node timeout for that wait starts again when the bus of one of the shard's hosts restarts. A host that has
+not reported is awaited until a quorum declares it unreachable. If the primary's whole host is lost, its last
+report decides which replicas were up to date; a new coordinator knows that report from gossip.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence

@@ -1,5 +1,8 @@
 """Schedules slot migrations: a shard is the source of one migration at a time, but may be the target of
 several.
+
+A migration that fails starts again if its requester is still waiting. A new coordinator cancels the
+migrations that are in progress.
 """
 
 from collections.abc import Callable, Sequence

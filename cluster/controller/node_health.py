@@ -4,6 +4,8 @@ A process exit is detected through its pidfd and is final. A hang is detected th
 memory, which cost the nodes nothing. A node without a heartbeat for the node timeout becomes PFAIL, and its
 process is killed so that it cannot resume after another node has been promoted. The kill is deferred while
 the node may hold the only current data; see :func:`is_spared`.
+
+The timeout counts only while the bus itself is running, so a stalled bus does not blame healthy nodes.
 """
 
 from collections import deque

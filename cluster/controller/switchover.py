@@ -2,6 +2,9 @@
 
 No writes are lost in either mode. A paused primary resumes only when a later cluster map names it, never on a
 timeout. If no replica catches up in time, the old primary is committed again.
+
+The primary sends no replication pings during the pause, so its offset stays constant. Nodes of other shards
+receive the new view slightly later, so that they do not compete with the redirected clients for CPU time.
 """
 
 import enum

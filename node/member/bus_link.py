@@ -2,6 +2,9 @@
 
 The bus may be unavailable (not yet started, killed or restarting). The node then keeps using the last view it
 received, and the link reconnects automatically.
+
+The bus sends the complete view in chunks, and after that only the records that change. If an update does not
+apply to the current view, the node reconnects.
 """
 
 import logging

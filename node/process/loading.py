@@ -1,4 +1,8 @@
-"""Chooses which file a node loads at startup: the one with the most recent data."""
+"""Chooses which file a node loads at startup: the one with the most recent data.
+
+Files are compared by replication position, not by timestamp. Temporary files and AOF files that are not in
+the manifest are ignored.
+"""
 
 import logging
 from collections.abc import Container, Iterable

@@ -1,5 +1,7 @@
 """The restart file: a snapshot that a node leaves for its next incarnation when no other node has the
 data.
+
+The next incarnation deletes the file once it has rejoined the shard.
 """
 
 import logging

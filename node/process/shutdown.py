@@ -1,4 +1,10 @@
-"""Graceful node shutdown: hands the data to a replica or saves it to a file before the event loop stops."""
+"""Graceful node shutdown: hands the data to a replica or saves it to a file before the event loop stops.
+
+A standalone node pauses writes for up to `shutdown-timeout` until its replicas have caught up, including
+those in their first full sync. A cluster node's last report contains its final position and whether a file
+holds that data, so a replica that is promoted while it shuts down still saves its data. If a cluster node
+cannot write its data, it keeps serving until the next signal.
+"""
 
 import enum
 import logging

@@ -1,4 +1,8 @@
-"""Serves clients during startup, while the process is still importing its other modules."""
+"""Serves clients during startup, while the process is still importing its other modules.
+
+A temporary thread drives the engine. Signals, and commands that Python handles, wait until the imports have
+finished.
+"""
 
 import os
 import select

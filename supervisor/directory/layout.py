@@ -3,6 +3,17 @@
 In a new directory, `cluster.json` is written last and atomically; a directory without it contains no cluster.
 Each running process writes its own pid record (`node.json`, `bus.pid`, `supervisor.lock`), so that later
 processes can find it.
+
+`ClusterDirectory` describes the supervisor's files. Other modules define these:
+
+- `bus.state`, `lease`, `history.jsonl`, `history.pending`, `restarts.jsonl` and `final-positions/`: see
+  `shared_state`.
+- `backups.json`: the backup schedule and the failed backups.
+- `restart.json`: the progress of a restart that another host has requested.
+- `nodes/PORT/node.conf`: the settings saved by CONFIG REWRITE.
+- `nodes/PORT/moved.json`: the shards that the node has left.
+- `proxy.sock`, `relay.sock`: the control sockets of the proxy and the relay.
+- `node-PORT.sock`, `hosts.sock`: pub/sub links to a node, and to the bus for other hosts.
 """
 
 import json

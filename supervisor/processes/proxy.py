@@ -1,4 +1,9 @@
-"""Supervises this host's proxy, and keeps its configuration current."""
+"""Supervises this host's proxy, and keeps its configuration current.
+
+The configuration consists of the ports, their listening sockets, the nodes' settings and the nodes' secret.
+The proxy drains only a port that was closed or changed. A rolling restart replaces the proxy last, and `down`
+stops it first.
+"""
 
 import logging
 import os

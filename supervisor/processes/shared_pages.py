@@ -2,6 +2,10 @@
 
 A child copies every page that it writes to. Reference count updates make some of these writes unavoidable;
 this module avoids the rest.
+
+The fork server also preloads the bus's modules. Importing them after the fork would delay a restarting bus
+while its lease runs out, and an upgrade might have replaced the files. A separate fork server for the bus
+would reduce each node's RSS, but would cost the host more memory in total.
 """
 
 import ctypes

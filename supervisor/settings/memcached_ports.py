@@ -1,4 +1,7 @@
-"""Memcached ports, as represented in `cluster.json`, in messages and in `--memcached-port`."""
+"""Memcached ports, as represented in `cluster.json`, in messages and in `--memcached-port`.
+
+A port's protocol and database are not in the cluster map, which identifies the shard by its plain port.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Self

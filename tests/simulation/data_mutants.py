@@ -181,6 +181,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="replica with an unknown lag is promoted immediately",
+        # The bus crashes with a primary, and a lagging replica replaces the primary's newer files.
         patches=((candidates, "_was_up_to_date", _assume_up_to_date_if_unknown),),
         caught_by=bus_dies_with_primary_of_lagging_replica,
         seed=1,
@@ -193,6 +194,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="failover does not wait for the first report of a live host",
+        # A node with the newest data is skipped because its bus has not reported it yet.
         patches=((IncarnationTable, "awaits_first_report", lambda *_args: False),),
         caught_by=new_coordinator_lacks_report_of_live_host,
         seed=1,

@@ -150,11 +150,13 @@ SHORT_TIMEOUT = attrs.evolve(EVENTUAL, steps=40, pause_ms=700, node_timeout_ms=4
 MUTANTS = (
     Mutant(
         name="voter trusts a restored state file",
+        # An older map is committed again.
         patches=((StaleStateCheck, "handle_reply", _trust_own_state),),
         caught_by=voter_starts_from_old_state_file,
     ),
     Mutant(
         name="voter with stale state grants leases to fenced hosts",
+        # A replaced primary returns from a partition and accepts writes again.
         patches=(
             (StaleStateCheck, "may_grant_leases", lambda _self, **_kwargs: True),
             (Host, "_latest_map", property(_own_accepted_map)),
@@ -163,29 +165,34 @@ MUTANTS = (
     ),
     Mutant(
         name="restarted voter ignores the leases that it granted before",
+        # Two primaries accept writes for the rest of the lease.
         patches=((leases.LeaseGrantor, "__init__", _init_without_startup_wait),),
         caught_by=voter_restarts,
     ),
     Mutant(
         name="replica leaves the in-sync set while only it has acknowledged writes",
+        # The only remaining replica is behind, and is promoted.
         patches=((InSyncSetTracker, "decide", _shrink_in_sync_set_at_once),),
         caught_by=only_lagging_replica_is_reachable,
         seed=27,
     ),
     Mutant(
         name="coordinator proposes before the recovered version is committed",
+        # Two different maps are committed with the same version number.
         patches=((proposer.Coordinator, "handle_promise", _skip_recovery_commit),),
         caught_by=uncommitted_version_is_replaced,
         seed=45,
     ),
     Mutant(
         name="fenced replica keeps replicating from the old primary",
+        # The old primary acknowledges writes that the new primary lacks.
         patches=((SimulatedNode, "is_fenced", property(NEVER)),),
         caught_by=late_acknowledgement,
         seed=9,
     ),
     Mutant(
         name="voter sends a promise before it is durable",
+        # The voter restarts and accepts a ballot that it promised to reject.
         patches=(
             (Outbox, "send_after_save", _send_promises_at_once),
             # Otherwise the other hosts remind the voter of most of its lost promises.
@@ -197,21 +204,25 @@ MUTANTS = (
     ),
     Mutant(
         name="primary writes without checking the lease",
+        # A partitioned primary keeps accepting writes after its replica is promoted.
         patches=((SimulatedHost, "has_valid_lease", True),),
         caught_by=attrs.evolve(EVENTUAL, only=("cut_off_host",)),
     ),
     Mutant(
         name="primaries of an unreachable host are replaced before its lease expires",
+        # Two primaries accept writes for the rest of the lease.
         patches=((leases.LeaseGrantor, "build_voter_report", _report_all_leases_expired),),
         caught_by=attrs.evolve(SHORT_TIMEOUT, only=("cut_link", "cut_off_host", "bad_network")),
     ),
     Mutant(
         name="host with an outdated cluster map is granted a lease",
+        # The host returns, and its former primaries accept writes again.
         patches=((leases.LeaseGrantor, "handle_request", _grant_despite_old_version),),
         caught_by=returning_host_misses_cluster_map,
     ),
     Mutant(
         name="host renews its lease before a deposed primary has stepped down",
+        # A former primary that was hung accepts writes when it resumes.
         patches=((DeposedPrimaries, "has_any", lambda _self, _host: False),),
         caught_by=old_primary_hangs_when_partition_heals,
         seed=1,
@@ -224,6 +235,7 @@ MUTANTS = (
     ),
     Mutant(
         name="restarted process inherits the primary role of its node",
+        # The process accepts writes at the same time as the new primary.
         patches=((SimulatedNode, "is_named_primary", _matches_node_id_only),),
         caught_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
@@ -234,6 +246,7 @@ MUTANTS = (
     ),
     Mutant(
         name="failover in acknowledged mode needs only one replica offset",
+        # A replica that lacks acknowledged writes is promoted.
         patches=((candidates, "required_report_count", lambda _shard, _rules: 1),),
         caught_by=attrs.evolve(
             ACKNOWLEDGED, nodes=9, pause_ms=2_000, only=("slow_copy", "kill_node", "cut_off_host")
@@ -242,59 +255,70 @@ MUTANTS = (
     ),
     Mutant(
         name="former primary keeps accepting on the plain port",
+        # Its clients read stale data, and their writes are rejected.
         patches=((SimulatedNode, "close_plain_port", lambda _self: None),),
         caught_by=attrs.evolve(EVENTUAL, hosts=1, only=("switch_over",)),
     ),
     Mutant(
         name="half of the voters form a quorum",
+        # Each half of a partitioned network commits its own map.
         patches=((ClusterMap, "has_quorum", _half_is_enough),),
         caught_by=attrs.evolve(EVENTUAL, only=("change_voters", "cut_off_host")),
         seed=1,
     ),
     Mutant(
         name="hung process is replaced without being killed",
+        # The process resumes later, and two primaries accept writes.
         patches=((SimulatedHost, "kill_hung", _report_exit_without_kill),),
         caught_by=attrs.evolve(EVENTUAL, only=("stop_node",)),
         seed=10,
     ),
     Mutant(
         name="paused primary resumes after a timeout",
+        # It accepts writes at the same time as the new primary.
         patches=((SimulatedNode, "is_paused", property(_is_paused_briefly)),),
         caught_by=bus_dies_during_switchover,
     ),
     Mutant(
         name="voters change twice within one lease",
+        # The new voters replace a primary that still holds a lease from the old voters.
         patches=((proposer, "GRANT_DURATION_MS", 0),),
         caught_by=voters_change_twice,
     ),
     Mutant(
         name="host that can send but not receive is considered reachable",
+        # Its primaries have no lease and are never replaced.
         patches=((leases, "PENDING_ROUNDS_MAX", 10**9),),
         caught_by=coordinator_cannot_receive,
     ),
     Mutant(
         name="migration completes before the target has all keys",
+        # The last writes to the slots are lost.
         patches=((Exports, "report", _report_caught_up_early),),
         caught_by=attrs.evolve(EVENTUAL, only=("move_slots",)),
     ),
     Mutant(
         name="writes continue during the migration cutover",
+        # The source accepts writes that never reach the target.
         patches=((SimulatedNode, "is_paused_for", lambda _self, _slot: False),),
         caught_by=attrs.evolve(EVENTUAL, only=("move_slots",)),
         seed=5,
     ),
     Mutant(
         name="delta is applied without checking its digest",
+        # A host that missed a version follows a map that was never committed.
         patches=((delta, "_digest_matches", lambda *_args: True),),
         caught_by=missed_version,
     ),
     Mutant(
         name="cluster-wide settings are sent to hosts of an older release",
+        # Such a host becomes the coordinator and drops the settings.
         patches=((peers, "protocol_version_for", lambda _cluster_map: 1),),
         caught_by=quorum_includes_older_release,
     ),
     Mutant(
         name="lost gossip updates are never repaired",
+        # One lost message leaves two hosts with different views forever.
         patches=((Gossip, "handle_version_vector", lambda *_args: None),),
         caught_by=attrs.evolve(EVENTUAL, only=("kill_node", "cut_off_host")),
     ),
