@@ -12,6 +12,7 @@ from pycluster.bench.definitions.kinds import Benchmark
 from pycluster.bench.definitions.report import REPORT_STAGES, Stage
 from pycluster.bench.definitions.table import select_benchmarks
 from pycluster.bench.entry_point import check_output_path, run_command
+from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.rounds import batch_by_server_config, can_run
 from pycluster.bench.runners.setup import choose_cores
 from pycluster.bench.servers import ServerKind
@@ -138,7 +139,7 @@ def main(
         kinds = [*map(servers.server_kind, (subject, *peers))]
         kinds += (servers.commit_kind(Path(checkout)) for checkout in checkouts)
         names = [servers.query_server_version(kind) for kind in kinds]
-    except servers.BenchError as exc:
+    except BenchError as exc:
         raise click.ClickException(str(exc)) from exc
     comparison = results.Comparison(
         subject=names[0],

@@ -13,6 +13,7 @@ from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, 
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 from pycluster.bench.compare import UnknownBenchmarkError
 from pycluster.bench.definitions.kinds import Benchmark, Metric, absolute, throughput
+from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.lifecycle import running_cluster
 from pycluster.bench.runners.setup import choose_cores
 from pycluster.client import Cluster
@@ -117,7 +118,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
             with servers.pinned_to_core(choose_cores(None, None).load):
                 for benchmark in benchmarks:
                     rows.append(_measure(benchmark, node, rounds=rounds, quick=quick, console=console))
-    except servers.BenchError as exc:
+    except BenchError as exc:
         raise click.ClickException(str(exc)) from exc
     comparison = results.Comparison(
         subject="pycluster.client",

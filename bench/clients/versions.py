@@ -14,6 +14,7 @@ from rich.table import Table
 from pycluster.bench import results, servers
 from pycluster.bench.clients import cpu_worker
 from pycluster.bench.entry_point import run_command
+from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import SAMPLES_MIN, estimate_median
 from pycluster.bench.runners.cluster.lifecycle import running_cluster
 from pycluster.bench.runners.setup import choose_cores
@@ -55,7 +56,7 @@ def main(baseline: Path, baseline_name: str, rounds: int, only: tuple[str, ...])
             servers.pinned_to_core(choose_cores(None, None).load),
         ):
             samples = [_run_round(baseline / ".venv/bin/python", ports[0], rows) for _ in range(rounds)]
-    except servers.BenchError as exc:
+    except BenchError as exc:
         raise click.ClickException(str(exc)) from exc
     table = Table(title=f"Client CPU per command or key: medians of {rounds} rounds, with 95 % intervals")
     ratios = ((NATIVE, BASELINE), (PURE, BASELINE), (NATIVE, PURE))
@@ -117,7 +118,7 @@ def _run_lap(worker: subprocess.Popen[str], row: str) -> float:
     print(row, file=worker.stdin, flush=True)
     reply = worker.stdout.readline()
     if not reply:
-        raise servers.BenchError(f"a client failed in row {row}; its error is shown above")
+        raise BenchError(f"a client failed in row {row}; its error is shown above")
     return float(reply)
 
 
