@@ -8,6 +8,7 @@ from attrs.validators import in_, instance_of
 
 from pycluster.cluster.view import NODE_COUNT_MAX, is_counter, is_hex_id, is_host, is_port
 from pycluster.runtime.reporting.logs import LOG_FORMATS, LogFormat
+from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS
 
 NODE_TIMEOUT_MS = 2_000
 NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN = 1_000
@@ -89,25 +90,9 @@ def spec_fields_from_settings(settings: Mapping[str, str]) -> dict[str, int | bo
     }
 
 
-TLS_SETTINGS = (
-    "tls-cert-file",
-    "tls-key-file",
-    "tls-key-file-pass",
-    "tls-client-cert-file",
-    "tls-client-key-file",
-    "tls-client-key-file-pass",
-    "tls-ca-cert-file",
-    "tls-ca-cert-dir",
-    "tls-protocols",
-    "tls-cluster",
-    "tls-required",
-)
-"""The node settings that also apply to links between hosts."""
-
-
 def tls_settings_of(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the node settings that configure TLS between hosts, or an empty dict if there is no
     certificate.
     """
-    given = {name: settings[name] for name in TLS_SETTINGS if settings.get(name)}
+    given = {name: settings[name] for name in HOST_LINK_SETTINGS if settings.get(name)}
     return given if "tls-cert-file" in given else {}

@@ -844,7 +844,8 @@ class SettingFacts(TypedDict):
 
     ``aliases`` are its older names. ``has_effect`` is true if a non-default value changes behaviour, and
     ``changes_live`` is true if it can be changed at runtime. ``unit`` is the unit of a numeric value and
-    ``range`` describes the valid values; either may be empty.
+    ``range`` describes the valid values; either may be empty. ``scope`` and ``tags`` are defined in
+    `crates/config/src/table/scope.rs`.
     """
 
     name: str
@@ -854,6 +855,9 @@ class SettingFacts(TypedDict):
     unit: str
     range: str
     changes_live: bool
+    is_secret: bool
+    scope: Literal["cluster", "port", "host", "node"]
+    tags: list[str]
 
 def settings() -> list[SettingFacts]:
     """Return all settings, including hidden ones that CONFIG GET only shows when requested by exact name."""

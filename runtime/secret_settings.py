@@ -11,17 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
+from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
 from pycluster.runtime.user_lines import USERS
 
-SECRET_SETTINGS = (
-    "requirepass",
-    "primaryauth",
-    "masterauth",
-    "tls-key-file-pass",
-    "tls-client-key-file-pass",
-)
-"""These settings can also be read from a file: ``--NAME-file FILE``."""
-SECRET_ENV_VARS = {f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name in (*SECRET_SETTINGS, USERS)}
+SECRET_ENV_VARS = {
+    f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name in (*PASSWORD_SETTINGS, USERS)
+}
 """Maps environment variable names to the settings that they provide."""
 REDACTED = b"***"
 CLIENT_PASSWORD_ENV_VAR = "REDISCLI_AUTH"
@@ -62,7 +57,7 @@ def move_secrets_to_env(settings: Mapping[str, str]) -> tuple[dict[str, str], di
 
 def is_secret_file_option(name: str) -> bool:
     """Return whether `name` is the ``NAME-file`` variant of a secret setting."""
-    return name.endswith("-file") and name.removesuffix("-file") in SECRET_SETTINGS
+    return name.endswith("-file") and name.removesuffix("-file") in PASSWORD_SETTINGS
 
 
 def read_secret_option(name: str, path: str) -> tuple[str, str] | None:

@@ -10,8 +10,8 @@ import click
 
 from pycluster.cli.completion import complete_setting
 from pycluster.cli.options.common import directory_option
-from pycluster.runtime.redis_conf import MULTI_VALUE_SETTINGS
 from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.runtime.setting_scopes import MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map

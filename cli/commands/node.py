@@ -15,6 +15,7 @@ from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.escaping import escape_standard_streams
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
+from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS, PATH_SETTINGS
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.settings.open_users import (
@@ -27,8 +28,6 @@ from pycluster.supervisor.settings.settings import check_settings, normalize_uni
 log = logging.getLogger(__name__)
 
 PORT_DEFAULT = 6379
-
-PATH_SETTINGS = ("logfile", "pidfile", "unixsocket", "aclfile")
 
 # Process options of redis-server that this module handles instead of the engine. Only values that match our
 # fixed behaviour are accepted: stay in the foreground, and notify systemd if it requests that.
@@ -97,7 +96,7 @@ def node(
     primary = _pop_replicaof(settings)
     level = settings.get("loglevel", "notice").lower()
     # Resolve relative paths now, because the node changes its working directory.
-    for name in PATH_SETTINGS:
+    for name in set(PATH_SETTINGS).difference(HOST_LINK_SETTINGS):
         if given := settings.get(name, "").strip("\"'"):
             settings[name] = str(Path(given).absolute())
     if is_check:

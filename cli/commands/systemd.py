@@ -12,7 +12,7 @@ import click
 
 from pycluster.cli.options.parser import parse_options, split_options
 from pycluster.runtime.redis_conf import quote
-from pycluster.runtime.secret_settings import SECRET_SETTINGS
+from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.errors import InputError
 
@@ -127,7 +127,7 @@ def password_warnings(name: str, options: list[str]) -> list[str]:
         for word in each.opts
     ]
     for option in split_options(options, flags=flags):
-        if option.name in SECRET_SETTINGS and any(option.values):
+        if option.name in PASSWORD_SETTINGS and any(option.values):
             alternative = "use an unencrypted key" if name == "witness" else f"use --{option.name}-file FILE"
         elif option.name == USERS and re.search(r"(^|[\s\"'])>", " ".join(option.values)):
             alternative = "use #DIGEST instead of >PASSWORD, or --aclfile FILE"

@@ -12,18 +12,14 @@ import click
 from pycluster.cli.options.parser import ParsedOption, join_values
 from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text, expand_include
 from pycluster.runtime.redis_conf import ConfigFileError, Directive, parse
-from pycluster.runtime.secret_settings import (
-    SECRET_SETTINGS,
-    SecretFileError,
-    is_secret_file_option,
-    read_secret_option,
-)
+from pycluster.runtime.secret_settings import SecretFileError, is_secret_file_option, read_secret_option
+from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS, SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
 from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.settings.settings import EXAMPLE_VALUES, SECRET_SETTING_NAMES, normalize_units
+from pycluster.supervisor.settings.settings import EXAMPLE_VALUES, normalize_units
 from pycluster.supervisor.wording import did_you_mean_suffix
 
 INCLUDES_DEPTH_MAX = 16
@@ -69,7 +65,7 @@ def _error(file: Path, number: int, reason: str, line: Directive | None = None) 
     if line is not None:
         shown = (
             ""
-            if line.name in SECRET_SETTING_NAMES or is_secret_file_option(line.name)
+            if line.name in SECRET_SETTINGS or is_secret_file_option(line.name)
             else "".join(f" {value}" for value in line.values)
         )
         prefix = f"{line.name}{shown}: "
@@ -148,7 +144,7 @@ def _check_setting(name: str, values: Sequence[str], names: Sequence[str]) -> No
         raise InputError(f"unknown setting{did_you_mean_suffix(name, [*names, *facts_by_name()])}")
     if name == USERS:
         return
-    if name in SECRET_SETTINGS and len(values) > 1:
+    if name in PASSWORD_SETTINGS and len(values) > 1:
         raise InputError("expected a single value; quote it if it contains spaces")
     value = normalize_units({name: join_values(name, values)})[name]
     try:

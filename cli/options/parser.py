@@ -5,8 +5,8 @@ from collections.abc import Collection, Sequence
 
 import attrs
 
-from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, split_value
-from pycluster.runtime.secret_settings import SECRET_SETTINGS
+from pycluster.runtime.redis_conf import split_value
+from pycluster.runtime.setting_scopes import CUMULATIVE_SETTINGS, PASSWORD_SETTINGS
 from pycluster.runtime.user_lines import USERS, add_user, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import did_you_mean_suffix
@@ -98,7 +98,7 @@ def join_values(name: str, values: Sequence[str]) -> str:
     Raises:
         InputError: quotes are unbalanced, or a password is followed by another argument.
     """
-    if name in SECRET_SETTINGS and len(values) > 1:
+    if name in PASSWORD_SETTINGS and len(values) > 1:
         # Joining the values would silently set a different password.
         raise unexpected_argument_error(values[1])
     try:

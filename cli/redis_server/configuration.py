@@ -13,8 +13,9 @@ from pycluster.node.setting_facts import facts_by_name
 from pycluster.node.settings.units import to_engine_units
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.parsing.text_files import expand_include
-from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, MULTI_VALUE_SETTINGS, Directive, decode, parse
+from pycluster.runtime.redis_conf import Directive, decode, parse
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_option
+from pycluster.runtime.setting_scopes import CUMULATIVE_SETTINGS, MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USERS, add_user, each_line, user_line, user_name
 
 log = logging.getLogger(__name__)

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.runtime.setting_scopes import SECRET_SETTINGS, UNIQUE_SETTINGS
 from pycluster.runtime.user_lines import (
     USER_SETTING_PREFIX,
     join_args,
@@ -17,14 +18,9 @@ from pycluster.supervisor.connections.exchange import Query
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.settings.port_entries import is_port_entry
-from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES
 from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.sample import locate_node
 
-PER_NODE_SETTINGS = frozenset(
-    {"port", "dir", "logfile", "pidfile", "cluster-announce-port", "replica-announce-port"}
-)
-"""Settings that differ on every node. They are shown only when requested by exact name."""
 REDACTED_VALUE = "(hidden)"
 
 
@@ -61,7 +57,8 @@ def query_values(
 ) -> tuple[dict[str, dict[str, str]], list[str]]:
     """Return the matching settings of `members` by node name, and the names of unreachable nodes. Blocks."""
     replies, unreachable = _query_all(config, cluster_map, members, ("CONFIG", "GET", *patterns))
-    hidden = PER_NODE_SETTINGS.difference(patterns)
+    # A setting that differs on every node is shown only when requested by its exact name.
+    hidden = set(UNIQUE_SETTINGS).difference(patterns)
     return {
         node: {name: str(value) for name, value in reply_to_dict(reply).items() if name not in hidden}
         for node, reply in replies.items()
@@ -100,7 +97,7 @@ def _summarize(
 
 def redact(name: str, value: str) -> str:
     """Return a setting's value for display, hiding it if the setting is a secret."""
-    return REDACTED_VALUE if value and name in SECRET_SETTING_NAMES else value
+    return REDACTED_VALUE if value and name in SECRET_SETTINGS else value
 
 
 def _normalize(name: str, value: str) -> str:

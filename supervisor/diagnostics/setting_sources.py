@@ -7,6 +7,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.node.settings.layers import Resolved, Source
 from pycluster.runtime.redis_conf import ConfigFileError
+from pycluster.runtime.setting_scopes import PER_NODE_SETTINGS
 from pycluster.supervisor.diagnostics.cluster_settings import query_values, redact
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -14,7 +15,7 @@ from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.settings.settings import trial_engine
 
-_ASSIGNED_SETTINGS = frozenset({"bind", "dir", "logfile", "pidfile", "port", "replicaof", "unixsocket"})
+_ASSIGNED_SETTINGS = frozenset({*PER_NODE_SETTINGS, "bind"})
 """Settings that follow from a node's position in the cluster."""
 
 

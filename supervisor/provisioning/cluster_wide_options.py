@@ -13,6 +13,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.redis_conf import split_args
+from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS, UNIFORM_SETTINGS
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS, each_line
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.directory.bus_state import load_cluster_map
@@ -25,7 +26,6 @@ from pycluster.supervisor.provisioning.cluster_wide_change import (
     UnresponsiveHostsError,
     change_cluster_settings,
 )
-from pycluster.supervisor.provisioning.joining import UNIFORM_SETTINGS
 from pycluster.supervisor.provisioning.settings_validation import cluster_wide_restriction
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
@@ -34,7 +34,7 @@ from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.settings.users import default_user_rules, login_rule
 from pycluster.supervisor.wording import join_with_and
 
-BUS_SETTINGS = frozenset({*UNIFORM_SETTINGS, "cluster-migration-barrier", "cluster-allow-replica-migration"})
+BUS_SETTINGS = frozenset({*UNIFORM_SETTINGS, *FAILOVER_SETTINGS})
 """Settings that may also affect the bus, which only reads them at startup."""
 
 

@@ -8,14 +8,19 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 import attrs
 
-from pycluster.bus.spec import NODE_TIMEOUT_MS
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX, is_loopback, main_host
+from pycluster.runtime.setting_scopes import (
+    PASSWORD_SETTINGS,
+    PATH_SETTINGS,
+    PER_HOST_SETTINGS,
+    PER_NODE_SETTINGS,
+    UNIFORM_SETTINGS,
+)
 from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
-from pycluster.supervisor.settings import tls_settings
 
 if TYPE_CHECKING:
     from pycluster.bus.peers.handshake import PeerIdentity
@@ -25,17 +30,8 @@ if TYPE_CHECKING:
 REPLY_TIMEOUT_S = 10
 ELECTION_TIMEOUT_MS, POLL_INTERVAL_S = 15_000, 0.5
 """How long to wait for a new coordinator after the current one is lost, and how often to poll."""
-UNIFORM_SETTINGS = {
-    "consistency": "eventual",
-    "ack-replicas": "1",
-    "cluster-node-timeout": str(NODE_TIMEOUT_MS),
-    "appendonly": "no",
-    "appendfsync": "everysec",
-    "cluster-databases": "1",
-}
-"""Settings that must match on all hosts because failover relies on them, with their defaults."""
-PER_HOST_SETTINGS = ("aclfile", "unixsocket", "dir", *tls_settings.PER_HOST_SETTINGS)
-"""Settings that name local files, and so are not copied from other hosts."""
+_LOCAL_FILE_SETTINGS = {*PATH_SETTINGS, *PER_NODE_SETTINGS} | set(PASSWORD_SETTINGS) & set(PER_HOST_SETTINGS)
+"""The settings that name or decrypt local files, and so are not copied from other hosts."""
 
 T = TypeVar("T")
 
@@ -157,7 +153,7 @@ class JoiningHost:
                 raise InputError(
                     f"--{name} must be the same on all hosts, and the cluster uses --{name} {cluster_value}"
                 )
-        settings = {name: value for name, value in shared.items() if name not in PER_HOST_SETTINGS} | {
+        settings = {name: value for name, value in shared.items() if name not in _LOCAL_FILE_SETTINGS} | {
             **up_options
         }
         if USERS in up_options:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 import hiredis
 
 from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS, PER_HOST_SETTINGS, SECRET_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
 from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory import adoption
@@ -26,7 +27,6 @@ from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING, che
 from pycluster.supervisor.settings.port_entries import is_port_entry, names_of_settings, port_entries
 from pycluster.supervisor.settings.settings import (
     MAXCLIENTS_DEFAULT,
-    SECRET_SETTING_NAMES,
     check_combination,
     check_names,
     check_settings,
@@ -38,19 +38,6 @@ from pycluster.supervisor.wording import group_by_problem
 MAXCLIENTS = "maxclients"
 RESERVED_FDS = 128
 """File descriptors that a node reserves for purposes other than clients. Must match the engine."""
-PER_HOST_PREFIXES = (
-    "bind",
-    "cluster-announce-",
-    "dbfilename",
-    "replica-announce-",
-    "tls-",
-    "availability-zone",
-)
-"""Name prefixes of the settings that are specific to one host."""
-FAILOVER_SETTINGS = frozenset(
-    {"consistency", "ack-replicas", "cluster-migration-barrier", "cluster-allow-replica-migration"}
-)
-"""Settings that each bus applies to all shards, so that a port cannot have its own value."""
 _CLUSTER_MANAGED_SETTINGS = {
     "dir": "each node has its own folder inside the cluster directory",
     "port": "a cluster keeps the ports that it was created with",
@@ -190,7 +177,7 @@ def cluster_wide_restriction(name: str) -> str:
         return _CLUSTER_MANAGED_SETTINGS[name]
     if name in ("requirepass", USERS):
         return f"use `pycluster acl` or `up --{name}` to change users and passwords on all hosts"
-    if name in SECRET_SETTING_NAMES or name.startswith(PER_HOST_PREFIXES):
+    if name in SECRET_SETTINGS or name in PER_HOST_SETTINGS:
         return f"this is a per-host setting; run `up --{name} VALUE` on each host"
     if not facts_by_name()[name]["changes_live"]:
         return f"can't set immutable config: run `up --{name} VALUE` on one host after another"

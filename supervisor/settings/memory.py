@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS
+from pycluster.runtime.setting_scopes import CUMULATIVE_SETTINGS, PER_PORT_SETTINGS
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.cgroups import memory_limit_bytes
 from pycluster.supervisor.settings.settings import check_settings, normalize_units
@@ -22,19 +22,6 @@ BACKLOG_DEFAULT = "10mb"
 DATA_BYTES_MIN = 6 << 20
 """The minimum useful memory for data, in addition to the backlog."""
 SHARE_BYTES_MIN = (10 << 20) + DATA_BYTES_MIN
-PER_PORT_SETTINGS = (
-    "maxmemory",
-    "maxmemory-policy",
-    "maxmemory-samples",
-    "maxmemory-clients",
-    "coordination-memory-max",
-    "eviction-protect",
-    "item-size-max",
-    "lfu-log-factor",
-    "lfu-decay-time",
-    "sentinel-master-names",
-)
-"""The settings that can be overridden per plain port."""
 _SETTING_SEPARATOR_PATTERN = re.compile(r",(?=[\w-]+=)")
 
 

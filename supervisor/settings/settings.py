@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from pycluster.runtime.parsing.units import QUANTITY_PATTERN
 from pycluster.runtime.redis_conf import split_args
+from pycluster.runtime.setting_scopes import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.users import removed_users
@@ -30,10 +31,6 @@ EXAMPLE_VALUES = {
 }
 OUTPUT_BUFFER_SETTING = "client-output-buffer-limit"
 """CONFIG SET updates this setting partially: it changes only the client classes named in the value."""
-# Settings whose values are never shown.
-SECRET_SETTING_NAMES = frozenset(
-    {"requirepass", "primaryauth", "masterauth", "primaryuser", "masteruser", "tls-key-file-pass", USERS}
-)
 
 
 @contextmanager
@@ -141,7 +138,7 @@ def describe_changes(before: Mapping[str, str], after: Mapping[str, str]) -> lis
     for name, value in after.items():
         if before.get(name) == value:
             continue
-        if name in SECRET_SETTING_NAMES:
+        if name in SECRET_SETTINGS:
             lines.append(f"{name} has changed")
             if name == USERS and (deleted := removed_users(before.get(name, ""), value)):
                 lines.append(f"deleted users: {join_truncated(deleted)}")
@@ -174,7 +171,7 @@ def check_settings(settings: Mapping[str, str]) -> None:
             check_combination({name: value})
         except InputError as exc:
             # The engine formats the error like CONFIG SET, with the cause after the last dash.
-            shown = "" if name in SECRET_SETTING_NAMES else f" {value!r}"
+            shown = "" if name in SECRET_SETTINGS else f" {value!r}"
             example = f", such as {EXAMPLE_VALUES[name]}" if name in EXAMPLE_VALUES else ""
             raise InputError(f"--{name}{shown}: {str(exc).rpartition(' - ')[2]}{example}") from exc
 

@@ -4,23 +4,15 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pycluster.runtime import clock
+from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS, PATH_SETTINGS, PER_HOST_SETTINGS
 from pycluster.supervisor.errors import InputError
 
-TLS_FILE_SETTINGS = (
-    "tls-cert-file",
-    "tls-key-file",
-    "tls-client-cert-file",
-    "tls-client-key-file",
-    "tls-ca-cert-file",
-    "tls-ca-cert-dir",
-)
-PER_HOST_SETTINGS = (*TLS_FILE_SETTINGS, "tls-key-file-pass", "tls-client-key-file-pass")
-"""The per-host TLS settings; each host has its own certificate."""
+TLS_FILE_SETTINGS = tuple(name for name in PATH_SETTINGS if name in HOST_LINK_SETTINGS)
 
 
 def with_absolute_paths(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the settings with absolute file paths, because each node runs in its own directory."""
-    names = (*TLS_FILE_SETTINGS, "aclfile")
+    names = [name for name in PATH_SETTINGS if name in PER_HOST_SETTINGS]
     return {
         **settings,
         **{name: str(Path(settings[name]).absolute()) for name in names if settings.get(name)},
@@ -58,7 +50,7 @@ def check_tls(
         return []
     for name in ("tls-cert-file", "tls-key-file"):
         if name not in given:
-            raise InputError(f"--{given[0]} requires --{name}")
+            raise InputError(f"--{given[-1]} requires --{name}")
     has_ca = "tls-ca-cert-file" in given or "tls-ca-cert-dir" in given
     uses_cluster_tls = has_hosts and settings.get("tls-cluster", "yes") == "yes"
     if uses_cluster_tls and not has_ca:

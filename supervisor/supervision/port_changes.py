@@ -12,6 +12,7 @@ import trio
 
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USER_SETTING_PREFIX,
@@ -24,7 +25,6 @@ from pycluster.runtime.user_lines import (
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
-from pycluster.supervisor.provisioning.settings_validation import FAILOVER_SETTINGS
 from pycluster.supervisor.settings.port_entries import PortEntry
 from pycluster.supervisor.settings.settings import hash_password_rule
 from pycluster.supervisor.settings.user_rules import apply_user_rules

@@ -5,17 +5,12 @@ from collections.abc import Iterable, Mapping
 import attrs
 
 from pycluster.node.settings.layers import Source
+from pycluster.runtime.setting_scopes import PER_HOST_SETTINGS, PER_NODE_SETTINGS, SECRET_SETTINGS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.provisioning.settings_validation import PER_HOST_PREFIXES
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memory import POLICY_SETTING
-from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES, STOP_WRITES_SETTING
+from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
-
-_HOST_SPECIFIC_PREFIXES = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", "socket-")
-_HOST_SPECIFIC_SUFFIXES = frozenset(
-    {"aclfile", "appenddirname", "appendfilename", "dir", "file", "logfile", "pidfile", "port"}
-)
 
 
 @attrs.frozen(kw_only=True)
@@ -57,14 +52,8 @@ def portable_settings(config: ClusterConfig) -> dict[str, str]:
         name: value
         for name, value in config.settings.items()
         if config.resolved.source(name) is not Source.DEFAULT
-        and name not in SECRET_SETTING_NAMES
-        and not _is_host_specific(name)
+        and name not in (*SECRET_SETTINGS, *PER_HOST_SETTINGS, *PER_NODE_SETTINGS)
     }
-
-
-def _is_host_specific(name: str) -> bool:
-    """Return whether a setting refers to one host's files, addresses or certificates."""
-    return name.startswith(_HOST_SPECIFIC_PREFIXES) or name.rpartition("-")[2] in _HOST_SPECIFIC_SUFFIXES
 
 
 def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable[DataSet]) -> Settings:
@@ -112,7 +101,7 @@ def _settings_by_display_name(config: ClusterConfig) -> dict[str, str]:
     port_settings = {
         f"{name} of port {port}": value for port, settings in ports for name, value in settings.items()
     }
-    public = {name: value for name, value in config.settings.items() if name not in SECRET_SETTING_NAMES}
+    public = {name: value for name, value in config.settings.items() if name not in SECRET_SETTINGS}
     return {**public, "cache": config.cache, **port_settings}
 
 

@@ -13,6 +13,7 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitse
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.polling import poll
+from pycluster.runtime.setting_scopes import BACKED_UP_SETTINGS
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError
@@ -29,15 +30,6 @@ owner's keys.
 """
 ALL_SLOTS = (1 << SLOT_COUNT) - 1
 """The bitmap of all slots. Also used for a server without slots."""
-BACKED_UP_SETTINGS = (
-    "maxmemory",
-    "maxmemory-policy",
-    "appendonly",
-    "appendfsync",
-    "save",
-    "notify-keyspace-events",
-)
-"""The settings to back up from a server given by URL, which has no cluster directory."""
 
 
 @attrs.frozen

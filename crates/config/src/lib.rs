@@ -23,7 +23,7 @@ pub use packed::PackedLimits;
 pub use percentiles::Percentiles;
 pub use replication::{Consistency, ReplicationSettings};
 pub use save_points::SavePoints;
-pub use table::{Setting, settings};
+pub use table::{Scope, Setting, Tag, settings};
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

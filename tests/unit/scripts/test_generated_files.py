@@ -11,6 +11,10 @@ TOP = Path(__file__).resolve().parents[3]
 GENERATED_PATTERN = re.compile(r"Generated .*Do not edit")
 
 
+def test_setting_scopes_match_the_engine() -> None:
+    assert runpy.run_path(str(TOP / "scripts/lib/setting_scopes.py"))["main"](check=True) == 0
+
+
 def test_client_command_list_matches_the_engine() -> None:
     assert runpy.run_path(str(TOP / "scripts/lib/client_commands.py"))["main"](check=True) == 0
 

@@ -1,13 +1,13 @@
 //! Settings of the append-only file.
 
-use super::{AllowedValues, INT_MAX, Kind, Reason, SIZE_MAX, Setting, noop_setting, row};
+use super::{AllowedValues, INT_MAX, Kind, Reason, SIZE_MAX, Scope, Setting, Tag, noop_setting, row};
 use crate::FsyncPolicy;
 use crate::kinds::parse_keyword;
 
 const FSYNC_POLICIES: &[&str] = &["everysec", "always", "no"];
 
 pub(super) const TABLE: &[Setting] = &[
-    flag!("appendonly", aof.enabled),
+    flag!("appendonly", aof.enabled).tags(&[Tag::BackedUp, Tag::Uniform]),
     row(
         "appenddirname",
         Kind::Custom {
@@ -19,7 +19,8 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .startup_only(),
+    .startup_only()
+    .scope(Scope::Host),
     row(
         "appendfilename",
         Kind::Custom {
@@ -31,7 +32,8 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .startup_only(),
+    .startup_only()
+    .scope(Scope::Host),
     row(
         "appendfsync",
         Kind::Custom {
@@ -52,7 +54,8 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .tags(&[Tag::BackedUp, Tag::Uniform]),
     flag!("no-appendfsync-on-rewrite", aof.no_fsync_on_rewrite),
     memory!("auto-aof-rewrite-min-size", aof.rewrite_min_bytes, 0, SIZE_MAX),
     integer!("auto-aof-rewrite-percentage", aof.rewrite_percentage, 0, INT_MAX).with_unit("%"),

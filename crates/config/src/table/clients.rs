@@ -1,6 +1,6 @@
 //! Settings of client connections and the protocol.
 
-use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Setting, noop_setting, row};
+use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Scope, Setting, Tag, noop_setting, row};
 use crate::kinds::parse_keyword;
 
 /// The smallest request size limit that Redis allows.
@@ -14,11 +14,11 @@ const ITEM_BYTES_MAX: u64 = 1 << 30;
 const PUBSUB_DEFAULTS: &[&str] = &["allchannels", "resetchannels"];
 
 pub(super) const TABLE: &[Setting] = &[
-    integer!("port", port, 0, 65_535).accepts_current_value(),
-    text!("bind", bind).accepts_current_value(),
-    noop_setting("bind-source-addr", "", AllowedValues::Any).accepts_current_value(),
-    text!("unixsocket", unixsocket).startup_only(),
-    text!("unixsocketgroup", unixsocketgroup).startup_only(),
+    integer!("port", port, 0, 65_535).accepts_current_value().scope(Scope::Node).tags(&[Tag::Unique]),
+    text!("bind", bind).accepts_current_value().scope(Scope::Host).tags(&[Tag::MultiValue]),
+    noop_setting("bind-source-addr", "", AllowedValues::Any).accepts_current_value().scope(Scope::Host),
+    text!("unixsocket", unixsocket).startup_only().scope(Scope::Node).tags(&[Tag::Path]),
+    text!("unixsocketgroup", unixsocketgroup).startup_only().scope(Scope::Host),
     row(
         "unixsocketperm",
         Kind::Custom {
@@ -34,10 +34,11 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .startup_only(),
+    .startup_only()
+    .scope(Scope::Host),
     flag!("protected-mode", protected_mode),
-    secret!("requirepass", requirepass),
-    text!("aclfile", aclfile).startup_only(),
+    secret!("requirepass", requirepass).tags(&[Tag::Password]),
+    text!("aclfile", aclfile).startup_only().scope(Scope::Host).tags(&[Tag::Path]),
     secret!("user", users).unlisted(),
     integer!("acllog-max-len", acllog_max_len, 0, LONG_MAX),
     row(
@@ -58,7 +59,8 @@ pub(super) const TABLE: &[Setting] = &[
     integer!("tcp-backlog", tcp_backlog, 0, INT_MAX).startup_only(),
     noop_setting("mptcp", "no", AllowedValues::DefaultOnly("multipath TCP is not supported")).startup_only(),
     noop_setting("socket-mark-id", "0", AllowedValues::DefaultOnly("socket marks are not supported"))
-        .startup_only(),
+        .startup_only()
+        .scope(Scope::Host),
     memory!("client-query-buffer-limit", client_query_buffer_limit, REQUEST_BYTES_MIN, SIZE_MAX),
     memory!("client-output-pause-bytes", client_output_pause_bytes, 0, SIZE_MAX),
     integer!("client-stall-timeout", client_stall_timeout, 0, INT_MAX).with_unit("s"),
@@ -74,9 +76,10 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .tags(&[Tag::Cumulative, Tag::MultiValue]),
     memory!("proto-max-bulk-len", proto_max_bulk_len, REQUEST_BYTES_MIN, SIZE_MAX),
-    memory!("item-size-max", item_size_max, ITEM_BYTES_MIN, ITEM_BYTES_MAX),
+    memory!("item-size-max", item_size_max, ITEM_BYTES_MIN, ITEM_BYTES_MAX).scope(Scope::Port),
     flag!("memcached-shutdown", memcached_shutdown),
     integer!("tracking-table-max-keys", tracking_table_max_keys, 0, LONG_MAX),
     noop_setting("io-threads", "1", AllowedValues::Range(1, 256)),

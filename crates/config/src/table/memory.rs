@@ -2,12 +2,12 @@
 
 use pycluster_store::evict::{Policy, ProtectedPatterns};
 
-use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Setting, noop_setting, row};
+use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Scope, Setting, Tag, noop_setting, row};
 use crate::MemoryShare;
 use crate::kinds::invalid_keyword_error;
 
 pub(super) const TABLE: &[Setting] = &[
-    memory!("maxmemory", maxmemory, 0, u64::MAX),
+    memory!("maxmemory", maxmemory, 0, u64::MAX).scope(Scope::Port).tags(&[Tag::BackedUp]),
     row(
         "maxmemory-policy",
         Kind::Custom {
@@ -18,7 +18,9 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .scope(Scope::Port)
+    .tags(&[Tag::BackedUp]),
     row(
         "eviction-protect",
         Kind::Custom {
@@ -28,9 +30,11 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .scope(Scope::Port)
+    .tags(&[Tag::Cumulative]),
     flag!("eviction-advice", eviction_advice),
-    integer!("maxmemory-samples", maxmemory_samples, 1, 64),
+    integer!("maxmemory-samples", maxmemory_samples, 1, 64).scope(Scope::Port),
     integer!("maxmemory-eviction-tenacity", maxmemory_eviction_tenacity, 0, 100),
     row(
         "maxmemory-clients",
@@ -42,7 +46,8 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .with_unit("bytes"),
+    .with_unit("bytes")
+    .scope(Scope::Port),
     row(
         "coordination-memory-max",
         Kind::Custom {
@@ -53,10 +58,11 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .with_unit("bytes"),
+    .with_unit("bytes")
+    .scope(Scope::Port),
     memory!("script-memory-max", script_memory_max, 0, SIZE_MAX),
-    integer!("lfu-log-factor", lfu_log_factor, 0, INT_MAX),
-    integer!("lfu-decay-time", lfu_decay_time, 0, INT_MAX).with_unit("min"),
+    integer!("lfu-log-factor", lfu_log_factor, 0, INT_MAX).scope(Scope::Port),
+    integer!("lfu-decay-time", lfu_decay_time, 0, INT_MAX).with_unit("min").scope(Scope::Port),
     integer!("active-expire-effort", active_expire_effort, 1, 10),
     noop_setting("activerehashing", "yes", AllowedValues::Flag),
     flag!("lazyfree-lazy-eviction", lazyfree_lazy_eviction),

@@ -35,23 +35,18 @@ mod packed;
 mod persistence;
 mod process;
 mod replication;
+mod scope;
 mod tls;
+
+pub use scope::{Scope, Tag};
 
 use super::Config;
 use super::kinds::{AllowedValues, Kind, Reason, parse_in_range};
 
-/// Settings that concern one node's identity, host, files or role in failover. They are never replicated.
-const NODE_LOCAL_SETTINGS: &[&str] = &[
-    "ack-replicas",
-    "appendonly",
-    "availability-zone",
-    "consistency",
-    "huge-pages",
-    "import-mode",
-    "protected-mode",
-    "save",
-];
-const NODE_LOCAL_PREFIXES: &[&str] = &["cluster-", "replica-", "shutdown-", "tls-"];
+/// Settings that are never replicated despite their scope: they concern a node's files or role in failover.
+const NODE_LOCAL_SETTINGS: &[&str] =
+    &["ack-replicas", "appendonly", "consistency", "huge-pages", "import-mode", "protected-mode", "save"];
+const NODE_LOCAL_PREFIXES: &[&str] = &["cluster-", "replica-", "shutdown-"];
 
 /// The definition of a setting.
 #[derive(Debug)]
@@ -71,6 +66,10 @@ pub struct Setting {
     pub protected: bool,
     /// The value is a secret.
     pub sensitive: bool,
+    /// Where in a cluster the setting has one value.
+    pub scope: Scope,
+    /// The properties that matter outside the engine.
+    pub tags: &'static [Tag],
     /// The setting is inert in `Config`, but Python or a command reads its value.
     read_elsewhere: bool,
     /// The unit of a numeric value. Empty if it has none, or if `kind` implies it.
@@ -150,7 +149,8 @@ impl Setting {
 
     /// Returns whether a primary may pass the setting to its replicas in the replication stream.
     pub fn is_replicated(&self) -> bool {
-        let is_node_local = NODE_LOCAL_SETTINGS.contains(&self.name)
+        let is_node_local = matches!(self.scope, Scope::Host | Scope::Node)
+            || NODE_LOCAL_SETTINGS.contains(&self.name)
             || NODE_LOCAL_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix));
         self.is_mutable() && self.has_effect() && !self.sensitive && !self.hidden && !is_node_local
     }
@@ -182,6 +182,14 @@ impl Setting {
 
     const fn secret(self) -> Self {
         Self { sensitive: true, ..self }
+    }
+
+    const fn scope(self, scope: Scope) -> Self {
+        Self { scope, ..self }
+    }
+
+    const fn tags(self, tags: &'static [Tag]) -> Self {
+        Self { tags, ..self }
     }
 
     const fn read_elsewhere(self) -> Self {
@@ -224,6 +232,8 @@ const fn row(name: &'static str, kind: Kind) -> Setting {
         unlisted: false,
         protected: false,
         sensitive: false,
+        scope: Scope::Cluster,
+        tags: &[],
         read_elsewhere: false,
         unit: "",
         kind,

@@ -1,6 +1,6 @@
 //! Observability settings: command logs, latency tracking and keyspace events.
 
-use super::{INT_MAX, Kind, LONG_MAX, Setting, row};
+use super::{INT_MAX, Kind, LONG_MAX, Setting, Tag, row};
 use crate::{Percentiles, notify};
 
 pub(super) const TABLE: &[Setting] = &[
@@ -23,7 +23,8 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .tags(&[Tag::MultiValue]),
     row(
         "notify-keyspace-events",
         Kind::Custom {
@@ -34,7 +35,8 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .tags(&[Tag::BackedUp]),
     integer!("busy-reply-threshold", busy_reply_threshold, 0, LONG_MAX)
         .with_unit("ms")
         .alias("lua-time-limit"),

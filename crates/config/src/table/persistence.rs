@@ -1,11 +1,11 @@
 //! Settings of RDB snapshots and the data directory.
 
-use super::{AllowedValues, INT_MAX, Kind, Setting, noop_setting, row};
+use super::{AllowedValues, INT_MAX, Kind, Scope, Setting, Tag, noop_setting, row};
 use crate::kinds::parse_keyword;
 use crate::save_points::SavePoints;
 
 pub(super) const TABLE: &[Setting] = &[
-    text!("dir", dir).protected(),
+    text!("dir", dir).protected().scope(Scope::Node).tags(&[Tag::Unique]),
     row(
         "save",
         Kind::Custom {
@@ -15,7 +15,8 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .tags(&[Tag::BackedUp, Tag::Cumulative, Tag::MultiValue]),
     row(
         "dbfilename",
         Kind::Custom {
@@ -32,7 +33,8 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .protected(),
+    .protected()
+    .scope(Scope::Host),
     flag!("rdbchecksum", rdb_checksum).startup_only(),
     flag!("rdbcompression", rdb_compression),
     integer!("image-cpu-share", snapshot_cpu_share, 1, 100).with_unit("%"),

@@ -1,6 +1,6 @@
 //! Process settings: logging, system integration, shutdown and access to DEBUG.
 
-use super::{AllowedValues, INT_MAX, Kind, Setting, noop_setting, row};
+use super::{AllowedValues, INT_MAX, Kind, Scope, Setting, Tag, noop_setting, row};
 use crate::DebugAccess;
 use crate::kinds::parse_keyword;
 
@@ -13,7 +13,7 @@ pub(super) const TABLE: &[Setting] = &[
     noop_setting("supervised", "no", AllowedValues::Keywords(&["upstart", "systemd", "auto", "no"]))
         .read_elsewhere()
         .startup_only(),
-    text!("pidfile", pidfile).startup_only(),
+    text!("pidfile", pidfile).startup_only().scope(Scope::Node).tags(&[Tag::Path, Tag::Unique]),
     row(
         "loglevel",
         Kind::Custom {
@@ -24,7 +24,7 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     ),
-    text!("logfile", logfile).startup_only(),
+    text!("logfile", logfile).startup_only().scope(Scope::Node).tags(&[Tag::Path, Tag::Unique]),
     noop_setting("log-format", "legacy", AllowedValues::Keywords(&["legacy", "logfmt", "json"])),
     noop_setting(
         "log-timestamp-format",
@@ -41,12 +41,12 @@ pub(super) const TABLE: &[Setting] = &[
     noop_setting("ignore-warnings", "", AllowedValues::Any),
     noop_setting("locale-collate", "", AllowedValues::Any),
     noop_setting("hash-seed", "", AllowedValues::Any).startup_only(),
-    noop_setting("availability-zone", "", AllowedValues::Any).read_elsewhere(),
+    noop_setting("availability-zone", "", AllowedValues::Any).read_elsewhere().scope(Scope::Host),
     noop_setting("set-proc-title", "yes", AllowedValues::Flag).startup_only(),
     noop_setting("proc-title-template", "{title} {listen-addr} {server-mode}", AllowedValues::Any),
     noop_setting("disable-thp", "yes", AllowedValues::Flag).startup_only(),
     noop_setting("oom-score-adj", "no", AllowedValues::Keywords(&["no", "yes", "relative", "absolute"])),
-    noop_setting("oom-score-adj-values", "0 200 800", AllowedValues::Any),
+    noop_setting("oom-score-adj-values", "0 200 800", AllowedValues::Any).tags(&[Tag::MultiValue]),
     noop_setting("server-cpulist", "", AllowedValues::Any).startup_only().alias("server_cpulist"),
     noop_setting("bio-cpulist", "", AllowedValues::Any).startup_only().alias("bio_cpulist"),
     noop_setting("bgsave-cpulist", "", AllowedValues::Any).startup_only().alias("bgsave_cpulist"),
@@ -54,8 +54,12 @@ pub(super) const TABLE: &[Setting] = &[
     noop_setting("dynamic-hz", "yes", AllowedValues::Flag),
     flag!("import-mode", import_mode),
     noop_setting("shutdown-timeout", "10", AllowedValues::Range(0, INT_MAX)).with_unit("s").read_elsewhere(),
-    noop_setting("shutdown-on-sigint", "default", AllowedValues::Shutdown).read_elsewhere(),
-    noop_setting("shutdown-on-sigterm", "default", AllowedValues::Shutdown).read_elsewhere(),
+    noop_setting("shutdown-on-sigint", "default", AllowedValues::Shutdown)
+        .read_elsewhere()
+        .tags(&[Tag::MultiValue]),
+    noop_setting("shutdown-on-sigterm", "default", AllowedValues::Shutdown)
+        .read_elsewhere()
+        .tags(&[Tag::MultiValue]),
     row(
         "enable-debug-command",
         Kind::Custom {

@@ -1,6 +1,6 @@
 //! Replication settings.
 
-use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Setting, noop_setting, row};
+use super::{AllowedValues, INT_MAX, Kind, LONG_MAX, SIZE_MAX, Scope, Setting, Tag, noop_setting, row};
 use crate::Consistency;
 use crate::kinds::parse_keyword;
 
@@ -11,8 +11,10 @@ pub(super) const TABLE: &[Setting] = &[
         AllowedValues::DefaultOnly("the cluster decides which primary a node replicates from"),
     )
     .startup_only()
-    .alias("slaveof"),
-    secret!("primaryauth", primary_auth).alias("masterauth"),
+    .alias("slaveof")
+    .scope(Scope::Node)
+    .tags(&[Tag::MultiValue]),
+    secret!("primaryauth", primary_auth).alias("masterauth").tags(&[Tag::Password]),
     secret!("primaryuser", primary_user).alias("masteruser"),
     integer!("min-replicas-max-lag", replication.min_replicas_max_lag, 0, INT_MAX)
         .with_unit("s")
@@ -49,8 +51,9 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
-    integer!("ack-replicas", replication.ack_replicas, 1, 255),
+    )
+    .tags(&[Tag::Failover, Tag::Uniform]),
+    integer!("ack-replicas", replication.ack_replicas, 1, 255).tags(&[Tag::Failover, Tag::Uniform]),
     integer!("ack-timeout", replication.ack_timeout_ms, 1, INT_MAX).with_unit("ms"),
     noop_setting("dual-channel-replication-enabled", "no", AllowedValues::Flag),
     noop_setting(
@@ -58,9 +61,12 @@ pub(super) const TABLE: &[Setting] = &[
         "ignore",
         AllowedValues::Keywords(&["ignore", "panic", "panic-on-replicas"]),
     ),
-    text!("replica-announce-ip", replica_announce_ip).alias("slave-announce-ip"),
-    noop_setting("sentinel-master-names", "mymaster", AllowedValues::Any).read_elsewhere(),
-    integer!("replica-announce-port", replication.announce_port, 0, 65_535).alias("slave-announce-port"),
+    text!("replica-announce-ip", replica_announce_ip).alias("slave-announce-ip").scope(Scope::Host),
+    noop_setting("sentinel-master-names", "mymaster", AllowedValues::Any).read_elsewhere().scope(Scope::Port),
+    integer!("replica-announce-port", replication.announce_port, 0, 65_535)
+        .alias("slave-announce-port")
+        .scope(Scope::Host)
+        .tags(&[Tag::Unique]),
     flag!("replica-announced", replication.announced),
     noop_setting("replica-ignore-disk-write-errors", "no", AllowedValues::Flag),
     noop_setting("replica-ignore-maxmemory", "yes", AllowedValues::Flag).alias("slave-ignore-maxmemory"),

@@ -2,7 +2,7 @@
 
 use pycluster_tls::{AuthClients, UserNameField};
 
-use super::{AllowedValues, INT_MAX, Kind, Setting, noop_setting, row};
+use super::{AllowedValues, INT_MAX, Kind, Scope, Setting, Tag, noop_setting, row};
 use crate::kinds::parse_keyword;
 
 /// A yes/no setting whose default is computed by `$meaning` until it is set explicitly.
@@ -22,10 +22,10 @@ macro_rules! choice {
 }
 
 pub(super) const TABLE: &[Setting] = &[
-    integer!("tls-port", tls.port, 0, 65_535).accepts_current_value(),
-    choice!("tls-cluster", cluster, links_use_tls),
-    choice!("tls-required", required, requires_tls),
-    flag!("tls-replication", tls.replication),
+    integer!("tls-port", tls.port, 0, 65_535).accepts_current_value().scope(Scope::Host),
+    choice!("tls-cluster", cluster, links_use_tls).scope(Scope::Host).tags(&[Tag::HostLink]),
+    choice!("tls-required", required, requires_tls).scope(Scope::Host).tags(&[Tag::HostLink]),
+    flag!("tls-replication", tls.replication).scope(Scope::Host),
     row(
         "tls-auth-clients",
         Kind::Custom {
@@ -36,7 +36,8 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
+    )
+    .scope(Scope::Host),
     row(
         "tls-auth-clients-user",
         Kind::Custom {
@@ -47,22 +48,29 @@ pub(super) const TABLE: &[Setting] = &[
                 Ok(())
             },
         },
-    ),
-    integer!("tls-auto-reload-interval", tls.auto_reload_interval, 0, INT_MAX).with_unit("s"),
-    text!("tls-ca-cert-dir", tls.ca_cert_dir),
-    text!("tls-ca-cert-file", tls.ca_cert_file),
-    text!("tls-cert-file", tls.cert_file),
-    text!("tls-ciphers", tls.ciphers),
-    text!("tls-ciphersuites", tls.ciphersuites),
-    text!("tls-client-cert-file", tls.client_cert_file),
-    text!("tls-client-key-file", tls.client_key_file),
-    secret!("tls-client-key-file-pass", tls.client_key_file_pass),
-    text!("tls-key-file", tls.key_file),
-    secret!("tls-key-file-pass", tls.key_file_pass),
-    flag!("tls-prefer-server-ciphers", tls.prefer_server_ciphers),
-    text!("tls-protocols", tls.protocols),
-    flag!("tls-session-caching", tls.session_caching),
-    noop_setting("tls-dh-params-file", "", AllowedValues::Any),
-    noop_setting("tls-session-cache-size", "20480", AllowedValues::Range(0, INT_MAX)),
-    noop_setting("tls-session-cache-timeout", "300", AllowedValues::Range(0, INT_MAX)).with_unit("s"),
+    )
+    .scope(Scope::Host),
+    integer!("tls-auto-reload-interval", tls.auto_reload_interval, 0, INT_MAX)
+        .with_unit("s")
+        .scope(Scope::Host),
+    text!("tls-ca-cert-dir", tls.ca_cert_dir).scope(Scope::Host).tags(&[Tag::HostLink, Tag::Path]),
+    text!("tls-ca-cert-file", tls.ca_cert_file).scope(Scope::Host).tags(&[Tag::HostLink, Tag::Path]),
+    text!("tls-cert-file", tls.cert_file).scope(Scope::Host).tags(&[Tag::HostLink, Tag::Path]),
+    text!("tls-ciphers", tls.ciphers).scope(Scope::Host),
+    text!("tls-ciphersuites", tls.ciphersuites).scope(Scope::Host),
+    text!("tls-client-cert-file", tls.client_cert_file).scope(Scope::Host).tags(&[Tag::HostLink, Tag::Path]),
+    text!("tls-client-key-file", tls.client_key_file).scope(Scope::Host).tags(&[Tag::HostLink, Tag::Path]),
+    secret!("tls-client-key-file-pass", tls.client_key_file_pass)
+        .scope(Scope::Host)
+        .tags(&[Tag::HostLink, Tag::Password]),
+    text!("tls-key-file", tls.key_file).scope(Scope::Host).tags(&[Tag::HostLink, Tag::Path]),
+    secret!("tls-key-file-pass", tls.key_file_pass).scope(Scope::Host).tags(&[Tag::HostLink, Tag::Password]),
+    flag!("tls-prefer-server-ciphers", tls.prefer_server_ciphers).scope(Scope::Host),
+    text!("tls-protocols", tls.protocols).scope(Scope::Host).tags(&[Tag::HostLink]),
+    flag!("tls-session-caching", tls.session_caching).scope(Scope::Host),
+    noop_setting("tls-dh-params-file", "", AllowedValues::Any).scope(Scope::Host),
+    noop_setting("tls-session-cache-size", "20480", AllowedValues::Range(0, INT_MAX)).scope(Scope::Host),
+    noop_setting("tls-session-cache-timeout", "300", AllowedValues::Range(0, INT_MAX))
+        .with_unit("s")
+        .scope(Scope::Host),
 ];

@@ -51,6 +51,9 @@ pub(super) fn settings(py: Python<'_>) -> PyResult<Vec<Bound<'_, PyDict>>> {
         info.set_item("unit", row.unit())?;
         info.set_item("range", row.describe_values())?;
         info.set_item("changes_live", row.is_mutable())?;
+        info.set_item("is_secret", row.sensitive)?;
+        info.set_item("scope", row.scope.name())?;
+        info.set_item("tags", row.tags.iter().map(|tag| tag.name()).collect::<Vec<_>>())?;
         Ok(info)
     });
     described.collect()

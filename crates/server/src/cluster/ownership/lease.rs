@@ -1,8 +1,8 @@
 //! The host's write lease: the time until which its primaries may accept writes. The bus publishes it in
 //! memory shared by all nodes of the host.
 //!
-//! The writer is `files/lease_page.py`. The lease stops a partitioned primary in time, and shared memory
-//! avoids waking idle nodes four times a second to renew it.
+//! The writer is `shared_state/lease_page.py`. The lease stops a partitioned primary in time, and shared
+//! memory avoids waking idle nodes four times a second to renew it.
 
 use std::io;
 use std::os::fd::AsFd;
