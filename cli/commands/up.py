@@ -258,8 +258,7 @@ def up(
     \b
     Examples:
       pycluster up --nodes 6 --replicas 1
-      pycluster up --detach --cache 8gb --plain-port 6379
-      pycluster up --bind 10.0.0.1 --requirepass-file password.txt
+      pycluster up --detach --cache 8gb --plain-port 6379 --requirepass-file password
       pycluster up --bind 10.0.0.2 --join 10.0.0.1:17000 --secret-file secret
     """
     started_ms = clock.monotonic_ms()
