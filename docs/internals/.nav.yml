@@ -9,4 +9,6 @@ nav:
   - search.md
   - contributing.md
   - extending.md
+  - python-client.md
+  - testing.md
   - documentation.md

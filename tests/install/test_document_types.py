@@ -25,7 +25,7 @@ def embed(text: str) -> list[float]: return []
 cache = SemanticCache(Cluster(), "answers", embed, ttl=1)
 """,
     # The example is an excerpt of the source, without its imports.
-    "contributing.md": """from pycluster.client.commands.builders import request
+    "python-client.md": """from pycluster.client.commands.builders import request
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 """,
