@@ -9,6 +9,8 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 README = CHECKOUT / "README.md"
 PAGES = sorted((CHECKOUT / "docs").rglob("*.md"))
 DOCUMENTS = [README, CHECKOUT / "CHANGELOG.md", *sorted((CHECKOUT / "bench").glob("*.md")), *PAGES]
+INTERNALS = [CHECKOUT / "docs" / "architecture.md", *sorted((CHECKOUT / "docs" / "internals").glob("*.md"))]
+UNTRACKED_FOLDERS = ("build/", "dist/", "target/", ".venv/")
 
 
 def _prose(document: Path) -> str:
@@ -40,6 +42,16 @@ def test_links_point_to_existing_files_and_headings(document: Path) -> None:
     assert [
         link for link in anchored if link.partition("#")[2] not in _anchors(_target(document, link))
     ] == []
+
+
+@pytest.mark.parametrize("page", INTERNALS, ids=lambda path: path.name)
+def test_repository_paths_in_the_internals_exist(page: Path) -> None:
+    """A path is a word in backticks that is relative and has a slash, or that names a source file."""
+    words = [word for span in re.findall(r"`([^`]+)`", _prose(page)) for word in span.split()]
+    paths = [word for word in words if re.fullmatch(r"[\w.-]+(/[\w./*-]*|\.py|\.rs)", word)]
+    assert paths
+    tracked = [path for path in paths if not path.startswith(UNTRACKED_FOLDERS)]
+    assert [path for path in tracked if not any(CHECKOUT.glob(path.rstrip("/")))] == []
 
 
 def test_every_page_is_reachable_from_the_readme() -> None:
