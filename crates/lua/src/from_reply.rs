@@ -1,5 +1,6 @@
 //! Conversion of RESP replies to Lua values.
 
+use pycluster_resp::frames::FrameReader;
 use pycluster_resp::{parse_double, parse_i64};
 
 use super::stack::{LuaType, Stack};
@@ -11,23 +12,22 @@ const DEPTH_MAX: usize = 256;
 ///
 /// A RESP type with no Lua equivalent becomes a table with a single field that names the type.
 pub fn push_reply(stack: &mut Stack<'_>, reply: &[u8]) -> bool {
-    let mut rest = reply;
-    push_value(stack, &mut rest, 0);
+    push_value(stack, &mut FrameReader::new(reply), 0);
     reply.first() != Some(&b'-')
 }
 
-fn push_value(stack: &mut Stack<'_>, rest: &mut &[u8], depth: usize) {
+fn push_value(stack: &mut Stack<'_>, rest: &mut FrameReader<'_>, depth: usize) {
     if depth > DEPTH_MAX || !stack.reserve(5) {
-        *rest = &[];
+        *rest = FrameReader::default();
         return stack.push_nil();
     }
-    let (kind, line) = take_line(rest);
+    let (kind, line) = rest.header().unwrap_or_default();
     let number = || parse_i64(line).unwrap_or(-1);
     let length = || usize::try_from(number()).ok();
     match kind {
         b':' => stack.push_number(number() as f64),
-        b'$' => match length() {
-            Some(length) => stack.push_bytes(take_bytes(rest, length)),
+        b'$' => match rest.body(line) {
+            Some(bytes) => stack.push_bytes(bytes),
             None => stack.push_boolean(false),
         },
         b'+' => push_field(stack, "ok", |stack| stack.push_bytes(line)),
@@ -42,7 +42,7 @@ fn push_value(stack: &mut Stack<'_>, rest: &mut &[u8], depth: usize) {
         }
         b'(' => push_field(stack, "big_number", |stack| stack.push_bytes(line)),
         b'=' => {
-            let text = take_bytes(rest, length().unwrap_or_default());
+            let text = rest.body(line).unwrap_or_default();
             let (format, text) = text.split_at(text.len().min(3));
             push_field(stack, "verbatim_string", |stack| {
                 stack.push_table(0, 2);
@@ -74,7 +74,7 @@ fn push_value(stack: &mut Stack<'_>, rest: &mut &[u8], depth: usize) {
     }
 }
 
-fn push_array(stack: &mut Stack<'_>, rest: &mut &[u8], length: usize, depth: usize) {
+fn push_array(stack: &mut Stack<'_>, rest: &mut FrameReader<'_>, length: usize, depth: usize) {
     stack.push_table(length, 0);
     for index in 1..=length {
         push_value(stack, rest, depth + 1);
@@ -100,18 +100,4 @@ fn push_error_reply(stack: &mut Stack<'_>, text: &[u8]) {
     push_field(stack, "err", |stack| stack.push_bytes(text));
     stack.push_boolean(true);
     stack.set_field(-2, "ignore_error_stats_update");
-}
-
-/// Consumes the next RESP line and returns its type byte and its content.
-fn take_line<'r>(rest: &mut &'r [u8]) -> (u8, &'r [u8]) {
-    let end = memchr::memchr(b'\r', rest).unwrap_or(rest.len());
-    let (line, tail) = rest.split_at(end);
-    *rest = tail.get(2..).unwrap_or_default();
-    line.split_first().map_or((0, &[]), |(kind, line)| (*kind, line))
-}
-
-fn take_bytes<'r>(rest: &mut &'r [u8], length: usize) -> &'r [u8] {
-    let (bytes, tail) = rest.split_at(length.min(rest.len()));
-    *rest = tail.get(2..).unwrap_or_default();
-    bytes
 }

@@ -9,7 +9,6 @@ mod acceptor;
 mod backend;
 mod client;
 mod connection;
-mod frames;
 mod memcached;
 mod redis;
 mod routes;

@@ -6,6 +6,7 @@ mod args;
 mod args_builder;
 mod discard;
 mod double;
+pub mod frames;
 pub mod glob;
 mod inline;
 mod length;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use pycluster_protocol::{INTERNAL_USER, proxy_token};
 use pycluster_resp::Reply;
+use pycluster_resp::frames::FrameScanner;
 use pycluster_tls::{TlsStream, Transport};
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt};
@@ -14,7 +15,6 @@ use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, 
 use super::pool::Pool;
 use super::scripts::Digest;
 use crate::connection::Connection;
-use crate::frames::FrameScanner;
 use crate::routes::NodeRoute;
 use crate::shared::Settings;
 use crate::table::Key;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use pycluster_protocol::error_code;
 use pycluster_protocol::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX, is_transient};
+use pycluster_resp::frames::{error_text, is_null};
 use pycluster_resp::{Reply, parse_i64};
 
 use super::Client;
 use super::operation::{Blocking, Encoding, Kind, State, StoredReply};
 use crate::backend::Backend;
-use crate::frames::{error_text, is_null};
 
 /// How long a client uses private links after a large reply.
 const ISOLATION_US: u64 = 1_000_000;

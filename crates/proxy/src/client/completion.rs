@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use pycluster_protocol::DEFAULT_USER;
+use pycluster_resp::frames::{error_text, string};
 use pycluster_resp::{Reply, SHARED_BYTES_MIN};
 use pycluster_system::sockets::{PROTECTED_MODE_ERROR, is_local};
 
@@ -11,7 +12,6 @@ use super::fan_out::FanOut;
 use super::operation::{Encoding, StoredReply};
 use super::streaming::StreamedArray;
 use crate::backend::Backend;
-use crate::frames::{error_text, string};
 use crate::{memcached, redis};
 
 /// What to do with the replies of a group of operations.

@@ -6,13 +6,13 @@
 use std::ops::Range;
 
 use pycluster_protocol::proxy_link::SLOTS_COMMAND;
+use pycluster_resp::frames::{error_text, string};
 use pycluster_resp::slot::SlotSet;
 
 use super::Client;
 use super::completion::Completion;
 use super::operation::{Kind, Operation};
 use crate::backend::{Backend, Lane};
-use crate::frames::{error_text, string};
 use crate::routes::Route;
 
 /// The delay before the first repetition. Each later delay is twice the previous one.

@@ -1,10 +1,11 @@
 //! Passes on the values of a large multi-key read as they arrive, so that flow control applies within one response.
 
+use pycluster_resp::frames::FrameScanner;
+
 use super::Client;
 use super::completion::Completion;
 use super::flow::REPLIES_BYTES_MAX;
 use super::operation::State;
-use crate::frames::FrameScanner;
 use crate::memcached;
 use crate::redis::{self, Merge};
 

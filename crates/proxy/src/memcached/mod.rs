@@ -12,13 +12,13 @@ use pycluster_protocol::proxy_link::{
     BINARY, IS_LOGIN, MEMCACHED_COMMAND, OVERSIZED_BINARY, OVERSIZED_TEXT, TEXT,
 };
 use pycluster_protocol::{CommandError, Entry, Flags};
+use pycluster_resp::frames::{error_text, integer, string};
 use pycluster_resp::memcached_binary::{self, Header, RequestId, Response};
 use pycluster_resp::slot::key_slot;
 use pycluster_resp::{Args, KEY_BYTES_MAX, Protocol};
 
 use super::backend::{Backend, Lane};
 use super::client::{self, Access, Client, Encoding, Handled, Kind, Operation, write_memcached};
-use super::frames::{error_text, integer, string};
 use super::redis::{Credentials, log_in, push_login};
 use super::routes::Route;
 

@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use pycluster_protocol::{CommandSpec, Timeout, for_each_key};
 use pycluster_resp::Args;
+use pycluster_resp::frames::{elements, error_text, integer, string};
 
 use super::Completion;
 use super::merge::{self, Merge};
 use crate::backend::{Backend, Lane};
 use crate::client::{Blocking, Client, Kind, Operation};
-use crate::frames::{elements, error_text, integer, string};
 use crate::routes::Route;
 
 /// A blocking XREAD that waits for the last entries of its streams.

@@ -4,13 +4,13 @@
 use std::sync::atomic::Ordering;
 
 use pycluster_protocol::{CommandError, DEFAULT_USER, SubscriptionKind};
+use pycluster_resp::frames::error_text;
 use pycluster_resp::{Args, parse_i64};
 use pycluster_system::sockets::{format_address, unknown_address};
 
 use super::Completion;
 use crate::backend::Backend;
 use crate::client::{Client, Kind, Operation};
-use crate::frames::error_text;
 use crate::routes::Route;
 use crate::shared::{ClientLine, lock};
 

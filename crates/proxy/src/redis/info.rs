@@ -5,9 +5,9 @@ use std::fmt::Write;
 
 use pycluster_config::format_memory;
 use pycluster_hashing::sha1_hex;
+use pycluster_resp::frames::string;
 
 use crate::backend::Backend;
-use crate::frames::string;
 
 /// The sections whose numbers are amounts, unless their name contains one of [`NOT_AMOUNTS`].
 const SUMMED_SECTIONS: [&str; 7] =

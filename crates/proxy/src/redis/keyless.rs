@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, parse_cursor};
 use pycluster_resp::Args;
+use pycluster_resp::frames::error_text;
 use pycluster_resp::slot::{SlotIndex, key_slot};
 
 use super::keyed::{kind_of, remember_script};
@@ -12,7 +13,6 @@ use super::merge::{self, Merge};
 use super::{Completion, blocking, pubsub, search, session, transaction, unsupported};
 use crate::backend::{Backend, Lane, ScriptCache};
 use crate::client::{Client, Kind, Operation};
-use crate::frames::error_text;
 use crate::routes::Route;
 use crate::shared::lock;
 

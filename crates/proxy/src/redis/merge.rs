@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use pycluster_protocol::CommandSpec;
+use pycluster_resp::frames::{elements, error_text, integer, is_null};
 use pycluster_resp::{Args, Reply};
 
 use super::info;
 use crate::backend::Backend;
 use crate::client::{Client, NOT_EXECUTED};
-use crate::frames::{elements, error_text, integer, is_null};
 
 /// How replies are combined. An error in any of them is the result, unless stated otherwise.
 #[derive(Debug)]

@@ -12,12 +12,12 @@ use pycluster_protocol::{
     CommandError, CommandSpec, SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error,
 };
 use pycluster_resp::Args;
+use pycluster_resp::frames::{elements, error_text, string};
 use pycluster_resp::slot::{SlotIndex, key_slot};
 
 use super::Completion;
 use crate::backend::{Backend, Lane};
 use crate::client::{Batch, Client, Kind, Operation};
-use crate::frames::{elements, error_text, string};
 use crate::routes::{Destination, Route};
 
 const KINDS: [SubscriptionKind; 3] =

@@ -4,12 +4,12 @@
 use std::ops::Range;
 
 use pycluster_protocol::{CommandError, CommandSpec, DEFAULT_USER, validate_library_info, validate_name};
+use pycluster_resp::frames::{elements, error_text, string};
 use pycluster_resp::{Args, Protocol, Reply, parse_i64};
 
 use super::{Completion, client_list, unsupported};
 use crate::backend::{Backend, Profile};
 use crate::client::{Access, Client, Kind, Operation};
-use crate::frames::{elements, error_text, string};
 use crate::routes::Route;
 
 /// A user name and a password.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use pycluster_protocol::{CommandError, CommandSpec, Entry, Flags, Group};
+use pycluster_resp::frames::{elements, error_text};
 use pycluster_resp::slot::{SLOT_COUNT, SlotIndex};
 use pycluster_resp::{ArgStore, Args, Reply, StoredArgs};
 
@@ -17,7 +18,6 @@ use super::search::is_search_command;
 use super::{Completion, unsupported};
 use crate::backend::{Backend, Lane};
 use crate::client::{Batch, Client, Kind, Operation, Scope};
-use crate::frames::{elements, error_text};
 use crate::table::Key;
 
 const CROSS_SLOT_TRANSACTION_ERROR: &str = "CROSSSLOT Keys in the transaction don't hash to the same slot. Give the keys a common \

@@ -7,13 +7,13 @@ use std::rc::Rc;
 use pycluster_protocol::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX};
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
+use pycluster_resp::frames::{error_text, string};
 use pycluster_tls::Transport;
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 
 use super::{Worker, enqueue};
 use crate::backend::{Lane, Link, Pending};
-use crate::frames::{error_text, string};
 use crate::redis;
 use crate::table::Key;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pycluster_protocol::{CommandSpec, Registry, first_key_position};
+use pycluster_resp::frames::bulk_strings;
 use pycluster_resp::slot::{SlotSet, key_slot};
 use pycluster_store::keyspace::Item;
 use pycluster_store::once::message::is_update_for;
@@ -116,7 +117,7 @@ impl Tap {
 
     /// Captures a stream command for database `db` if its key is in one of the slots.
     pub(super) fn capture(&mut self, db: usize, command: &[u8]) {
-        let mut args = RespArgs(command);
+        let mut args = bulk_strings(command);
         let Some(name) = args.next() else { return };
         let Some(entry) = self.commands.find(name) else { return };
         if entry.spec.name == "echo" {
@@ -133,14 +134,14 @@ impl Tap {
         }
         let spec = match entry.spec.subcommands_count {
             0 => Some(entry.spec),
-            _ => RespArgs(command)
+            _ => bulk_strings(command)
                 .nth(1)
                 .and_then(|name| self.commands.find_subcommand(entry, name))
                 .map(|e| e.spec),
         };
         let Some(spec) = spec else { return };
         // All keys of a command are in one slot. Commands without keys affect the whole node.
-        let Some(key) = first_key_position(spec).and_then(|index| RespArgs(command).nth(index)) else {
+        let Some(key) = first_key_position(spec).and_then(|index| bulk_strings(command).nth(index)) else {
             self.is_flushed |= is_flush(spec);
             return;
         };
@@ -153,24 +154,4 @@ impl Tap {
 
 fn is_flush(spec: &CommandSpec) -> bool {
     matches!(spec.name, "flushall" | "flushdb")
-}
-
-/// An iterator over the arguments of a complete RESP-encoded command.
-pub struct RespArgs<'a>(pub &'a [u8]);
-
-impl<'a> Iterator for RespArgs<'a> {
-    type Item = &'a [u8];
-
-    fn next(&mut self) -> Option<&'a [u8]> {
-        if self.0.first() == Some(&b'*') {
-            let end = memchr::memchr(b'\n', self.0)?;
-            self.0 = &self.0[end + 1..];
-        }
-        let rest = self.0.strip_prefix(b"$")?;
-        let end = memchr::memchr(b'\r', rest)?;
-        let length = rest[..end].iter().fold(0, |length, digit| 10 * length + usize::from(digit - b'0'));
-        let arg = rest.get(end + 2..end + 2 + length)?;
-        self.0 = rest.get(end + 4 + length..)?;
-        Some(arg)
-    }
 }

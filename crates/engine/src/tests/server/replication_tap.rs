@@ -2,9 +2,10 @@
 
 use pycluster_commands::registry;
 use pycluster_protocol::{Flags, first_key_position};
+use pycluster_resp::frames::bulk_strings;
 use pycluster_resp::slot::{SlotIndex, key_slot};
 use pycluster_server::replication::Stream;
-use pycluster_server::replication::tap::{RespArgs, Tap};
+use pycluster_server::replication::tap::Tap;
 
 fn stream_with(slots: impl IntoIterator<Item = SlotIndex>) -> Stream {
     let mut stream = Stream::default();
@@ -23,7 +24,7 @@ fn add(stream: &mut Stream, line: &str) {
 fn take_captured_text(stream: &mut Stream) -> String {
     let chunks = stream.tap_mut().map(Tap::take).unwrap_or_default();
     let bytes = chunks.iter().map(AsRef::as_ref).collect::<Vec<_>>().concat();
-    RespArgs(&bytes).map(|arg| String::from_utf8_lossy(arg).into_owned()).collect::<Vec<_>>().join(" ")
+    bulk_strings(&bytes).map(|arg| String::from_utf8_lossy(arg).into_owned()).collect::<Vec<_>>().join(" ")
 }
 
 #[test]

@@ -12,6 +12,7 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use pycluster_resp::frames::split_header;
 use pycluster_system::tcp_liveness::{
     CHECK_INTERVAL, enable_probes, is_transfer_stalled, limit_backoff, reset_on_close,
 };
@@ -312,21 +313,20 @@ impl LinkThread {
     }
 
     fn parse_replies(&mut self) -> Result<(), String> {
-        while let Some(end) = memchr::memchr(b'\n', &self.input) {
-            let line = String::from_utf8_lossy(self.input[..end].trim_ascii_end()).into_owned();
-            self.input.drain(..=end);
-            if let Some(mark) = line.strip_prefix(':').and_then(|number| number.parse().ok()) {
+        while let Some((kind, line, header_bytes)) = split_header(&self.input) {
+            let text = String::from_utf8_lossy(line).into_owned();
+            self.input.drain(..header_bytes);
+            if let (b':', Ok(mark)) = (kind, text.parse()) {
                 self.shared.acked_mark.store(mark, Ordering::Release);
-            } else if line.starts_with("-NOACK") {
+            } else if kind == b'-' && text.starts_with("NOACK") {
                 self.shared.is_unconfirmed.store(true, Ordering::Release);
-            } else if line.starts_with("-ERR DB index is out of range") {
+            } else if kind == b'-' && text.starts_with("ERR DB index is out of range") {
                 return Err(
                     "the slots have keys in a database that the target lacks: start every host with the \
                             same cluster-databases"
                         .to_owned(),
                 );
             } else {
-                let text = line.strip_prefix('-').unwrap_or(&line);
                 return Err(format!("the target replied with an error: {text}"));
             }
             self.notify();

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use pycluster_resp::frames::split_header;
 use pycluster_tls::LinkTlsConfig;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
@@ -51,11 +52,10 @@ impl Transfer {
         let stream = self.send(address).map_err(|_| "IOERR error or timeout writing to target instance")?;
         let mut replies = BufReader::new(stream);
         for index in 0..self.preamble_count + self.key_count {
-            let reply =
+            let (kind, text) =
                 read_line(&mut replies).map_err(|_| "IOERR error or timeout reading to target instance")?;
-            let accepted = reply.starts_with('+');
+            let accepted = kind == b'+';
             if !accepted {
-                let text = reply.strip_prefix('-').unwrap_or(&reply);
                 outcome
                     .error
                     .get_or_insert_with(|| format!("ERR Target instance replied with error: {text}"));
@@ -89,13 +89,12 @@ impl Transfer {
     }
 }
 
-fn read_line(replies: &mut impl BufRead) -> io::Result<String> {
+/// Reads a one-line reply, and returns its type byte and its text.
+fn read_line(replies: &mut impl BufRead) -> io::Result<(u8, String)> {
     let mut line = Vec::new();
     replies.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-    match line.strip_suffix(b"\r\n") {
-        Some(line) => Ok(String::from_utf8_lossy(line).into_owned()),
-        None => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
+    let (kind, text, _) = split_header(&line).ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok((kind, String::from_utf8_lossy(text).into_owned()))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use pycluster_protocol::{Challenge, INTERNAL_USER};
+use pycluster_resp::frames::split_header;
 use pycluster_resp::{Reply, parse_i64};
 use pycluster_system::tcp_liveness::{enable_probes, is_stalled, reset_on_close};
 use pycluster_tls::LinkTlsConfig;
@@ -142,36 +143,37 @@ impl Connection {
     /// Reads one reply. A bulk string of more than `bytes_max` bytes fails with [`ErrorKind::FileTooLarge`].
     pub fn receive(&mut self, bytes_max: usize, wait: KeepWaiting<'_>) -> io::Result<Response> {
         let invalid = || io::Error::other("it sent an invalid reply");
-        let line_end = loop {
-            match memchr::memmem::find(&self.input, b"\r\n") {
-                Some(end) => break end,
+        let (kind, length, header_bytes) = loop {
+            match split_header(&self.input) {
+                Some((kind, line, header_bytes)) => break (kind, parse_i64(line), header_bytes),
                 None if self.input.len() > LINE_BYTES_MAX => return Err(invalid()),
                 None => self.read_more(wait)?,
             }
         };
-        let line = self.take_line(line_end);
-        match line.split_first() {
-            Some((b'+', text)) => Ok(Ok(text.to_vec())),
-            Some((b'-', text)) => Ok(Err(text.to_vec())),
-            Some((b'$', digits)) => {
-                let length = parse_i64(digits).and_then(|length| usize::try_from(length).ok());
-                let length = length.ok_or_else(invalid)?;
+        match kind {
+            b'+' | b'-' if header_bytes > 2 => {
+                let text = self.take(1, header_bytes - 2);
+                Ok(if kind == b'+' { Ok(text) } else { Err(text) })
+            }
+            b'$' => {
+                let length = length.and_then(|length| usize::try_from(length).ok()).ok_or_else(invalid)?;
                 if length > bytes_max {
                     return Err(ErrorKind::FileTooLarge.into());
                 }
-                while self.input.len() < length + 2 {
+                while self.input.len() < header_bytes + length + 2 {
                     self.read_more(wait)?;
                 }
-                Ok(Ok(self.take_line(length)))
+                Ok(Ok(self.take(header_bytes, header_bytes + length)))
             }
             _ => Err(invalid()),
         }
     }
 
-    /// Removes `length` bytes and the CRLF after them from the input, and returns those bytes.
-    fn take_line(&mut self, length: usize) -> Vec<u8> {
-        let rest = self.input.split_off(length + 2);
-        self.input.truncate(length);
+    /// Removes the input up to the CRLF at `end`, and returns the bytes from `start` to `end`.
+    fn take(&mut self, start: usize, end: usize) -> Vec<u8> {
+        let rest = self.input.split_off(end + 2);
+        self.input.truncate(end);
+        self.input.drain(..start);
         std::mem::replace(&mut self.input, rest)
     }
 

@@ -1,6 +1,6 @@
-//! Finds the boundaries of the nodes' RESP replies, and decodes the few that the proxy must merge.
+//! Reads RESP replies: finds their boundaries, and decodes their elements in place.
 
-use pycluster_resp::parse_i64;
+use crate::parse_i64;
 
 /// Finds the end of a reply that may arrive in several reads, without scanning any element twice.
 #[derive(Debug, Default)]
@@ -11,7 +11,7 @@ pub struct FrameScanner {
     remaining: Option<usize>,
 }
 
-/// A node has sent bytes that are not RESP.
+/// A peer has sent bytes that are not RESP.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InvalidFrameError;
 
@@ -45,10 +45,46 @@ impl FrameScanner {
 }
 
 /// Returns the type byte of the element at `bytes[0]`, the rest of its first line, and that line's length.
+/// Returns `None` if the line is incomplete.
 #[inline]
-fn split_header(bytes: &[u8]) -> Option<(u8, &[u8], usize)> {
+pub fn split_header(bytes: &[u8]) -> Option<(u8, &[u8], usize)> {
     let end = bytes.iter().position(|byte| *byte == b'\n')?;
     Some((bytes[0], bytes.get(1..end.saturating_sub(1)).unwrap_or_default(), end + 1))
+}
+
+/// Consumes a complete reply element by element, descending into aggregates.
+#[derive(Debug, Default)]
+pub struct FrameReader<'a>(&'a [u8]);
+
+impl<'a> FrameReader<'a> {
+    pub fn new(frame: &'a [u8]) -> Self {
+        Self(frame)
+    }
+
+    /// Consumes the first line of the next element, and returns its type byte and the rest of the line.
+    #[inline]
+    pub fn header(&mut self) -> Option<(u8, &'a [u8])> {
+        let (kind, line, header_bytes) = split_header(self.0)?;
+        self.0 = &self.0[header_bytes..];
+        Some((kind, line))
+    }
+
+    /// Consumes the contents of the string whose header ended with `line`. Returns `None` for a null string.
+    #[inline]
+    pub fn body(&mut self, line: &[u8]) -> Option<&'a [u8]> {
+        let (body, rest) = self.0.split_at_checked(usize::try_from(parse_i64(line)?).ok()?)?;
+        self.0 = rest.get(2..)?;
+        Some(body)
+    }
+}
+
+/// Iterates over an array of bulk strings, such as an encoded command. Further arrays may follow it.
+pub fn bulk_strings(frames: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut reader = FrameReader::new(frames);
+    std::iter::from_fn(move || {
+        let (_, line) = std::iter::from_fn(|| reader.header()).find(|(kind, _)| *kind == b'$')?;
+        reader.body(line)
+    })
 }
 
 /// Returns the message of an error reply.
@@ -111,6 +147,13 @@ mod tests {
             assert_eq!(scanner.advance(&bytes[frame.len()..]), Ok(Some(4)));
         }
         assert_eq!(FrameScanner::default().advance(b"STORED\r\n"), Err(InvalidFrameError));
+    }
+
+    #[test]
+    fn bulk_strings_may_contain_line_breaks_and_end_at_a_truncated_string() {
+        let found: Vec<_> =
+            bulk_strings(b"*2\r\n$0\r\n\r\n$3\r\n\r\n$\r\n*1\r\n$1\r\na\r\n$5\r\nab").collect();
+        assert_eq!(found, [&b""[..], b"\r\n$", b"a"]);
     }
 
     #[test]
