@@ -4,13 +4,14 @@ use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 
 use pycluster_config::Config;
+use pycluster_hashing::Rng;
 use pycluster_resp::{Arg, Args, Parser, Progress, Protocol, Reply, RequestLimits};
 use pycluster_server::clients::{Client, ClientKey, Session};
 use pycluster_server::replication::Log;
 use pycluster_server::{Core, Identity, Server};
 use pycluster_store::evict::SampledEvictor;
 use pycluster_store::keyspace::Keyspace;
-use pycluster_system::clock::{Now, Rng};
+use pycluster_system::clock::Now;
 
 use crate::{dispatch, registry};
 

@@ -14,6 +14,7 @@ use std::path::Path;
 
 use pycluster_commands::registry;
 use pycluster_config::Config;
+use pycluster_hashing::Rng;
 use pycluster_protocol::error_code;
 use pycluster_server::acl::{RuleContext, Users};
 use pycluster_server::clients::{ControlRequest, ReplyValue, Requester, SessionFlags};
@@ -27,7 +28,7 @@ use pycluster_server::server::snapshots::cancel_snapshot;
 use pycluster_server::{Core, Identity, Server};
 use pycluster_store::evict::SampledEvictor;
 use pycluster_store::keyspace::Keyspace;
-use pycluster_system::clock::{Now, Rng, random_seeds};
+use pycluster_system::clock::{Now, random_seeds, seeded_rng};
 use pycluster_system::log_lines;
 use pycluster_tls::TlsStream;
 
@@ -69,7 +70,7 @@ impl Engine {
         }
         let databases = usize::try_from(config.databases).unwrap_or(1);
         let reactor = Reactor::new(config.hz)?;
-        let mut server = Server::new(identity, config, registry(), Rng::from_system(), Now::read());
+        let mut server = Server::new(identity, config, registry(), seeded_rng(), Now::read());
         server.persistence.snapshots = Snapshots::new(Some(reactor.waker()));
         server.ownership.migrations = Migrations::new(Some(reactor.waker()));
         server.ownership.search = SearchCoordinator::new(reactor.waker());

@@ -1,14 +1,10 @@
-//! Hash functions.
+//! The hash functions and the pseudorandom generator whose exact output matters: stored data, replicas or
+//! clients depend on it. Hash tables use a keyed hash of their own instead.
 
-use sha1::{Digest, Sha1};
+mod murmur;
+mod sha1;
+mod split_mix;
 
-/// Returns the SHA-1 digest of `text` as 40 lowercase hex digits.
-pub fn sha1_hex(text: &[u8]) -> [u8; 40] {
-    const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut hex = [0; 40];
-    for (pair, byte) in hex.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
-        pair[1] = HEX_DIGITS[usize::from(byte & 15)];
-    }
-    hex
-}
+pub use self::sha1::sha1_hex;
+pub use murmur::{MULTIPLIER_64, murmur2, murmur64a};
+pub use split_mix::Rng;

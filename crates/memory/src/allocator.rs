@@ -241,7 +241,7 @@ unsafe fn free_large(block: NonNull<u8>, size: usize) {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
     use pycluster_testing::resident_kb;
 
     use super::*;

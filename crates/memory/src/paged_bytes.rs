@@ -241,7 +241,7 @@ fn page_bytes(len: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
     use crate::heap_bytes;

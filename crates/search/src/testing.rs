@@ -1,17 +1,16 @@
 //! Helpers for the tests of this crate.
 
-/// A seeded pseudo-random generator (SplitMix64).
-pub struct Random(u64);
+use pycluster_hashing::Rng;
+
+/// A seeded generator of indexes.
+pub struct Random(Rng);
 
 impl Random {
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(Rng::from_seed(seed))
     }
 
     pub fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) % limit as u64) as usize
+        (self.0.next_u64() % limit as u64) as usize
     }
 }

@@ -1,6 +1,6 @@
 //! The two-dimensional table of count-min sketches and top-k, in which an item has one cell in each row.
 
-use crate::murmur::murmur2;
+use pycluster_hashing::murmur2;
 
 /// The maximum number of rows. Each row costs one hash per item.
 pub const DEPTH_MAX: u64 = 1_024;

@@ -6,7 +6,7 @@
 pub mod count_min;
 pub mod filter;
 pub mod grid;
-pub mod murmur;
-mod split_mix;
 pub mod t_digest;
+#[cfg(test)]
+mod testing;
 pub mod top_k;

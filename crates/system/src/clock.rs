@@ -4,6 +4,8 @@
 
 use std::sync::OnceLock;
 
+use pycluster_hashing::Rng;
+
 /// A reading of both clocks, taken once per batch of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
@@ -90,44 +92,9 @@ fn calibrate_ticks() -> u64 {
     }
 }
 
-/// A small pseudorandom generator (SplitMix64) for sampling and jitter. Not cryptographically secure.
-///
-/// Source: Steele, Lea and Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014.
-#[derive(Clone, Debug)]
-pub struct Rng(u64);
-
-impl Rng {
-    /// Creates a deterministic generator from `seed`.
-    pub fn from_seed(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    /// Creates a generator seeded by the operating system.
-    pub fn from_system() -> Self {
-        Self(random_seeds()[0])
-    }
-
-    /// Returns the next 64 random bits.
-    #[inline]
-    pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    }
-
-    /// Returns a number in `0..bound`, or 0 if `bound` is 0. The bias is below `bound` / 2^64.
-    #[inline]
-    pub fn next_below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
-    }
-
-    /// Returns a number in `0.0..1.0`.
-    #[inline]
-    pub fn next_f64(&mut self) -> f64 {
-        (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
-    }
+/// Returns a generator seeded by the operating system.
+pub fn seeded_rng() -> Rng {
+    Rng::from_seed(random_seeds()[0])
 }
 
 /// Returns seeds for keyed hashing from the operating system's generator.
@@ -150,18 +117,6 @@ pub fn random_bytes(bytes: &mut [u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn rng_is_deterministic_and_stays_below_the_bound() {
-        let (mut a, mut b) = (Rng::from_seed(7), Rng::from_seed(7));
-        for _ in 0..1_000 {
-            let value = a.next_below(10);
-            assert_eq!(value, b.next_below(10));
-            assert!(value < 10);
-        }
-        assert_eq!(a.next_below(0), 0);
-        assert!(a.next_f64() < 1.0);
-    }
 
     #[test]
     fn ticks_convert_to_elapsed_microseconds() {

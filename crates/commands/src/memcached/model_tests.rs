@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use pycluster_hashing::Rng;
 use pycluster_resp::{Parser, Progress, Protocol, Reply, RequestLimits, advance_memcached};
 use pycluster_server::server::snapshots::{load_now, save_now};
 use pycluster_store::keyspace::{CasGenerator, ExpiryMode};
-use pycluster_system::clock::Rng;
 use pycluster_testing::{TempDir, case_count};
 
 use crate::dispatch::{prepare_memcached, replay, run_memcached};

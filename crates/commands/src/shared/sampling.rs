@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use pycluster_hashing::Rng;
 use pycluster_protocol::CommandError;
-use pycluster_system::clock::Rng;
 
 use crate::call::Call;
 

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 
 use pycluster_commands::registry;
+use pycluster_hashing::Rng;
 use pycluster_protocol::{CommandSpec, Flags, Group};
 use pycluster_server::clients::ClientKey;
-use pycluster_system::clock::Rng;
 
 use crate::acknowledged::node::{Link, Node, Port};
 use crate::fuzz::commands::{Choices, Command};

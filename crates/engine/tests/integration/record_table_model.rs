@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use pycluster_hashing::Rng;
 use pycluster_memory::SlabAllocator;
 use pycluster_store::collections::{Field, FieldRecord, MemberRecord, RecordTable};
 use pycluster_store::keyspace::KeyHasher;
-use pycluster_system::clock::Rng;
 
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, Option<i64>)>;
 

@@ -16,8 +16,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use pycluster_hashing::Rng;
 use pycluster_resp::Reply;
-use pycluster_system::clock::{Now, Rng};
+use pycluster_system::clock::{Now, seeded_rng};
 use rustix::event::epoll;
 use rustix::io::Errno;
 
@@ -96,7 +97,7 @@ impl Backend {
             draining_since_us: None,
             clock_offset_ms: 0,
             now: Now::read(),
-            rng: Rng::from_system(),
+            rng: seeded_rng(),
             counters: Counters::default(),
         })
     }

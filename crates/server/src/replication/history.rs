@@ -1,6 +1,6 @@
 //! Replication ids, which identify the history that stream offsets refer to.
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 /// A replication id: 40 hex digits.
 pub type ReplicationId = String;

@@ -180,7 +180,7 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
 

@@ -29,8 +29,9 @@ pub use housekeeping::{BUSY_INTERVAL_MS, NextTick};
 pub use loading::{Job, LoadError, LoadErrorCause, Progress};
 
 use pycluster_config::Config;
+use pycluster_hashing::Rng;
 use pycluster_protocol::{CommandSpec, Registry};
-use pycluster_system::clock::{Now, Rng};
+use pycluster_system::clock::Now;
 use pycluster_tls::TlsSetup;
 
 use crate::access::AccessControl;

@@ -1,5 +1,7 @@
+use pycluster_hashing::Rng;
+
 use super::*;
-use crate::split_mix::SplitMix;
+use crate::testing::next_skewed;
 
 fn sketch(width: u64, depth: u64, counts: &[(&str, u64)]) -> CountMinSketch {
     let mut sketch = CountMinSketch::new(Grid::new(width, depth).unwrap());
@@ -15,9 +17,9 @@ fn estimates_are_never_too_low_and_rarely_exceed_the_error_bound() {
     const DRAWS: u32 = 20_000;
     for (seed, error, probability) in [(1, 0.01, 0.25), (2, 0.002, 0.05), (3, 0.001, 0.01)] {
         let mut sketch = CountMinSketch::new(grid_for_error(error, probability).unwrap());
-        let (mut rng, mut exact) = (SplitMix(seed), [0; ITEMS]);
+        let (mut rng, mut exact) = (Rng::from_seed(seed), [0; ITEMS]);
         for _ in 0..DRAWS {
-            let item = rng.next_skewed(ITEMS);
+            let item = next_skewed(&mut rng, ITEMS);
             exact[item] += 1;
             assert!(sketch.increment(item.to_string().as_bytes(), 1) >= exact[item]);
         }

@@ -1,9 +1,10 @@
 //! The operations of a scalable Bloom filter (Almeida et al., 2007), with double hashing (Kirsch and
 //! Mitzenmacher, 2006).
 
+use pycluster_hashing::{MULTIPLIER_64, murmur64a};
+
 use super::bloom_layout::SubFilter;
 use super::{BloomLayout, Filter, Insertion, Storage};
-use crate::murmur::{MULTIPLIER_64, murmur64a};
 
 impl<S: Storage> Filter<BloomLayout, S> {
     /// Returns false if `item` has certainly not been added.

@@ -5,8 +5,9 @@
 
 use std::ops::Range;
 
+use pycluster_hashing::murmur64a;
+
 use super::{CuckooLayout, Filter, Insertion, Storage};
-use crate::murmur::murmur64a;
 
 /// The content of a cell without a fingerprint.
 const EMPTY: u8 = 0;

@@ -1,7 +1,8 @@
 //! Tests of the error bounds, of the filters against exact models, and of damaged input.
 
+use pycluster_hashing::murmur64a;
+
 use super::{BloomLayout, CuckooLayout, Filter, FilterLoader, Insertion, Layout, Number};
-use crate::murmur::murmur64a;
 
 type Bloom = Filter<BloomLayout, Vec<u8>>;
 type Cuckoo = Filter<CuckooLayout, Vec<u8>>;

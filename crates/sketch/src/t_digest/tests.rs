@@ -1,5 +1,7 @@
+use pycluster_hashing::Rng;
+
 use super::*;
-use crate::split_mix::SplitMix;
+use crate::testing::next_skewed;
 
 fn digest_of(compression: u64, values: &[f64]) -> TDigest {
     let mut digest = TDigest::new(Compression::new(compression).unwrap());
@@ -33,7 +35,7 @@ fn assert_accurate(digest: &TDigest, values: &[f64], name: &str) {
 
 #[test]
 fn rank_errors_are_small_for_added_and_merged_observations() {
-    let mut rng = SplitMix(1);
+    let mut rng = Rng::from_seed(1);
     let mut sample =
         |shape: fn(f64) -> f64| (0..20_000).map(|_| shape(rng.next_fraction())).collect::<Vec<_>>();
     let samples = [
@@ -53,7 +55,7 @@ fn rank_errors_are_small_for_added_and_merged_observations() {
 
 #[test]
 fn small_digest_is_exact() {
-    let mut rng = SplitMix(2);
+    let mut rng = Rng::from_seed(2);
     for count in 1..40 {
         let mut values: Vec<f64> = (0..count).map(|_| (rng.next_u64() % 20) as f64).collect();
         let distribution = digest_of(1_000, &values).distribution().unwrap();
@@ -73,8 +75,8 @@ fn small_digest_is_exact() {
 
 #[test]
 fn state_does_not_depend_on_batches_or_reloads() {
-    let mut rng = SplitMix(3);
-    let values: Vec<f64> = (0..2_000).map(|_| rng.next_skewed(500) as f64).collect();
+    let mut rng = Rng::from_seed(3);
+    let values: Vec<f64> = (0..2_000).map(|_| next_skewed(&mut rng, 500) as f64).collect();
     let mut digest = digest_of(10, &[]);
     for value in &values {
         digest = reload(&digest).unwrap();
@@ -86,9 +88,9 @@ fn state_does_not_depend_on_batches_or_reloads() {
 
 #[test]
 fn compression_is_idempotent() {
-    let mut rng = SplitMix(4);
+    let mut rng = Rng::from_seed(4);
     for compression in 1..60 {
-        let values: Vec<f64> = (0..rng.next_skewed(3_000)).map(|_| rng.next_fraction()).collect();
+        let values: Vec<f64> = (0..next_skewed(&mut rng, 3_000)).map(|_| rng.next_fraction()).collect();
         let mut digest = digest_of(compression, &values);
         digest.centroids = digest.compressed_centroids();
         assert_eq!(digest.compressed_centroids(), digest.centroids);
@@ -112,7 +114,7 @@ fn repeated_merges_stop_at_the_limits() {
 fn extreme_parts_are_rejected_or_give_ordered_finite_answers() {
     const VALUES: [f64; 9] = [f64::MIN, -1e308, -1.0, -0.0, 0.0, 5e-324, 1.0, 1e308, f64::MAX];
     const WEIGHTS: [u64; 8] = [1, 1, 2, 3, 1_000, 1 << 30, 1 << 47, 1 << 48];
-    let (mut rng, mut accepted) = (SplitMix(5), 0);
+    let (mut rng, mut accepted) = (Rng::from_seed(5), 0);
     let mut below = |limit: usize| rng.next_u64() as usize % limit;
     for _ in 0..3_000 {
         let mut means: Vec<f64> = (0..3 + below(17)).map(|_| VALUES[below(9)]).collect();

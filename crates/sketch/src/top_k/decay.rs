@@ -3,7 +3,7 @@
 //! By definition, each occurrence of the new item is one trial, which decrements the count with probability
 //! `decay` ^ count. An increment can stand for 100,000 trials, so they are not simulated one by one.
 
-use crate::split_mix::SplitMix;
+use pycluster_hashing::Rng;
 
 /// Below this number, decrements are sampled individually.
 const BATCH_MIN: f64 = 4.0;
@@ -23,7 +23,7 @@ pub enum Outcome {
 }
 
 /// Runs `trials` trials against a bucket whose `count` is positive.
-pub fn apply(mut count: u32, mut trials: u32, decay: f64, rng: &mut SplitMix) -> Outcome {
+pub fn apply(mut count: u32, mut trials: u32, decay: f64, rng: &mut Rng) -> Outcome {
     while trials > 0 {
         let (decrements, used) = next_step(count, trials, decay, rng);
         if used > f64::from(trials) {
@@ -39,7 +39,7 @@ pub fn apply(mut count: u32, mut trials: u32, decay: f64, rng: &mut SplitMix) ->
 }
 
 /// Returns a number of decrements from 1 to `count`, and the number of trials that they take.
-fn next_step(count: u32, trials: u32, decay: f64, rng: &mut SplitMix) -> (u32, f64) {
+fn next_step(count: u32, trials: u32, decay: f64, rng: &mut Rng) -> (u32, f64) {
     let probability = libm::pow(decay, count.into());
     // With a decay near 1, many decrements have almost the same probability. Such a batch takes its expected
     // number of trials. It is limited to half of the trials, so the last decrements are always sampled.
@@ -66,7 +66,7 @@ fn next_step(count: u32, trials: u32, decay: f64, rng: &mut SplitMix) -> (u32, f
 mod tests {
     use super::*;
 
-    fn simulate_each_trial(mut count: u32, trials: u32, decay: f64, rng: &mut SplitMix) -> Outcome {
+    fn simulate_each_trial(mut count: u32, trials: u32, decay: f64, rng: &mut Rng) -> Outcome {
         let mut probability = decay.powf(count.into());
         for remaining in (1..=trials).rev() {
             if rng.next_fraction() < probability {
@@ -85,8 +85,8 @@ mod tests {
         let cases =
             [(3, 1, 0.9), (2, 6, 0.5), (30, 40, 0.9), (30, 400, 0.9), (300, 900, 0.99), (500, 2_000, 0.999)];
         for (count, trials, decay) in cases {
-            let moments = |run: fn(u32, u32, f64, &mut SplitMix) -> Outcome, seed| {
-                let mut rng = SplitMix(seed);
+            let moments = |run: fn(u32, u32, f64, &mut Rng) -> Outcome, seed| {
+                let mut rng = Rng::from_seed(seed);
                 let samples = (0..RUNS).map(|_| match run(count, trials, decay, &mut rng) {
                     Outcome::Kept { count } => -f64::from(count),
                     Outcome::TakenOver { count } => f64::from(count),
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn decay_of_one_subtracts_exactly() {
-        let apply = |count, trials| apply(count, trials, 1.0, &mut SplitMix(0));
+        let apply = |count, trials| apply(count, trials, 1.0, &mut Rng::from_seed(0));
         assert_eq!(apply(u32::MAX, 100_000), Outcome::Kept { count: u32::MAX - 100_000 });
         assert_eq!(apply(700, 700), Outcome::TakenOver { count: 1 });
         assert_eq!(apply(700, 100_000), Outcome::TakenOver { count: 99_301 });
@@ -114,11 +114,11 @@ mod tests {
         for decay in [1e-300, 0.5, 0.9, 0.97, 0.99, 0.9999, 0.999_999, 1.0] {
             for count in (0..32).map(|shift| u32::MAX >> shift) {
                 // Each step draws one number, so the generator's state reveals the number of steps.
-                let (mut rng, mut replay) = (SplitMix(0), SplitMix(0));
+                let (mut rng, mut replay) = (Rng::from_seed(0), Rng::from_seed(0));
                 apply(count, 100_000, decay, &mut rng);
                 let has_caught_up = |_| {
                     replay.next_u64();
-                    replay.0 == rng.0
+                    replay == rng
                 };
                 assert!((0..500).any(has_caught_up), "{count} {decay}");
             }

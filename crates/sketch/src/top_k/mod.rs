@@ -10,9 +10,9 @@ mod layout;
 #[cfg(test)]
 mod tests;
 
+use pycluster_hashing::{Rng, murmur2};
+
 use crate::grid::Grid;
-use crate::murmur::murmur2;
-use crate::split_mix::SplitMix;
 use heap::Heap;
 pub use layout::{HEAP_RECORD_BYTES, TopKBuilder};
 
@@ -100,7 +100,7 @@ impl TopK {
         }
         let fingerprint = fingerprint(item);
         self.update_count = self.update_count.wrapping_add(1);
-        let mut rng = SplitMix(u64::from(self.update_count) << 32 | u64::from(fingerprint));
+        let mut rng = Rng::from_seed(u64::from(self.update_count) << 32 | u64::from(fingerprint));
         let mut estimate = 0;
         for cell in self.parameters.grid.cells_of(item) {
             let mut bucket = Bucket::decode(self.buckets[cell]);

@@ -1,4 +1,5 @@
 use super::*;
+use crate::testing::next_skewed;
 
 fn new_sketch(k: u64, width: u64, depth: u64, decay: f64) -> TopK {
     TopK::new(Parameters::new(k, Grid::new(width, depth).unwrap(), decay).unwrap())
@@ -21,9 +22,10 @@ fn load(parameters: Parameters, strings: &[Vec<u8>]) -> Option<TopK> {
 fn most_frequent_items_are_found_and_never_overestimated() {
     const ITEMS: usize = 5_000;
     for seed in 0..3 {
-        let (mut sketch, mut rng, mut exact) = (new_sketch(20, 200, 4, 0.9), SplitMix(seed), [0; ITEMS]);
+        let (mut sketch, mut rng, mut exact) =
+            (new_sketch(20, 200, 4, 0.9), Rng::from_seed(seed), [0; ITEMS]);
         for _ in 0..20_000 {
-            let item = rng.next_skewed(ITEMS);
+            let item = next_skewed(&mut rng, ITEMS);
             exact[item] += 1;
             sketch.increment(item.to_string().as_bytes(), 1);
         }
@@ -49,12 +51,12 @@ fn repeated_item_eventually_takes_over_a_bucket() {
 
 #[test]
 fn reloaded_sketch_continues_like_the_original() {
-    let (mut original, mut rng) = (new_sketch(7, 8, 3, 0.9), SplitMix(1));
+    let (mut original, mut rng) = (new_sketch(7, 8, 3, 0.9), Rng::from_seed(1));
     let mut reloaded = original.clone();
     for _ in 0..2_000 {
         reloaded = load(reloaded.parameters(), &save(&reloaded)).unwrap();
         // The items include the empty string and NUL bytes.
-        let (item, increment) = (vec![0; rng.next_skewed(60)], rng.next_skewed(20) as u32);
+        let (item, increment) = (vec![0; next_skewed(&mut rng, 60)], next_skewed(&mut rng, 20) as u32);
         assert_eq!(reloaded.increment(&item, increment), original.increment(&item, increment));
     }
     assert_eq!(save(&reloaded), save(&original));
@@ -62,9 +64,9 @@ fn reloaded_sketch_continues_like_the_original() {
 
 #[test]
 fn heap_holds_the_same_items_as_a_naive_list() {
-    let (mut heap, mut naive, mut rng) = (Heap::new(9), Vec::<(Vec<u8>, u32)>::new(), SplitMix(2));
+    let (mut heap, mut naive, mut rng) = (Heap::new(9), Vec::<(Vec<u8>, u32)>::new(), Rng::from_seed(2));
     for round in 0..3_000 {
-        let item = rng.next_skewed(40).to_string().into_bytes();
+        let item = next_skewed(&mut rng, 40).to_string().into_bytes();
         let count = round + rng.next_u64() as u32 % 50 + 1;
         let minimum = naive.iter().map(|(_, count)| *count).min().filter(|_| naive.len() == 9).unwrap_or(0);
         if let Some(displaced) = heap.offer(&item, count) {
@@ -86,7 +88,7 @@ fn heap_holds_the_same_items_as_a_naive_list() {
 
 #[test]
 fn damaged_strings_are_rejected_or_give_a_usable_sketch() {
-    let (mut sketch, mut rng, mut accepted) = (new_sketch(4, 3, 2, 0.9), SplitMix(3), 0);
+    let (mut sketch, mut rng, mut accepted) = (new_sketch(4, 3, 2, 0.9), Rng::from_seed(3), 0);
     (0..6).for_each(|item| drop(sketch.increment(&[item], 10 * u32::from(item))));
     for _ in 0..2_000 {
         let mut strings = save(&sketch);

@@ -4,8 +4,8 @@
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 
+use pycluster_hashing::Rng;
 use pycluster_memory::SlabAllocator;
-use pycluster_system::clock::Rng;
 
 use crate::keyspace::table::Table;
 use crate::keyspace::{Cell, KeyHasher, prefetch};

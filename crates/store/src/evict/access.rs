@@ -7,7 +7,7 @@
 //!
 //! Source: Redis documentation, "Key eviction".
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 use super::admission_queue::{AdmissionQueue, QueuedKey};
 use super::policy::{AccessMetric, Policy};

@@ -166,7 +166,7 @@ fn percent(hits: u64, requests: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
     use crate::evict::{Evictor, SampledEvictor};

@@ -3,7 +3,7 @@
 //!
 //! `maxmemory` is only an upper bound: it also covers buffers, the replication backlog and unevictable keys.
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 use super::sweep::EvictionScope;
 use super::weight::weight;

@@ -1,6 +1,6 @@
 //! The interface shared by all eviction algorithms.
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 use super::policy::Policy;
 use crate::keyspace::Keyspace;

@@ -113,7 +113,7 @@ impl GhostQueue {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
 

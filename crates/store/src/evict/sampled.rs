@@ -1,7 +1,7 @@
 //! Sampled eviction as in Redis: evicts the best candidate from a small sample of keys. S3-FIFO and W-TinyLFU
 //! are delegated to their own evictors.
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 use super::access::AccessClock;
 use super::capacity::CapacityEstimator;

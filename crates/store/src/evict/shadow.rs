@@ -2,8 +2,8 @@
 //!
 //! A shadow cache is a keyspace without values, managed by the real evictors.
 
+use pycluster_hashing::Rng;
 use pycluster_memory::record_slab_bytes_change;
-use pycluster_system::clock::Rng;
 
 use super::evictor::Evictor;
 use super::policy::Policy;

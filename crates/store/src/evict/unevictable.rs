@@ -1,6 +1,6 @@
 //! Estimates the memory used by keys that the policy cannot evict.
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 use super::policy::Policy;
 use crate::keyspace::Keyspace;

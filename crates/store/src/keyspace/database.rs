@@ -8,8 +8,8 @@ pub use hash_order::KeyPosition;
 
 use std::collections::BTreeSet;
 
+use pycluster_hashing::Rng;
 use pycluster_resp::slot::{SLOT_COUNT, SlotIndex, SlotSet};
-use pycluster_system::clock::Rng;
 
 use super::deadlines::{FieldDeadlines, GROUP_COUNT, GROUP_SLOTS, SlotDeadlines};
 use super::entry::EntryRef;

@@ -448,7 +448,7 @@ fn value_bytes(value: Value<'_>) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
     use crate::keyspace::{Collection, Keyspace, ValueType};

@@ -60,8 +60,8 @@ impl Keyspace {
 
 #[cfg(test)]
 mod tests {
+    use pycluster_hashing::Rng;
     use pycluster_resp::slot::SlotSet;
-    use pycluster_system::clock::Rng;
 
     use super::*;
     use crate::keyspace::{Keys, NewExpiry, NewValue};

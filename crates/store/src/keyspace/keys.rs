@@ -1,7 +1,7 @@
 //! The view of a database that commands use. It hides expired keys and records accesses.
 
+use pycluster_hashing::Rng;
 use pycluster_resp::slot::SlotIndex;
-use pycluster_system::clock::Rng;
 
 use super::access_log::AccessKind;
 use super::database::Database;

@@ -1,8 +1,8 @@
 //! A seeded model of two shards with lost and delayed requests, promotions, slot moves and full tables. The
 //! nodes use the real table and messages. Removing any one rule of the design must break an invariant.
 
+use pycluster_hashing::Rng;
 use pycluster_resp::slot::{SLOT_BITMAP_BYTES, SlotIndex, SlotSet};
-use pycluster_system::clock::Rng;
 
 use super::{OnceLimits, OnceTable, Record, SessionKey, StoredReply, Token, TokenState, message};
 

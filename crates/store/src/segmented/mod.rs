@@ -175,7 +175,7 @@ fn segment_index(hash: u64, count: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
 

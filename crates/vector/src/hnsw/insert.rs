@@ -1,5 +1,7 @@
 //! Insertion of a node, and the choice of its links.
 
+use pycluster_hashing::Rng;
+
 use super::layer::Layer;
 use super::{Distances, Graph, Search, Space};
 use crate::ranking::Ranked;
@@ -70,11 +72,7 @@ impl Graph {
     /// The highest layer of the node with this sequence number. Each layer has one in `m` of the nodes of the
     /// layer below it.
     pub fn draw_level(&self, sequence_number: u64) -> usize {
-        // SplitMix64.
-        let mut bits = sequence_number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^= bits >> 31;
+        let bits = Rng::output_at(sequence_number);
         ((u64::MAX / bits.max(1)).ilog(self.m as u64) as usize).min(LEVEL_MAX)
     }
 

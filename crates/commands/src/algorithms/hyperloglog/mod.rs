@@ -6,9 +6,10 @@
 
 mod dense;
 mod estimate;
-mod hash;
 mod self_test;
 mod sparse;
+
+use pycluster_hashing::murmur64a;
 
 pub use self_test::self_test;
 
@@ -98,7 +99,7 @@ pub fn count(bytes: &[u8]) -> Result<u64, CorruptHll> {
 
 /// Hashes an element into its register index and register value.
 fn register_of(element: &[u8]) -> (usize, u8) {
-    let hash = hash::murmur64a(element, SEED);
+    let hash = murmur64a(element, SEED);
     let rest = hash >> INDEX_BITS | 1 << HASH_BITS;
     (hash as usize % REGISTER_COUNT, rest.trailing_zeros() as u8 + 1)
 }

@@ -1,9 +1,9 @@
 //! Commands that list or sample hash fields: HGETALL, HKEYS, HVALS, HSCAN and HRANDFIELD.
 
+use pycluster_hashing::Rng;
 use pycluster_protocol::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use pycluster_resp::Reply;
 use pycluster_store::collections::{Field, HashView};
-use pycluster_system::clock::Rng;
 
 use super::edit::read_hash;
 use crate::Command;

@@ -1,11 +1,11 @@
 //! SRANDMEMBER and SPOP.
 
 use pycluster_config::EventClass;
+use pycluster_hashing::Rng;
 use pycluster_protocol::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use pycluster_resp::{Reply, parse_i64};
 use pycluster_store::collections::{Member, SetBuilder, SetEncoding, SetView, encoding_of};
 use pycluster_store::keyspace::{HashedKey, NewExpiry, Representation};
-use pycluster_system::clock::Rng;
 
 use super::edit::{SetEdit, limits, read_set};
 use super::reply_member;

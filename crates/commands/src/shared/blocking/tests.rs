@@ -1,5 +1,5 @@
+use pycluster_hashing::Rng;
 use pycluster_store::keyspace::ValueType;
-use pycluster_system::clock::Rng;
 
 use super::*;
 use crate::testing::Node;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 use crate::testing::{TestClient, TestServer};
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use pycluster_commands::testing::Node;
+use pycluster_hashing::Rng;
 use pycluster_server::clients::WaitReason;
 use pycluster_server::server::NextTick;
 use pycluster_store::evict::Policy;
@@ -11,7 +12,6 @@ use pycluster_store::keyspace::{Keys, Keyspace, NewExpiry, NewValue};
 use pycluster_store::rdb::opcode::{OP_EOF, OP_RESIZE_DB, OP_SELECT_DB};
 use pycluster_store::rdb::write::{Content, write_key};
 use pycluster_store::rdb::{Encoder, Format, OutputFinisher, Piece};
-use pycluster_system::clock::Rng;
 
 /// Maps a database and key to the bytes of its RDB record.
 type Records = BTreeMap<(usize, Vec<u8>), Vec<u8>>;

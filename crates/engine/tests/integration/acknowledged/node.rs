@@ -4,6 +4,7 @@ use std::fs::File;
 
 use pycluster_commands::{dispatch, registry};
 use pycluster_config::Config;
+use pycluster_hashing::Rng;
 use pycluster_resp::slot::SLOT_COUNT;
 use pycluster_resp::{Arg, Args, Parser, Progress, RequestLimits};
 use pycluster_server::clients::{Client, ClientKey, Session, SessionFlags};
@@ -12,7 +13,7 @@ use pycluster_server::replication::Handshake;
 use pycluster_server::{Core, Identity, Server};
 use pycluster_store::evict::SampledEvictor;
 use pycluster_store::keyspace::{ExpiryMode, Keyspace};
-use pycluster_system::clock::{Now, Rng};
+use pycluster_system::clock::Now;
 
 /// The kind of port that a node's clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,13 +2,14 @@
 
 use pycluster_commands::{dispatch, registry};
 use pycluster_config::Config;
+use pycluster_hashing::Rng;
 use pycluster_resp::{Arg, Args, Parser, Progress, Protocol, Reply, RequestLimits};
 use pycluster_server::clients::{ClientKey, Session, SessionFlags, Transaction, WaitReason};
 use pycluster_server::replication::Log;
 use pycluster_server::{Core, Identity, Server};
 use pycluster_store::evict::SampledEvictor;
 use pycluster_store::keyspace::{ExpiryMode, Keyspace};
-use pycluster_system::clock::{Now, Rng};
+use pycluster_system::clock::Now;
 
 /// A node, and the session on which it runs commands.
 pub struct Peer {

@@ -216,7 +216,7 @@ fn retry_while_stalled<T>(
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
 

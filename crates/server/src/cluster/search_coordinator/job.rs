@@ -9,7 +9,7 @@ use pycluster_resp::parse_i64;
 use pycluster_search::{Budget, Catalog, IndexStats, Output, Partial, Protocol, Reply, Request, info_reply};
 use pycluster_store::once::session_id;
 use pycluster_store::search::MERGE_CATALOG_COMMAND;
-use pycluster_system::clock::Rng;
+use pycluster_system::clock::seeded_rng;
 
 use super::connection::{Credentials, encode_command};
 use super::shards::{Failure, Shards};
@@ -179,7 +179,7 @@ impl Job {
                     // The error contains the time on the primary's clock.
                     Err(error) if error_code(&error) == b"TOKENEXPIRED" => {
                         let time_ms = error.split(|byte| *byte == b' ').nth(1).and_then(parse_i64);
-                        session = session_id(time_ms.unwrap_or(0), Rng::from_system().next_u64().into());
+                        session = session_id(time_ms.unwrap_or(0), seeded_rng().next_u64().into());
                         return Err(Failure::Transient("the clocks of the hosts differ".to_owned()));
                     }
                     Err(error) => return Err(CommandError::new(error).into()),

@@ -160,7 +160,7 @@ fn accesses_per_second(item: &Estimate<'_>, now_us: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Adaptive request sampling: every request at low rates, and one in N at higher rates.
 
-use pycluster_system::clock::Rng;
+use pycluster_hashing::Rng;
 
 /// Target number of samples per second.
 const SAMPLES_PER_S: f64 = 1_000.0;

@@ -1,7 +1,8 @@
 //! A HOTKEYS START session, which tracks CPU time and network bytes per key for a limited time.
 
+use pycluster_hashing::Rng;
 use pycluster_resp::slot::{SlotIndex, SlotSet};
-use pycluster_system::clock::{Now, Rng};
+use pycluster_system::clock::Now;
 
 use super::top_k::TopK;
 use crate::observe::process::{CpuScope, CpuTimes};

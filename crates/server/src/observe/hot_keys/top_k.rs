@@ -125,7 +125,7 @@ impl TopK {
 mod tests {
     use std::collections::HashMap;
 
-    use pycluster_system::clock::Rng;
+    use pycluster_hashing::Rng;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The representation of a large set.
 
+use pycluster_hashing::Rng;
 use pycluster_memory::SlabAllocator;
-use pycluster_system::clock::Rng;
 
 use super::{MemberRecord, SetEncoding, SetLimits};
 use crate::collections::{RecordTable, Records};

@@ -1,4 +1,4 @@
-//! The two variants of Austin Appleby's MurmurHash2 that Redis's filters and sketches use.
+//! The two variants of Austin Appleby's MurmurHash2 that Redis's filters, sketches and HyperLogLogs use.
 
 /// The multiplier of [`murmur64a`]. Bloom filters also use it as their seed.
 pub const MULTIPLIER_64: u64 = 0xc6a4_a793_5bd1_e995;
