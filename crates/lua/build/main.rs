@@ -1,12 +1,11 @@
 //! Builds the script interpreter: Lua 5.1 from the `lua-src` crate, with the patches in [`edits`].
 
 mod edits;
+mod sources;
 
 use std::env;
 use std::fs;
-use std::panic;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
 
 use edits::{PATCHES, Patch};
 
@@ -22,9 +21,10 @@ fn main() {
     // Watch the files instead of their directory, whose mtime changes whenever the sources are unpacked.
     println!("cargo:rerun-if-changed=build/main.rs");
     println!("cargo:rerun-if-changed=build/edits.rs");
+    println!("cargo:rerun-if-changed=build/sources.rs");
     println!("cargo:rerun-if-env-changed=PYCLUSTER_LUA_SOURCE");
-    let original = source_dir();
-    let edited = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR")).join("lua");
+    let out_dir = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    let (original, edited) = (sources::find(&out_dir), out_dir.join("lua"));
     fs::create_dir_all(&edited).expect("OUT_DIR should be writable");
     for entry in fs::read_dir(&original).expect("the Lua sources should be readable") {
         let path = entry.expect("the Lua sources should be readable").path();
@@ -61,48 +61,4 @@ fn compile(dir: &Path) {
         .flag_if_supported("-fexceptions")
         .flag_if_supported("-fno-common")
         .compile("pycluster_lua");
-}
-
-/// Returns the directory that holds the Lua 5.1 sources of the `lua-src` crate.
-///
-/// The crate does not expose the path. However, it panics on an unknown target, and the panic location
-/// reveals the path. (`cargo metadata` reports it too, but requires dev-dependencies that `pip install` has
-/// not fetched.)
-fn source_dir() -> PathBuf {
-    let dir = env::var_os("PYCLUSTER_LUA_SOURCE").map_or_else(
-        || {
-            let file = panic_location_file(|| {
-                lua_src::Build::new().target("unknown").build(lua_src::Lua51);
-            });
-            Path::new(&file)
-                .parent()
-                .and_then(Path::parent)
-                .map(|dir| dir.join("lua-5.1.5"))
-                .unwrap_or_default()
-        },
-        PathBuf::from,
-    );
-    assert!(
-        dir.join("lvm.c").exists(),
-        "the Lua 5.1.5 sources are not in {}: set PYCLUSTER_LUA_SOURCE to their directory",
-        dir.display()
-    );
-    dir
-}
-
-/// Runs `action` and returns the path of the source file in which it panics.
-fn panic_location_file(action: impl FnOnce() + panic::UnwindSafe) -> String {
-    let file = Arc::new(Mutex::new(String::new()));
-    let found = Arc::clone(&file);
-    let previous_hook = panic::take_hook();
-    panic::set_hook(Box::new(move |info| {
-        if let (Some(location), Ok(mut found)) = (info.location(), found.lock()) {
-            location.file().clone_into(&mut found);
-        }
-    }));
-    let panicked = panic::catch_unwind(action).is_err();
-    panic::set_hook(previous_hook);
-    assert!(panicked, "lua-src no longer panics on an unknown target: set PYCLUSTER_LUA_SOURCE instead");
-    let file = file.lock().expect("the mutex should not be poisoned");
-    file.clone()
 }
