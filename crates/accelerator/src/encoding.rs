@@ -13,7 +13,7 @@ const HEADER_BYTES_MAX: usize = 23;
 
 /// Returns the bytes that are sent for an argument. Subclasses, buffers and surrogates are unsupported.
 #[inline]
-pub fn argument_bytes<'a>(value: &'a Object<'_>) -> Result<Cow<'a, [u8]>, Stop> {
+pub(crate) fn argument_bytes<'a>(value: &'a Object<'_>) -> Result<Cow<'a, [u8]>, Stop> {
     if let Ok(text) = value.cast_exact::<PyString>() {
         text.to_str().map(|text| text.as_bytes().into()).map_err(|error| encoding_failure(value.py(), error))
     } else if let Ok(bytes) = value.cast_exact::<PyBytes>() {
@@ -41,7 +41,7 @@ fn encoding_failure(py: Python<'_>, error: PyErr) -> Stop {
 
 /// Appends the header of an array (`kind` is `*`) or of a bulk string (`$`).
 #[inline]
-pub fn push_header(buffer: &mut Vec<u8>, kind: u8, length: usize) -> PyResult<()> {
+pub(crate) fn push_header(buffer: &mut Vec<u8>, kind: u8, length: usize) -> PyResult<()> {
     reserve(buffer, HEADER_BYTES_MAX)?;
     buffer.push(kind);
     // A loop is faster than `memcpy` for a few digits.
@@ -52,7 +52,7 @@ pub fn push_header(buffer: &mut Vec<u8>, kind: u8, length: usize) -> PyResult<()
 
 /// Appends an argument as a bulk string.
 #[inline]
-pub fn push_argument(buffer: &mut Vec<u8>, argument: &Object<'_>) -> Result<(), Stop> {
+pub(crate) fn push_argument(buffer: &mut Vec<u8>, argument: &Object<'_>) -> Result<(), Stop> {
     let bytes = argument_bytes(argument)?;
     push_header(buffer, b'$', bytes.len())?;
     reserve(buffer, bytes.len() + 2)?;
@@ -63,6 +63,6 @@ pub fn push_argument(buffer: &mut Vec<u8>, argument: &Object<'_>) -> Result<(), 
 
 /// Reserves capacity. Raises `MemoryError` where `Vec::reserve` would abort the process.
 #[inline]
-pub fn reserve(buffer: &mut Vec<u8>, additional: usize) -> PyResult<()> {
+pub(crate) fn reserve(buffer: &mut Vec<u8>, additional: usize) -> PyResult<()> {
     buffer.try_reserve(additional).map_err(|_| PyMemoryError::new_err(()))
 }

@@ -2,6 +2,11 @@
 //!
 //! The Python package `pure` documents each item. Those that receive arguments or replies have a fast path for common,
 //! valid input, and pass any other input to their pure-Python twin, which raises the errors. All hold the GIL.
+//!
+//! The module avoids a Python object per command, because allocation and garbage collection cost more than
+//! the encoding. It loads once per process, because its statics hold Python objects; further subinterpreters
+//! use `pure`. After execution, each surviving result handle gets a list of its own, so that it does not keep
+//! the whole pipeline in memory.
 
 #![cfg(feature = "python")]
 #![forbid(unsafe_code)]

@@ -9,7 +9,7 @@ use crate::slots::{SLOT_COUNT, key_slot};
 use crate::{Object, Stop, index_of, or_pure};
 
 #[pyfunction]
-pub fn group_by_slot<'py>(keys: &Object<'py>) -> PyResult<Object<'py>> {
+pub(crate) fn group_by_slot<'py>(keys: &Object<'py>) -> PyResult<Object<'py>> {
     let fast = || {
         let keys = keys.cast_exact::<PyTuple>()?;
         let (mut slots, mut part_indexes) = (Vec::new(), Vec::with_capacity(keys.len()));
@@ -30,7 +30,7 @@ pub fn group_by_slot<'py>(keys: &Object<'py>) -> PyResult<Object<'py>> {
 }
 
 #[pyfunction]
-pub fn pack_parts<'py>(
+pub(crate) fn pack_parts<'py>(
     name: &Object<'py>,
     args: &Object<'py>,
     trailing_args: &Object<'py>,
@@ -75,7 +75,10 @@ pub fn pack_parts<'py>(
 }
 
 #[pyfunction]
-pub fn merge_in_order<'py>(part_indexes: &Object<'py>, replies: &Object<'py>) -> PyResult<Object<'py>> {
+pub(crate) fn merge_in_order<'py>(
+    part_indexes: &Object<'py>,
+    replies: &Object<'py>,
+) -> PyResult<Object<'py>> {
     let py = replies.py();
     let fast = || {
         let replies = replies.cast_exact::<PyList>()?;

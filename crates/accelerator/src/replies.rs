@@ -7,7 +7,7 @@ use pyo3::types::{PyList, PyTuple, PyType};
 use crate::{Object, Stop, index_of, or_pure};
 
 #[pyfunction]
-pub fn read_replies<'py>(
+pub(crate) fn read_replies<'py>(
     gets: &Object<'py>,
     decode: &Object<'py>,
     replies: &Bound<'py, PyList>,
@@ -28,7 +28,7 @@ pub fn read_replies<'py>(
 }
 
 #[pyfunction]
-pub fn scatter<'py>(
+pub(crate) fn scatter<'py>(
     target: &Object<'py>,
     positions: &Object<'py>,
     values: &Object<'py>,
@@ -46,7 +46,7 @@ pub fn scatter<'py>(
 }
 
 #[pyfunction]
-pub fn find_instances<'py>(values: &Object<'py>, base: &Object<'py>) -> PyResult<Object<'py>> {
+pub(crate) fn find_instances<'py>(values: &Object<'py>, base: &Object<'py>) -> PyResult<Object<'py>> {
     let fast = || {
         let mut positions = Vec::new();
         // Replies have few distinct types, so each type is checked once.

@@ -178,10 +178,10 @@ fn is_true(py: Python<'_>, field: &Field) -> PyResult<bool> {
 }
 
 /// `PackedRequests` of the package `pure`.
-pub type PackedRequests<'py> = (PackedCommands, Vec<usize>, Bound<'py, PyDict>, usize);
+pub(crate) type PackedRequests<'py> = (PackedCommands, Vec<usize>, Bound<'py, PyDict>, usize);
 
 /// Encodes requests. Returns `None` unless all are simple.
-pub fn pack_requests<'py>(
+pub(crate) fn pack_requests<'py>(
     py: Python<'py>,
     requests: &[RequestFields],
 ) -> Result<Option<PackedRequests<'py>>, Stop> {

@@ -6,12 +6,12 @@ use crate::encoding::argument_bytes;
 use crate::{Object, Stop};
 
 /// Number of hash slots in a cluster.
-pub const SLOT_COUNT: u16 = 16_384;
+pub(crate) const SLOT_COUNT: u16 = 16_384;
 
 static CRC16: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
 
 /// Returns the slot of a key: that of its hash tag, if it has a non-empty one.
-pub fn key_slot(key: &Object<'_>) -> Result<u16, Stop> {
+pub(crate) fn key_slot(key: &Object<'_>) -> Result<u16, Stop> {
     let key = argument_bytes(key)?;
     Ok(CRC16.checksum(hash_tag(&key).unwrap_or(&key)) % SLOT_COUNT)
 }

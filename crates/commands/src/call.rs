@@ -13,7 +13,7 @@ use pycluster_store::keyspace::{HashedKey, Keys};
 use pycluster_system::clock::Now;
 
 /// `Ok` if the handler has written its reply; otherwise the error reply to send.
-pub type CommandResult = Result<(), CommandError>;
+pub(crate) type CommandResult = Result<(), CommandError>;
 
 /// The context passed to a command handler. The fields are separate borrows, so a value found in `keys` can
 /// be written to `reply`.
@@ -31,16 +31,16 @@ pub struct Call<'a> {
     /// In a cluster, the slot that all keys of the command share.
     pub slot: Option<SlotIndex>,
     /// The precomputed slot and hash of the first key. [`Call::key`] uses them.
-    pub first_key: Option<FirstKey>,
+    pub(crate) first_key: Option<FirstKey>,
     /// The number of changes counted by [`Call::record_change`]. A write command that leaves it at 0 has
     /// changed nothing.
     pub dirty: u64,
     /// The reply is an error that has already been counted in the error statistics.
-    pub has_failed: bool,
+    pub(crate) has_failed: bool,
     /// Whether the command's effects are replicated; see [`Call::replicate`].
     pub is_replicated: bool,
     /// The handler has supplied rewritten commands, which are replicated instead of the original arguments.
-    pub has_custom_replication: bool,
+    pub(crate) has_custom_replication: bool,
 }
 
 impl<'a> Call<'a> {
@@ -61,7 +61,7 @@ impl<'a> Call<'a> {
 
     /// Returns whether the client's user may read all keys with this command. This is required when the key
     /// names are not known in advance.
-    pub fn may_read_all_keys(&self) -> bool {
+    pub(crate) fn may_read_all_keys(&self) -> bool {
         let (user, name) = (&self.session.user, self.spec.name.as_bytes());
         user.is_unrestricted()
             || self.server.commands.registry.find(name).is_some_and(|entry| {
@@ -84,13 +84,13 @@ impl<'a> Call<'a> {
 
     /// Records a change to a key. Every write command must call this once for each key and event.
     #[inline]
-    pub fn record_change(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
+    pub(crate) fn record_change(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
         self.record_change_in_db(self.keys.db, class, event, key);
     }
 
     /// Like [`Call::record_change`], but for a key in database `db`.
     #[inline]
-    pub fn record_change_in_db(
+    pub(crate) fn record_change_in_db(
         &mut self,
         db: usize,
         class: EventClass,
@@ -109,7 +109,7 @@ impl<'a> Call<'a> {
     /// Records an additional event for a change that is already counted, such as the expiry set on a newly
     /// stored value.
     #[inline]
-    pub fn record_extra_event(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
+    pub(crate) fn record_extra_event(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
         if self.has_change_listeners() {
             self.queue_event(self.keys.db, class, event, key, true);
         }
@@ -118,7 +118,7 @@ impl<'a> Call<'a> {
     /// Counts a change and publishes its keyspace event, without signalling clients that watch or are blocked
     /// on the key.
     #[inline]
-    pub fn record_change_without_signal(
+    pub(crate) fn record_change_without_signal(
         &mut self,
         class: EventClass,
         event: &'static str,
@@ -132,12 +132,12 @@ impl<'a> Call<'a> {
 
     /// Counts a change that has no keyspace event but must still signal clients that watch the key.
     #[inline]
-    pub fn record_change_without_event(&mut self, key: &HashedKey<'_>) {
+    pub(crate) fn record_change_without_event(&mut self, key: &HashedKey<'_>) {
         self.record_change(EventClass::empty(), "", key);
     }
 
     /// Records a change that affects entire databases.
-    pub fn record_database_change(&mut self, change: Change) {
+    pub(crate) fn record_database_change(&mut self, change: Change) {
         if self.server.changes.has_consumers() {
             self.server.collect_side_effects(self.keys.keyspace);
             self.server.changes.record_database_event(change);
@@ -180,7 +180,7 @@ impl<'a> Call<'a> {
     /// # Errors
     /// Redis's `OOM` error if there is not enough memory.
     #[inline]
-    pub fn check_memory(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
+    pub(crate) fn check_memory(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
         let fits = self.keys.is_replaying()
             || memory_limit::may_store(self.keys.keyspace, self.server, total_bytes, added_bytes);
         if fits { Ok(()) } else { Err(CommandError::OUT_OF_MEMORY) }
@@ -191,7 +191,7 @@ impl<'a> Call<'a> {
     /// # Errors
     /// An `OOM` error that names the requested size and the limit.
     #[inline]
-    pub fn check_allocation(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
+    pub(crate) fn check_allocation(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
         self.check_memory(total_bytes, added_bytes).map_err(|_| {
             CommandError::new(memory_limit::refusal(
                 self.keys.keyspace,
@@ -213,7 +213,7 @@ impl<'a> Call<'a> {
 
     /// Returns whether argument `index` equals `keyword`, ignoring case.
     #[inline]
-    pub fn is_keyword(&self, index: usize, keyword: &str) -> bool {
+    pub(crate) fn is_keyword(&self, index: usize, keyword: &str) -> bool {
         self.args.get(index).eq_ignore_ascii_case(keyword.as_bytes())
     }
 }

@@ -6,7 +6,7 @@ use super::call::{Call, CommandResult};
 use super::folder_tables;
 
 /// The function that runs a command.
-pub type Handler = fn(&mut Call<'_>) -> CommandResult;
+pub(crate) type Handler = fn(&mut Call<'_>) -> CommandResult;
 
 /// A command table row. Rows are constants, defined in the same file as their handlers.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl Command {
     }
 
     /// Creates a container command, which only groups subcommands.
-    pub const fn container(name: &'static str, group: Group, subcommands: &'static [Command]) -> Self {
+    pub(crate) const fn container(name: &'static str, group: Group, subcommands: &'static [Command]) -> Self {
         let spec = CommandSpec {
             subcommands_count: subcommands.len(),
             extra_categories: Category::empty(),
@@ -33,7 +33,7 @@ impl Command {
     }
 
     /// Sets the handler that runs when a container is called without a subcommand.
-    pub const fn default_handler(self, handler: Handler) -> Self {
+    pub(crate) const fn default_handler(self, handler: Handler) -> Self {
         Self { spec: CommandSpec { arity: -1, ..self.spec }, handler, ..self }
     }
 
@@ -47,18 +47,18 @@ impl Command {
     }
 
     /// Declares that the argument at the first key's index is not always a key.
-    pub const fn first_key_varies(self) -> Self {
+    pub(crate) const fn first_key_varies(self) -> Self {
         Self { spec: CommandSpec { first_key_index: None, ..self.spec }, ..self }
     }
 
     /// Sets the function that finds the keys in cases that key specifications cannot describe.
-    pub const fn with_key_finder(self, key_finder: KeyFinder) -> Self {
+    pub(crate) const fn with_key_finder(self, key_finder: KeyFinder) -> Self {
         Self { spec: CommandSpec { key_finder: Some(key_finder), ..self.spec }, ..self }
     }
 
     /// Sets the Redis version that introduced the command, and its summary. Summaries are our own text, not
     /// copied from Redis.
-    pub const fn with_docs(self, since: &'static str, summary: &'static str) -> Self {
+    pub(crate) const fn with_docs(self, since: &'static str, summary: &'static str) -> Self {
         Self { spec: CommandSpec { since, summary, ..self.spec }, ..self }
     }
 
@@ -68,12 +68,12 @@ impl Command {
     }
 
     /// Sets the command tips for clients and proxies.
-    pub const fn tips(self, tips: &'static [&'static str]) -> Self {
+    pub(crate) const fn tips(self, tips: &'static [&'static str]) -> Self {
         Self { spec: CommandSpec { tips, ..self.spec }, ..self }
     }
 
     /// Overrides the ACL categories implied by the group.
-    pub const fn with_categories(self, extra_categories: Category) -> Self {
+    pub(crate) const fn with_categories(self, extra_categories: Category) -> Self {
         Self { spec: CommandSpec { extra_categories, ..self.spec }, ..self }
     }
 }
@@ -116,7 +116,7 @@ const fn add_handlers(handlers: &mut [Handler; ROWS_MAX], mut rows: usize, table
 
 /// Returns the handler of the command with this registry id.
 #[inline]
-pub fn handler(id: usize) -> Handler {
+pub(crate) fn handler(id: usize) -> Handler {
     HANDLERS[id]
 }
 

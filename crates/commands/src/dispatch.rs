@@ -7,7 +7,7 @@ mod memcached_binary;
 mod memcached_login;
 mod once;
 mod prepared;
-pub mod proxy_link;
+pub(crate) mod proxy_link;
 mod queued;
 mod reject;
 mod replay;

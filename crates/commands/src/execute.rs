@@ -43,7 +43,7 @@ pub fn execute(
 /// Like [`execute`], but calls `run_handler` instead of the command's own handler.
 #[inline]
 #[expect(clippy::too_many_arguments, reason = "both callers hold these as separate borrows")]
-pub fn execute_with(
+pub(crate) fn execute_with(
     keyspace: &mut Keyspace,
     server: &mut Server,
     session: &mut Session,

@@ -6,8 +6,8 @@
 
 mod admin;
 mod algorithms;
-pub mod call;
-pub mod command;
+mod call;
+mod command;
 mod data_types;
 pub mod dispatch;
 mod execute;
@@ -22,8 +22,10 @@ mod shared;
 pub mod testing;
 mod transaction;
 
-pub use command::{Command, Handler, handler};
-pub use execute::{Outcome, execute, execute_with};
+pub use command::Command;
+pub(crate) use command::{Handler, handler};
+pub(crate) use execute::execute_with;
+pub use execute::{Outcome, execute};
 
 use std::sync::OnceLock;
 

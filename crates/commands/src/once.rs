@@ -1,5 +1,8 @@
 //! ONCE: stores, replicates and replays the replies of commands that have an idempotency token.
 //! `dispatch/once.rs` decides which of these a request needs.
+//!
+//! The timeout of a blocking command is recorded only locally, because it changes no data and can occur while
+//! writes are paused.
 
 use pycluster_protocol::{CommandError, Flags, Group};
 use pycluster_server::clients::{TokenRequest, WaitReason};
@@ -11,7 +14,7 @@ use super::call::{Call, CommandResult};
 /// Runs a command and records its reply. The record enters the replication stream in the same transaction as
 /// the command's effects.
 #[inline]
-pub fn run_and_record(
+pub(crate) fn run_and_record(
     call: &mut Call<'_>,
     request: &TokenRequest,
     run: impl FnOnce(&mut Call<'_>) -> CommandResult,
@@ -46,7 +49,7 @@ pub fn run_and_record(
 }
 
 /// Replays the reply of `request` if its token has been executed, and otherwise runs the command and records its reply.
-pub fn run_or_replay(
+pub(crate) fn run_or_replay(
     call: &mut Call<'_>,
     request: &TokenRequest,
     run: impl FnOnce(&mut Call<'_>) -> CommandResult,
@@ -59,7 +62,7 @@ pub fn run_or_replay(
 }
 
 /// Writes the stored reply of an executed token.
-pub fn replay_reply(call: &mut Call<'_>, request: &TokenRequest) -> CommandResult {
+pub(crate) fn replay_reply(call: &mut Call<'_>, request: &TokenRequest) -> CommandResult {
     let limits = call.server.config.once_limits();
     let state = call.keys.keyspace.once.state_of(request.token, call.now.unix_ms(), limits);
     let TokenState::Executed(record) = state else { unreachable!("the dispatcher has found the record") };

@@ -10,9 +10,9 @@ pub struct DefragmentationSettings {
     /// The fragmentation at which defragmentation starts (lower) and at which it uses its maximum CPU share
     /// (upper).
     pub threshold_lower: i64,
-    pub threshold_upper: i64,
+    pub(crate) threshold_upper: i64,
     /// The CPU share, in percent, at the lower and the upper threshold.
-    pub cycle_min: i64,
+    pub(crate) cycle_min: i64,
     pub cycle_max: i64,
     /// The length of one cycle in microseconds, during which clients are not served.
     pub cycle_us: i64,

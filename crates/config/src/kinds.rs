@@ -6,7 +6,7 @@ use super::Config;
 use super::memory_size::parse_memory;
 
 /// The reason a value is rejected, worded as in Redis.
-pub type Reason = Cow<'static, str>;
+pub(crate) type Reason = Cow<'static, str>;
 
 const ONE_OF_ERROR_PREFIX: &str = "argument(s) must be one of the following: ";
 const FLAG_VALUES_TEXT: &str = "yes, no";
@@ -16,7 +16,7 @@ type Field<T> = fn(&mut Config) -> &mut T;
 
 /// The type of a setting: its field in [`Config`], its valid values and their format.
 #[derive(Clone, Copy, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     Integer {
         get: Get<i64>,
         field: Field<i64>,
@@ -57,7 +57,7 @@ pub enum Kind {
 
 /// The values that an inert setting accepts.
 #[derive(Clone, Copy, Debug)]
-pub enum AllowedValues {
+pub(crate) enum AllowedValues {
     Any,
     /// A host name or IP address.
     Host,
@@ -78,7 +78,7 @@ impl Kind {
     ///
     /// # Errors
     /// The reason the value is invalid, worded as in Redis.
-    pub fn set(&self, name: &'static str, config: &mut Config, value: &str) -> Result<(), Reason> {
+    pub(crate) fn set(&self, name: &'static str, config: &mut Config, value: &str) -> Result<(), Reason> {
         match self {
             Self::Integer { field, min, max, .. } => *field(config) = parse_in_range(value, *min, *max)?,
             Self::Memory { field, min, max, .. } => {
@@ -98,7 +98,7 @@ impl Kind {
     }
 
     /// Returns the current value as CONFIG GET reports it.
-    pub fn get(&self, name: &str, config: &Config) -> String {
+    pub(crate) fn get(&self, name: &str, config: &Config) -> String {
         match self {
             Self::Integer { get, .. } => get(config).to_string(),
             Self::Memory { get, .. } => get(config).to_string(),
@@ -116,7 +116,7 @@ impl Kind {
 
 impl Kind {
     /// Returns a human-readable description of the valid values, or an empty string for a custom format.
-    pub fn describe_values(&self) -> String {
+    pub(crate) fn describe_values(&self) -> String {
         match self {
             Self::Integer { min, max, .. } => format_range(i128::from(*min), i128::from(*max)),
             Self::Memory { min, max, .. } => format_range(i128::from(*min), i128::from(*max)),
@@ -162,13 +162,13 @@ impl AllowedValues {
 ///
 /// # Errors
 /// No keyword matches.
-pub fn parse_keyword(value: &str, keywords: &[&'static str]) -> Result<&'static str, Reason> {
+pub(crate) fn parse_keyword(value: &str, keywords: &[&'static str]) -> Result<&'static str, Reason> {
     let known = keywords.iter().copied().find(|keyword| keyword.eq_ignore_ascii_case(value));
     known.ok_or_else(|| invalid_keyword_error(keywords))
 }
 
 /// Returns the error for a value that is none of the given keywords.
-pub fn invalid_keyword_error(keywords: &[&str]) -> Reason {
+pub(crate) fn invalid_keyword_error(keywords: &[&str]) -> Reason {
     format!("{ONE_OF_ERROR_PREFIX}{}", keywords.join(", ")).into()
 }
 
@@ -208,7 +208,7 @@ fn parse_flag(value: &str) -> Result<bool, Reason> {
 ///
 /// # Errors
 /// The reason the value is invalid, worded as in Redis.
-pub fn parse_in_range(value: &str, min: i64, max: i64) -> Result<i64, Reason> {
+pub(crate) fn parse_in_range(value: &str, min: i64, max: i64) -> Result<i64, Reason> {
     let number =
         pycluster_resp::parse_i64(value.as_bytes()).ok_or("argument couldn't be parsed into an integer")?;
     if (min..=max).contains(&number) {

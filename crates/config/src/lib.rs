@@ -14,22 +14,26 @@ mod replication;
 mod save_points;
 mod table;
 
-pub use append_only::{AofSettings, FsyncPolicy};
+pub(crate) use append_only::AofSettings;
+pub use append_only::FsyncPolicy;
 pub use error::ConfigError;
-pub use memory_size::{MemoryShare, format_memory, parse_memory};
+pub(crate) use memory_size::MemoryShare;
+pub use memory_size::format_memory;
 pub use notify::EventClass;
-pub use output_limits::{OutputLimit, OutputLimits};
-pub use packed::PackedLimits;
-pub use percentiles::Percentiles;
-pub use replication::{Consistency, ReplicationSettings};
-pub use save_points::SavePoints;
+pub use output_limits::OutputLimit;
+pub(crate) use output_limits::OutputLimits;
+pub(crate) use packed::PackedLimits;
+pub(crate) use percentiles::Percentiles;
+pub use replication::Consistency;
+pub(crate) use replication::ReplicationSettings;
+pub(crate) use save_points::SavePoints;
 pub use table::{Scope, Setting, Tag, settings};
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-pub use defragmentation::DefragmentationSettings;
+pub(crate) use defragmentation::DefragmentationSettings;
 
 use pycluster_resp::glob;
 use pycluster_store::evict::{AccessClock, Policy, ProtectedPatterns};
@@ -68,8 +72,8 @@ pub struct Config {
     /// Whether a new user may access all Pub/Sub channels (`acl-pubsub-default`).
     pub acl_all_channels: bool,
     /// The credentials with which this node authenticates to its primary.
-    pub primary_user: Vec<u8>,
-    pub primary_auth: Vec<u8>,
+    pub(crate) primary_user: Vec<u8>,
+    pub(crate) primary_auth: Vec<u8>,
     /// Idle clients are closed after this many seconds; 0 means never.
     pub timeout: i64,
     /// In seconds; 0 disables keepalive.
@@ -78,14 +82,14 @@ pub struct Config {
     /// The first listening address. Like `port`, it is set once the node is listening.
     pub bind: String,
     /// The PID file. Like `logfile`, it is written by the process that hosts the engine.
-    pub pidfile: String,
-    pub logfile: String,
+    pub(crate) pidfile: String,
+    pub(crate) logfile: String,
     pub port: i64,
     /// The path of an additional Unix socket; empty if there is none. The next two fields control who may
     /// connect.
     pub unixsocket: String,
-    pub unixsocketgroup: String,
-    pub unixsocketperm: u32,
+    pub(crate) unixsocketgroup: String,
+    pub(crate) unixsocketperm: u32,
     /// If no password is set, accept only local clients.
     pub protected_mode: bool,
     /// The data directory. Defaults to the working directory at startup.
@@ -103,9 +107,9 @@ pub struct Config {
     /// A client that holds buffers counts as stalled after this many seconds without progress; 0 means never.
     pub client_stall_timeout: i64,
     /// The lifetime in seconds of a session of idempotency tokens.
-    pub once_ttl: i64,
+    pub(crate) once_ttl: i64,
     /// The memory limit for the records of idempotency tokens; see [`Config::once_limits`].
-    pub once_max_memory: u64,
+    pub(crate) once_max_memory: u64,
     /// The time limit in milliseconds for a search query that has no `TIMEOUT` argument.
     pub search_timeout: i64,
     /// Maximum number of bytes queued for one peer node; 0 means [`pycluster_server::cluster::links::QUEUE_BYTES_MAX`].
@@ -114,7 +118,7 @@ pub struct Config {
     pub replication: ReplicationSettings,
     /// The address that this node announces to its primary as a replica; if empty, the connection's source
     /// address is used.
-    pub replica_announce_ip: String,
+    pub(crate) replica_announce_ip: String,
     pub active_expire_effort: i64,
     pub defragmentation: DefragmentationSettings,
     /// Data is being imported from another server, which controls expiry. Expired keys are hidden but not
@@ -172,7 +176,7 @@ pub struct Config {
     /// The clients that may use DEBUG.
     pub enable_debug_command: DebugAccess,
     /// One of `debug`, `verbose`, `notice`, `warning` and `nothing`.
-    pub log_level: &'static str,
+    pub(crate) log_level: &'static str,
     /// Milliseconds that a script may run before other clients get BUSY errors.
     pub busy_reply_threshold: i64,
     /// The Lua memory limit, applied separately to scripts and to functions; 0 means no limit.
@@ -182,7 +186,7 @@ pub struct Config {
     /// Incremented on every change, so that code that caches settings can detect that they are stale.
     pub change_count: u64,
     /// The values of settings that are accepted for compatibility but have no effect.
-    pub inert: Vec<(&'static str, String)>,
+    pub(crate) inert: Vec<(&'static str, String)>,
 }
 
 /// The threshold and maximum length of a command log.

@@ -50,7 +50,7 @@ impl fmt::Display for MemoryShare {
 
 /// Parses a size in bytes, ignoring case: `100`, `10k` (k = 1000), `10kb` (kb = 1024), `1mb`, `2gb`. As in
 /// Redis, a missing number counts as 0.
-pub fn parse_memory(text: &str) -> Option<u64> {
+pub(crate) fn parse_memory(text: &str) -> Option<u64> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let number: u64 = if digits == 0 { 0 } else { text[..digits].parse().ok()? };
     let unit = match text[digits..].to_ascii_lowercase().as_str() {

@@ -69,7 +69,7 @@ const TRAILING_LETTERS: [(char, EventClass); 3] =
     [('K', EventClass::KEYSPACE), ('E', EventClass::KEYEVENT), ('m', EventClass::KEY_MISS)];
 
 /// Parses a string of class letters. Returns `None` if a letter is unknown.
-pub fn from_letters(letters: &str) -> Option<EventClass> {
+pub(crate) fn from_letters(letters: &str) -> Option<EventClass> {
     letters.chars().try_fold(EventClass::empty(), |events, letter| {
         if letter == 'A' {
             return Some(events | ALL_CLASSES);
@@ -80,7 +80,7 @@ pub fn from_letters(letters: &str) -> Option<EventClass> {
 }
 
 /// Formats the classes as CONFIG GET does. As in Redis, `n` is omitted when `A` is present.
-pub fn to_letters(events: EventClass) -> String {
+pub(crate) fn to_letters(events: EventClass) -> String {
     let mut letters = String::new();
     let shown = |(_, event): &&(char, EventClass)| events.contains(*event);
     if events.contains(ALL_CLASSES) {

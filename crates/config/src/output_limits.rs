@@ -63,7 +63,7 @@ impl OutputLimits {
     }
 
     /// Formats all limits as CONFIG GET does.
-    pub fn to_config_string(&self) -> String {
+    pub(crate) fn to_config_string(self) -> String {
         let classes = [("normal", self.normal), ("slave", self.replica), ("pubsub", self.pubsub)];
         let parts = classes.map(|(name, limit)| {
             format!("{name} {} {} {}", limit.hard_bytes, limit.soft_bytes, limit.soft_seconds)

@@ -30,7 +30,7 @@ impl Percentiles {
     }
 
     /// Formats the numbers, separated by spaces.
-    pub fn to_config_string(&self) -> String {
+    pub(crate) fn to_config_string(&self) -> String {
         self.0.iter().map(f64::to_string).collect::<Vec<_>>().join(" ")
     }
 }

@@ -34,7 +34,7 @@ pub struct ReplicationSettings {
     pub serve_stale_data: bool,
     pub priority: i64,
     pub announced: bool,
-    pub announce_port: i64,
+    pub(crate) announce_port: i64,
     pub consistency: Consistency,
     /// The number of replicas that must acknowledge a write before its reply is sent, and the timeout for
     /// those acknowledgements in milliseconds.

@@ -14,7 +14,6 @@ use std::path::Path;
 
 use pycluster_commands::registry;
 use pycluster_config::Config;
-use pycluster_hashing::Rng;
 use pycluster_protocol::error_code;
 use pycluster_server::acl::{RuleContext, Users};
 use pycluster_server::clients::{ControlRequest, ReplyValue, Requester, SessionFlags};
@@ -118,7 +117,7 @@ impl Engine {
     ///
     /// # Errors
     /// Same as [`Engine::listen`].
-    pub fn listen_tls(&mut self, host: &str, port: u16) -> Result<u16, EngineError> {
+    pub(crate) fn listen_tls(&mut self, host: &str, port: u16) -> Result<u16, EngineError> {
         self.prepare_to_listen()?;
         let port = self.reactor.listen(&mut self.core, host, port, true)?;
         let config = &mut self.core.server.config;
@@ -132,7 +131,7 @@ impl Engine {
     ///
     /// # Errors
     /// No certificates are configured for outgoing connections, or `host` is not a valid server name.
-    pub fn connect_tls(&mut self, host: &str) -> Result<TlsStream, EngineError> {
+    pub(crate) fn connect_tls(&mut self, host: &str) -> Result<TlsStream, EngineError> {
         self.ensure_open()?;
         let connector = self.core.server.tls.connector.clone();
         let connector = connector.ok_or_else(|| {
@@ -143,7 +142,7 @@ impl Engine {
 
     /// Stores the TLS state of the connection that will be passed to the next call of [`Engine::attach`] or
     /// [`Engine::export_slots`].
-    pub fn attach_tls(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
+    pub(crate) fn attach_tls(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
         self.pending_tls = Some((fd.as_raw_fd(), stream));
     }
 
@@ -168,7 +167,7 @@ impl Engine {
     ///
     /// # Errors
     /// Another server is listening there, the path exists and is not a socket, or a system call failed.
-    pub fn listen_unix(&mut self, path: &Path, access: SocketPermissions) -> Result<(), EngineError> {
+    pub(crate) fn listen_unix(&mut self, path: &Path, access: SocketPermissions) -> Result<(), EngineError> {
         self.prepare_to_listen()?;
         Ok(self.reactor.listen_unix(&mut self.core, path, access)?)
     }
@@ -196,7 +195,7 @@ impl Engine {
     ///
     /// # Errors
     /// Shared memory can't be allocated, or the engine is closed.
-    pub fn heartbeat_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
+    pub(crate) fn heartbeat_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
         self.ensure_open()?;
         let server = &mut self.core.server;
         Ok(server.monitoring.heartbeat.share_via_memfd(server.commands.registry)?)
@@ -206,7 +205,7 @@ impl Engine {
     ///
     /// # Errors
     /// The file does not contain a lease page, or the engine is closed.
-    pub fn set_lease_file(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
+    pub(crate) fn set_lease_file(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
         self.ensure_open()?;
         let lease = &mut self.core.server.ownership.lease;
         match file {
@@ -222,7 +221,7 @@ impl Engine {
     ///
     /// # Errors
     /// The descriptor can't be polled, or the engine is closed.
-    pub fn watch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
+    pub(crate) fn watch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
         self.ensure_open()?;
         Ok(self.reactor.watch(fd)?)
     }
@@ -231,7 +230,7 @@ impl Engine {
     ///
     /// # Errors
     /// The descriptor is not watched.
-    pub fn unwatch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
+    pub(crate) fn unwatch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
         Ok(self.reactor.unwatch(fd)?)
     }
 
@@ -276,7 +275,7 @@ impl Engine {
     ///
     /// # Errors
     /// Another node holds the lock.
-    pub fn lock_directory(&mut self) -> Result<(), DirectoryLockedError> {
+    pub(crate) fn lock_directory(&mut self) -> Result<(), DirectoryLockedError> {
         let Server { config, persistence, .. } = &mut self.core.server;
         let locks = &mut persistence.file_locks;
         if config.aof.enabled {
@@ -297,7 +296,7 @@ impl Engine {
 
     /// Sets the hosts and ports at which this node reaches the primaries that own slots, ordered by their
     /// first slot.
-    pub fn set_primaries(&mut self, primaries: Vec<(String, u16)>) {
+    pub(crate) fn set_primaries(&mut self, primaries: Vec<(String, u16)>) {
         let addresses = primaries.into_iter().map(|(host, port)| Address { host, port });
         self.core.server.ownership.search.set_primaries(addresses.collect());
     }
@@ -348,7 +347,7 @@ impl Engine {
     }
 
     /// Closes the files and every connection. Blocks for a few seconds if a client is slow to read its replies.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         if !self.closed {
             self.closed = true;
             self.reactor.stop_listening();

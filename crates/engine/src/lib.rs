@@ -5,10 +5,10 @@
 //! [`engine::Engine`] and the proxy.
 
 pub mod engine;
-pub mod loading;
+mod loading;
 #[cfg(feature = "python")]
 mod python;
-pub mod reactor;
+mod reactor;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

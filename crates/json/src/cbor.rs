@@ -19,7 +19,7 @@ const BFLOAT16_ARRAY_TAG: u64 = 0x1_0000;
 
 /// Converts one untrusted CBOR item. The result still has to be normalised, which also rejects names that are
 /// not strings and numbers that are not finite.
-pub fn to_json(input: &[u8]) -> Result<Vec<u8>, ParseError> {
+pub(crate) fn to_json(input: &[u8]) -> Result<Vec<u8>, ParseError> {
     let mut decoder = Decoder { rest: input, out: Vec::new() };
     match decoder.item(0) {
         Some(()) if decoder.rest.is_empty() => Ok(decoder.out),

@@ -6,7 +6,7 @@ use crate::patch::PatchBuilder;
 use crate::{EditError, Kind, ValueRef};
 
 /// Adds the changes that merge `patch` into `target`. Members that the patch does not name are not copied.
-pub fn merge_into<'a>(
+pub(crate) fn merge_into<'a>(
     builder: &mut PatchBuilder<'a>,
     target: ValueRef<'a>,
     patch: ValueRef<'_>,

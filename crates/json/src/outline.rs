@@ -4,13 +4,13 @@
 use crate::scan::{string_end, value_end};
 
 /// A value of at least this length has an outline.
-pub const OUTLINED_BYTES_MIN: usize = 4 << 10;
+pub(crate) const OUTLINED_BYTES_MIN: usize = 4 << 10;
 /// The minimum distance between the marks of small children.
 const MARK_SPACING_BYTES: usize = 1 << 10;
 
 /// The outline of a string, array or object. Offsets are relative to the value's first byte.
 #[derive(Clone, Debug, Default)]
-pub struct Outline {
+pub(crate) struct Outline {
     pub text_bytes: usize,
     pub child_count: usize,
     /// Every large child and some small ones, in order.
@@ -21,7 +21,7 @@ pub struct Outline {
 
 /// The position of a child.
 #[derive(Clone, Debug)]
-pub struct Mark {
+pub(crate) struct Mark {
     pub index: u32,
     /// The start of the element, or of the member's name.
     pub offset: u32,
@@ -31,7 +31,7 @@ pub struct Mark {
 
 /// A replacement of `start..old_end` by text that ends at `new_end`.
 #[derive(Clone, Copy)]
-pub struct Change {
+pub(crate) struct Change {
     pub start: usize,
     pub old_end: usize,
     pub new_end: usize,
@@ -46,7 +46,7 @@ struct Cursor {
 
 impl Outline {
     /// Scans the value at the start of `text`. Returns its length and, if it is large, its outline.
-    pub fn build(text: &[u8]) -> (usize, Option<Box<Self>>) {
+    pub(crate) fn build(text: &[u8]) -> (usize, Option<Box<Self>>) {
         let mut outline = Self::default();
         if matches!(text[0], b'[' | b'{') {
             let mut cursor = Cursor { offset: 1, index: 0, last_mark_offset: 0 };
@@ -59,13 +59,13 @@ impl Outline {
         (outline.text_bytes, (outline.text_bytes >= OUTLINED_BYTES_MIN).then(|| Box::new(outline)))
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.marks.capacity() * size_of::<Mark>() + self.nested_bytes
     }
 
     /// Updates the outline of a container after a change between its brackets. `text` starts with the changed
     /// container.
-    pub fn update(&mut self, text: &[u8], change: Change) {
+    pub(crate) fn update(&mut self, text: &[u8], change: Change) {
         let before = self.marks.partition_point(|mark| (mark.offset as usize) < change.start);
         let first_moved =
             if self.update_child(before, text, change) { before } else { self.rescan(before, text, change) };

@@ -63,7 +63,7 @@ pub(crate) struct PatchBuilder<'a> {
 
 impl<'a> PatchBuilder<'a> {
     /// `argument_bytes` is the length of the JSON that the command supplies.
-    pub fn new(root: ValueRef<'a>, argument_bytes: usize) -> Self {
+    pub(crate) fn new(root: ValueRef<'a>, argument_bytes: usize) -> Self {
         Self {
             root: root.text,
             splices: Vec::new(),
@@ -74,13 +74,13 @@ impl<'a> PatchBuilder<'a> {
     }
 
     /// Returns the position of a value of this document.
-    pub fn range_of(&self, value: ValueRef<'a>) -> Range<usize> {
+    pub(crate) fn range_of(&self, value: ValueRef<'a>) -> Range<usize> {
         let start = value.text.as_ptr().addr() - self.root.as_ptr().addr();
         start..start + value.text.len()
     }
 
     /// Replaces `range` with the concatenation of `parts`.
-    pub fn splice(&mut self, range: Range<usize>, parts: &[&[u8]]) -> Result<(), EditError> {
+    pub(crate) fn splice(&mut self, range: Range<usize>, parts: &[&[u8]]) -> Result<(), EditError> {
         let start = self.replacements.len();
         if start + parts.iter().map(|part| part.len()).sum::<usize>() > self.replacement_bytes_max {
             return Err(EditError::TooLarge);
@@ -90,23 +90,23 @@ impl<'a> PatchBuilder<'a> {
         Ok(())
     }
 
-    pub fn replace(&mut self, value: ValueRef<'a>, text: &[u8]) -> Result<(), EditError> {
+    pub(crate) fn replace(&mut self, value: ValueRef<'a>, text: &[u8]) -> Result<(), EditError> {
         self.splice(self.range_of(value), &[text])
     }
 
     /// Inserts `parts` before the closing bracket or quote of `value`.
-    pub fn append(&mut self, value: ValueRef<'a>, parts: &[&[u8]]) -> Result<(), EditError> {
+    pub(crate) fn append(&mut self, value: ValueRef<'a>, parts: &[&[u8]]) -> Result<(), EditError> {
         let last = self.range_of(value).end - 1;
         self.splice(last..last, parts)
     }
 
     /// Removes a child whose name, if it has one, is `name_bytes` long.
-    pub fn remove(&mut self, value: ValueRef<'a>, name_bytes: usize) {
+    pub(crate) fn remove(&mut self, value: ValueRef<'a>, name_bytes: usize) {
         let Range { start, end } = self.range_of(value);
         self.removals.push(start - name_bytes - usize::from(name_bytes > 0)..end);
     }
 
-    pub fn finish(mut self) -> Result<Patch, EditError> {
+    pub(crate) fn finish(mut self) -> Result<Patch, EditError> {
         self.splice_removals();
         self.splices.sort_by_key(|splice| splice.range.start);
         let mut patch = Patch { new_len: self.root.len(), ..Patch::default() };

@@ -6,7 +6,7 @@ const SHORT_STRING_BYTES: usize = 32;
 
 /// Returns the position of the first quote, backslash or control character at or after `at`, or the length.
 #[inline(always)]
-pub fn find_special(text: &[u8], mut at: usize) -> usize {
+pub(crate) fn find_special(text: &[u8], mut at: usize) -> usize {
     while let Some(chunk) = text.get(at..).and_then(<[u8]>::first_chunk::<8>) {
         let word = u64::from_le_bytes(*chunk);
         // A subtraction sets the high bit of a byte that is below the subtrahend. Flipping bit 1 maps the
@@ -27,7 +27,7 @@ pub fn find_special(text: &[u8], mut at: usize) -> usize {
 
 /// Returns the position after the string whose opening quote is at `start`.
 #[inline]
-pub fn string_end(text: &[u8], start: usize) -> usize {
+pub(crate) fn string_end(text: &[u8], start: usize) -> usize {
     let mut at = start + 1;
     loop {
         let window = &text[..text.len().min(at + SHORT_STRING_BYTES)];
@@ -44,7 +44,7 @@ pub fn string_end(text: &[u8], start: usize) -> usize {
 
 /// Returns the position after the value that starts at `start`.
 #[inline]
-pub fn value_end(text: &[u8], start: usize) -> usize {
+pub(crate) fn value_end(text: &[u8], start: usize) -> usize {
     match text[start] {
         b'"' => string_end(text, start),
         b'[' | b'{' => container_end(text, start).0,
@@ -56,7 +56,7 @@ pub fn value_end(text: &[u8], start: usize) -> usize {
 }
 
 /// Returns the position after the array or object that starts at `start`, and its nesting depth.
-pub fn container_end(text: &[u8], start: usize) -> (usize, usize) {
+pub(crate) fn container_end(text: &[u8], start: usize) -> (usize, usize) {
     let (mut at, mut depth, mut deepest) = (start, 0, 0);
     loop {
         match text[at] {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::scan::find_special;
 
 /// Appends `text` as a normalised JSON string, with its quotes.
-pub fn write_quoted(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn write_quoted(out: &mut Vec<u8>, text: &str) {
     let (bytes, mut at) = (text.as_bytes(), 0);
     out.push(b'"');
     while at < bytes.len() {
@@ -20,7 +20,7 @@ pub fn write_quoted(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Appends one character of a string in its normalised spelling.
-pub fn write_char(out: &mut Vec<u8>, character: char) {
+pub(crate) fn write_char(out: &mut Vec<u8>, character: char) {
     match character {
         '"' => out.extend_from_slice(b"\\\""),
         '\\' => out.extend_from_slice(b"\\\\"),
@@ -40,7 +40,7 @@ pub fn write_char(out: &mut Vec<u8>, character: char) {
 
 /// Decodes the escape sequence at the start of `text`. Returns the character and the sequence's length, or
 /// `None` for an invalid sequence or an unpaired surrogate.
-pub fn decode_escape(text: &[u8]) -> Option<(char, usize)> {
+pub(crate) fn decode_escape(text: &[u8]) -> Option<(char, usize)> {
     let character = match *text.get(1)? {
         byte @ (b'"' | b'\\' | b'/') => char::from(byte),
         b'b' => '\u{8}',
@@ -65,7 +65,7 @@ fn code_unit(text: &[u8]) -> Option<u16> {
 }
 
 /// Returns the content of a normalised string, given with its quotes.
-pub fn unquote(quoted: &[u8]) -> Cow<'_, str> {
+pub(crate) fn unquote(quoted: &[u8]) -> Cow<'_, str> {
     let mut rest = str::from_utf8(&quoted[1..quoted.len() - 1]).expect("normalised text is UTF-8");
     let mut decoded = String::new();
     while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {

@@ -4,18 +4,18 @@ use std::fmt;
 use std::time::Duration;
 
 /// Maximum number of connections in a run.
-pub const CONNECTIONS_MAX: u32 = 20_000;
+pub(crate) const CONNECTIONS_MAX: u32 = 20_000;
 /// Maximum pipeline depth of a closed-loop client.
-pub const PIPELINE_MAX: u32 = 10_000;
+pub(crate) const PIPELINE_MAX: u32 = 10_000;
 /// Maximum rate, in operations per second.
-pub const RATE_MAX: f64 = 10_000_000.0;
+pub(crate) const RATE_MAX: f64 = 10_000_000.0;
 /// Maximum value size in bytes. Each connection buffers one complete reply.
-pub const VALUE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
 /// Maximum key size in bytes.
-pub const KEY_BYTES_MAX: usize = 64 << 10;
+pub(crate) const KEY_BYTES_MAX: usize = 64 << 10;
 /// Prefix of every key, followed by a zero-padded decimal number. 16-byte keys match those of
 /// redis-benchmark.
-pub const KEY_PREFIX: &[u8] = b"key:";
+pub(crate) const KEY_PREFIX: &[u8] = b"key:";
 
 /// Determines when operations are sent.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -97,7 +97,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub fn new(token: usize, endpoint: usize, protocol: Protocol) -> Self {
+    pub(crate) fn new(token: usize, endpoint: usize, protocol: Protocol) -> Self {
         Self {
             endpoint,
             state: ConnectionState::Down { retry_at_ns: 0 },
@@ -117,7 +117,12 @@ impl Connection {
 
     /// Starts a non-blocking connect. The poller reports the socket as writable when the attempt succeeds or
     /// fails.
-    pub fn connect(&mut self, address: &SocketAddr, poller: &Poller, now_ns: u64) -> Result<(), Errno> {
+    pub(crate) fn connect(
+        &mut self,
+        address: &SocketAddr,
+        poller: &Poller,
+        now_ns: u64,
+    ) -> Result<(), Errno> {
         let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let socket = net::socket_with(family, SocketType::STREAM, flags, None)?;
@@ -134,7 +139,7 @@ impl Connection {
     }
 
     /// Completes the connect once the socket is writable, or returns its error.
-    pub fn finish_connect(&mut self, poller: &Poller) -> Result<(), DisconnectReason> {
+    pub(crate) fn finish_connect(&mut self, poller: &Poller) -> Result<(), DisconnectReason> {
         let socket = self.socket.as_ref().ok_or(DisconnectReason::Closed)?;
         sockopt::socket_error(socket)?.map_err(DisconnectReason::Socket)?;
         self.state = ConnectionState::Up;
@@ -142,7 +147,7 @@ impl Connection {
     }
 
     /// Closes the socket, clears the buffers and returns the unanswered requests.
-    pub fn reset(&mut self, retry_at_ns: u64) -> VecDeque<PendingRequest> {
+    pub(crate) fn reset(&mut self, retry_at_ns: u64) -> VecDeque<PendingRequest> {
         self.socket = None;
         self.state = ConnectionState::Down { retry_at_ns };
         self.output.clear();
@@ -152,28 +157,28 @@ impl Connection {
         std::mem::take(&mut self.pending)
     }
 
-    pub fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.state == ConnectionState::Up
     }
 
     /// Returns the number of queued or sent commands that have no reply yet.
-    pub fn outstanding(&self) -> usize {
+    pub(crate) fn outstanding(&self) -> usize {
         self.pending.len()
     }
 
-    pub fn output_bytes(&self) -> usize {
+    pub(crate) fn output_bytes(&self) -> usize {
         self.output.len() - self.output_sent
     }
 
     /// Registers `expected` as in flight and returns the output buffer, to which the caller appends exactly
     /// one command.
-    pub fn enqueue(&mut self, expected: PendingRequest) -> &mut Vec<u8> {
+    pub(crate) fn enqueue(&mut self, expected: PendingRequest) -> &mut Vec<u8> {
         self.pending.push_back(expected);
         &mut self.output
     }
 
     /// Writes the buffered output. If the socket is full, the rest is sent when it becomes writable.
-    pub fn flush(&mut self, poller: &Poller) -> Result<(), DisconnectReason> {
+    pub(crate) fn flush(&mut self, poller: &Poller) -> Result<(), DisconnectReason> {
         let Some(socket) = &self.socket else {
             return Ok(());
         };
@@ -204,7 +209,7 @@ impl Connection {
     }
 
     /// Reads once and returns the number of bytes read, or 0 if the read would block.
-    pub fn receive(&mut self) -> Result<usize, DisconnectReason> {
+    pub(crate) fn receive(&mut self) -> Result<usize, DisconnectReason> {
         let Some(socket) = &self.socket else {
             return Ok(0);
         };
@@ -233,7 +238,7 @@ impl Connection {
     }
 
     /// Returns the next complete reply from the input buffer.
-    pub fn next_response(&mut self) -> Result<Option<Response>, DisconnectReason> {
+    pub(crate) fn next_response(&mut self) -> Result<Option<Response>, DisconnectReason> {
         let bytes = &self.input[self.input_start..self.input_end];
         if bytes.is_empty() {
             return Ok(None);

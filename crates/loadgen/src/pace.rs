@@ -15,7 +15,7 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// Creates a schedule that covers the warm-up and the measurement. The first operation is due at
     /// `start_ns`.
-    pub fn new(rate_per_s: f64, config: &Config, start_ns: u64) -> Self {
+    pub(crate) fn new(rate_per_s: f64, config: &Config, start_ns: u64) -> Self {
         let warmup = (config.warmup.as_secs_f64() * rate_per_s).round() as u64;
         let measured = match config.length {
             RunLength::Ops(ops) => ops,
@@ -26,13 +26,13 @@ impl Schedule {
     }
 
     /// Returns when the next operation is due, or `None` if all have been issued.
-    pub fn next_due_ns(&self) -> Option<u64> {
+    pub(crate) fn next_due_ns(&self) -> Option<u64> {
         // Multiply instead of accumulating, because a running sum would drift.
         (self.issued < self.total).then(|| self.start_ns + (self.issued as f64 * self.interval_ns) as u64)
     }
 
     /// Takes the next operation if it is due by `now_ns`, and returns its scheduled time.
-    pub fn take(&mut self, now_ns: u64) -> Option<u64> {
+    pub(crate) fn take(&mut self, now_ns: u64) -> Option<u64> {
         let due_ns = self.next_due_ns().filter(|&due_ns| due_ns <= now_ns)?;
         self.issued += 1;
         Some(due_ns)
@@ -49,7 +49,7 @@ pub(crate) struct Quota {
 
 impl Quota {
     /// Creates a quota whose warm-up starts at `start_ns`. Warm-up operations do not count against it.
-    pub fn new(config: &Config, start_ns: u64) -> Self {
+    pub(crate) fn new(config: &Config, start_ns: u64) -> Self {
         let measure_from_ns = start_ns + config.warmup.as_nanos() as u64;
         match config.length {
             RunLength::Ops(ops) => Self { measure_from_ns, end_ns: u64::MAX, ops_left: ops },
@@ -60,7 +60,7 @@ impl Quota {
     }
 
     /// Takes up to `want` operations at `now_ns`. Returns 0 when the run is over.
-    pub fn take(&mut self, want: u32, now_ns: u64) -> u32 {
+    pub(crate) fn take(&mut self, want: u32, now_ns: u64) -> u32 {
         if now_ns >= self.end_ns {
             return 0;
         }
@@ -80,7 +80,7 @@ pub(crate) enum OpSource {
 }
 
 impl OpSource {
-    pub fn new(config: &Config, start_ns: u64) -> Self {
+    pub(crate) fn new(config: &Config, start_ns: u64) -> Self {
         match config.pace {
             Pace::Open { rate_per_s } => Self::Open(Schedule::new(rate_per_s, config, start_ns)),
             Pace::Closed { pipeline } => Self::Closed { quota: Quota::new(config, start_ns), pipeline },

@@ -37,7 +37,7 @@ pub(crate) struct Poller {
 
 impl Poller {
     /// Creates a poller. With `spin`, it busy-polls instead of sleeping.
-    pub fn new(spin: bool) -> Result<Self, Errno> {
+    pub(crate) fn new(spin: bool) -> Result<Self, Errno> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let timer =
             timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
@@ -46,17 +46,22 @@ impl Poller {
     }
 
     /// Registers a socket for read events, and for write events if `write` is true.
-    pub fn add(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
+    pub(crate) fn add(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
         epoll::add(&self.epoll, socket, EventData::new_u64(token as u64), interest_flags(write))
     }
 
     /// Enables or disables write events for a socket.
-    pub fn set_write_interest(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
+    pub(crate) fn set_write_interest(
+        &self,
+        socket: BorrowedFd<'_>,
+        token: usize,
+        write: bool,
+    ) -> Result<(), Errno> {
         epoll::modify(&self.epoll, socket, EventData::new_u64(token as u64), interest_flags(write))
     }
 
     /// Waits for events until `deadline_ns` at the latest, and replaces the contents of `ready` with them.
-    pub fn wait(&mut self, deadline_ns: u64, ready: &mut Vec<ReadyEvent>) -> Result<(), Errno> {
+    pub(crate) fn wait(&mut self, deadline_ns: u64, ready: &mut Vec<ReadyEvent>) -> Result<(), Errno> {
         ready.clear();
         let timeout = if self.spin {
             Some(&ZERO_TIMEOUT)

@@ -48,7 +48,7 @@ pub(crate) struct ConnectionPools {
 
 impl ConnectionPools {
     /// Creates an empty set of pools that will hold `target_connections` connections in total.
-    pub fn new(target_connections: usize) -> Self {
+    pub(crate) fn new(target_connections: usize) -> Self {
         Self {
             connections: Vec::new(),
             endpoints: Vec::new(),
@@ -60,7 +60,7 @@ impl ConnectionPools {
     }
 
     /// Routes all operations to one standalone server.
-    pub fn use_standalone_server(&mut self, host: &str, address: SocketAddr) {
+    pub(crate) fn use_standalone_server(&mut self, host: &str, address: SocketAddr) {
         self.endpoints.push(Endpoint::new(host.to_owned(), address));
         self.grow_pools(&[0]);
     }
@@ -69,7 +69,7 @@ impl ConnectionPools {
     /// re-established.
     ///
     /// Returns false if the table contains no server whose address resolves.
-    pub fn apply_slot_table(&mut self, ranges: &[SlotRange], queried_host: &str) -> bool {
+    pub(crate) fn apply_slot_table(&mut self, ranges: &[SlotRange], queried_host: &str) -> bool {
         let mut owners = Box::new([NO_OWNER; SLOT_COUNT]);
         let mut serving = Vec::new();
         for range in ranges {
@@ -93,7 +93,7 @@ impl ConnectionPools {
     /// `queried_host`.
     ///
     /// Returns `None` if the host does not resolve or there are too many servers.
-    pub fn get_or_add_endpoint(&mut self, host: &str, port: u16, queried_host: &str) -> Option<usize> {
+    pub(crate) fn get_or_add_endpoint(&mut self, host: &str, port: u16, queried_host: &str) -> Option<usize> {
         let host = if host.is_empty() { queried_host } else { host };
         let known = self.endpoints.iter().position(|endpoint| endpoint.port == port && endpoint.host == host);
         if known.is_some() {
@@ -108,7 +108,7 @@ impl ConnectionPools {
     }
 
     /// Updates one slot after a MOVED redirect. The full table is refreshed later.
-    pub fn move_slot(&mut self, slot: usize, endpoint: usize) {
+    pub(crate) fn move_slot(&mut self, slot: usize, endpoint: usize) {
         if let Some(owner) = self.owners.as_mut().and_then(|owners| owners.get_mut(slot)) {
             *owner = endpoint as u16;
         }
@@ -120,19 +120,19 @@ impl ConnectionPools {
 
     /// Ensures that the endpoint has a connection. The target of an ASK redirect needs one even if it owns no
     /// slots.
-    pub fn ensure_connection(&mut self, endpoint: usize) {
+    pub(crate) fn ensure_connection(&mut self, endpoint: usize) {
         if self.endpoints[endpoint].pool.is_empty() {
             self.add_connections(endpoint, 1);
         }
     }
 
     /// Returns true if keys are routed by slot.
-    pub fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.owners.is_some()
     }
 
     /// Returns the endpoint that serves `slot`, or `None` if the slot is unassigned.
-    pub fn owner(&self, slot: usize) -> Option<usize> {
+    pub(crate) fn owner(&self, slot: usize) -> Option<usize> {
         match &self.owners {
             None => Some(0),
             Some(owners) => {
@@ -143,7 +143,7 @@ impl ConnectionPools {
 
     /// Picks an available connection to the endpoint: round-robin, or always the same one for a given
     /// `client`.
-    pub fn pick_connection(&mut self, endpoint: usize, client: Option<u32>) -> Option<usize> {
+    pub(crate) fn pick_connection(&mut self, endpoint: usize, client: Option<u32>) -> Option<usize> {
         let Endpoint { pool, next, .. } = self.endpoints.get_mut(endpoint)?;
         if let Some(client) = client {
             let token = *pool.get(client as usize % pool.len().max(1))?;
@@ -164,14 +164,14 @@ impl ConnectionPools {
     }
 
     /// Returns an established connection, searching from index `start` so that retries rotate.
-    pub fn find_live_connection(&self, start: usize) -> Option<usize> {
+    pub(crate) fn find_live_connection(&self, start: usize) -> Option<usize> {
         let count = self.connections.len();
         (0..count).map(|step| (start + step) % count).find(|&token| self.connections[token].is_up())
     }
 
     /// Starts the connection attempts that are due. Returns the tokens and errors of attempts that failed or
     /// timed out.
-    pub fn start_due_connects(&mut self, poller: &Poller, now_ns: u64) -> Vec<(usize, Errno)> {
+    pub(crate) fn start_due_connects(&mut self, poller: &Poller, now_ns: u64) -> Vec<(usize, Errno)> {
         let mut failed = Vec::new();
         for (token, connection) in self.connections.iter_mut().enumerate() {
             let endpoint = &self.endpoints[connection.endpoint];
@@ -199,12 +199,12 @@ impl ConnectionPools {
     }
 
     /// Returns the time at which to reconnect after a loss at `now_ns`.
-    pub fn retry_at_ns(now_ns: u64) -> u64 {
+    pub(crate) fn retry_at_ns(now_ns: u64) -> u64 {
         now_ns + RECONNECT_DELAY_NS
     }
 
     /// Returns true if all connections to servers that own slots are established.
-    pub fn all_connected(&self) -> bool {
+    pub(crate) fn all_connected(&self) -> bool {
         self.connections
             .iter()
             .all(|connection| connection.is_up() || !self.endpoints[connection.endpoint].serving)
@@ -246,12 +246,12 @@ impl Endpoint {
     }
 
     /// Returns the host name or address, as it appears in MOVED.
-    pub fn host(&self) -> &str {
+    pub(crate) fn host(&self) -> &str {
         &self.host
     }
 
     /// Returns true if the server owns slots.
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.serving
     }
 }

@@ -86,7 +86,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Creates a recorder that ignores operations due before `measure_from_ns` as warm-up.
-    pub fn new(measure_from_ns: u64) -> Self {
+    pub(crate) fn new(measure_from_ns: u64) -> Self {
         Self {
             measure_from_ns,
             last_reply_ns: measure_from_ns,
@@ -101,17 +101,17 @@ impl Recorder {
         task.due_ns >= self.measure_from_ns
     }
 
-    pub fn record_scheduled(&mut self, task: &Task) {
+    pub(crate) fn record_scheduled(&mut self, task: &Task) {
         self.report.ops += u64::from(self.is_measured(task));
     }
 
-    pub fn record_sent(&mut self, task: &Task, now_ns: u64) {
+    pub(crate) fn record_sent(&mut self, task: &Task, now_ns: u64) {
         if self.is_measured(task) {
             self.lateness.saturating_record(now_ns.saturating_sub(task.due_ns));
         }
     }
 
-    pub fn record_success(&mut self, task: &Task, nil: bool, now_ns: u64) {
+    pub(crate) fn record_success(&mut self, task: &Task, nil: bool, now_ns: u64) {
         if !self.is_measured(task) {
             return;
         }
@@ -130,7 +130,7 @@ impl Recorder {
 
     /// Records a failed operation. `error` is the reply's error prefix or a kind that the load generator
     /// defines.
-    pub fn record_failure(&mut self, task: &Task, error: &str) {
+    pub(crate) fn record_failure(&mut self, task: &Task, error: &str) {
         if !self.is_measured(task) {
             return;
         }
@@ -143,24 +143,24 @@ impl Recorder {
         }
     }
 
-    pub fn record_shed(&mut self, task: &Task) {
+    pub(crate) fn record_shed(&mut self, task: &Task) {
         self.report.ops_shed += u64::from(self.is_measured(task));
     }
 
-    pub fn record_redirect(&mut self) {
+    pub(crate) fn record_redirect(&mut self) {
         self.report.redirects += 1;
     }
 
-    pub fn record_refresh(&mut self) {
+    pub(crate) fn record_refresh(&mut self) {
         self.report.refreshes += 1;
     }
 
-    pub fn record_disconnect(&mut self) {
+    pub(crate) fn record_disconnect(&mut self) {
         self.report.connections_lost += 1;
     }
 
     /// Builds the final report.
-    pub fn finish(self, interrupted: bool, primaries: usize, cpu_ns: u64) -> Report {
+    pub(crate) fn finish(self, interrupted: bool, primaries: usize, cpu_ns: u64) -> Report {
         let elapsed_s = (self.last_reply_ns - self.measure_from_ns) as f64 / SECOND_NS as f64;
         let mut all = self.reads.clone();
         // Both come from `new_histogram` and have the same bounds, so the merge cannot fail.

@@ -88,7 +88,7 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// Creates a workload. `config` must already be validated.
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         let mut rng = SmallRng::seed_from_u64(config.seed);
         let letters = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
         let value_pool = (0..VALUE_POOL_BYTES_MIN + config.value_size)
@@ -110,7 +110,7 @@ impl Workload {
     }
 
     /// Generates the next operation.
-    pub fn next_op(&mut self) -> Op {
+    pub(crate) fn next_op(&mut self) -> Op {
         let kind = if self.writes == 0 {
             OpKind::Read
         } else if self.reads == 0 {
@@ -134,7 +134,7 @@ impl Workload {
     }
 
     /// Formats a key: the prefix, then the decimal number, zero-padded to the key size.
-    pub fn key(&mut self, number: u64) -> &[u8] {
+    pub(crate) fn key(&mut self, number: u64) -> &[u8] {
         let mut text = itoa::Buffer::new();
         let digits = text.format(number).as_bytes();
         let digits_start = self.key.len() - digits.len();
@@ -144,7 +144,7 @@ impl Workload {
     }
 
     /// Appends the operation's command to `out`.
-    pub fn encode(&mut self, op: Op, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&mut self, op: Op, out: &mut Vec<u8>) {
         self.key(op.key);
         match op.kind {
             OpKind::Read => {

@@ -1,7 +1,9 @@
 //! Patches applied to Lua 5.1.5: memory safety fixes, read-only tables, and uncatchable script termination.
+//!
+//! Each patch contains the text that it replaces, and the build fails if that text is missing.
 
 /// A search-and-replace patch to one Lua source file.
-pub struct Patch {
+pub(crate) struct Patch {
     pub file: &'static str,
     /// The text to replace. It must occur exactly `occurrences` times in the file.
     pub old: &'static str,
@@ -13,7 +15,7 @@ const fn patch(file: &'static str, old: &'static str, new: &'static str) -> Patc
     Patch { file, old, occurrences: 1, new }
 }
 
-pub const PATCHES: &[Patch] = &[
+pub(crate) const PATCHES: &[Patch] = &[
     // CVE-2025-49844: nothing referenced the chunk name string during parsing, so the garbage collector could
     // free it. Anchor it on the stack.
     patch(

@@ -22,7 +22,7 @@ lua-src = "*"
 "#;
 
 /// Returns the directory of the Lua 5.1.5 sources: `PYCLUSTER_LUA_SOURCE` if set, or else a copy in `out_dir`.
-pub fn find(out_dir: &Path) -> PathBuf {
+pub(crate) fn find(out_dir: &Path) -> PathBuf {
     let dir = env::var_os("PYCLUSTER_LUA_SOURCE").map_or_else(|| vendor(out_dir), PathBuf::from);
     assert!(
         dir.join("lvm.c").exists(),

@@ -29,20 +29,20 @@ pub enum YieldReason {
 
 /// The data shared between a Lua state and its owner.
 #[derive(Debug)]
-pub struct Context {
+pub(crate) struct Context {
     pub memory: MemoryAccount,
     /// The yielder of the coroutine that runs scripts. It is set when the coroutine starts.
-    pub yielder: Cell<Option<NonNull<Yielder<(), YieldReason>>>>,
+    pub(crate) yielder: Cell<Option<NonNull<Yielder<(), YieldReason>>>>,
     /// The arguments of the command that the script requests.
     pub args: RefCell<ArgsBuilder>,
     /// The reply to that command.
     pub reply: RefCell<Reply>,
     /// The start of the current time slice in ticks, and its length in microseconds.
-    pub time_slice: Cell<(u64, f64)>,
+    pub(crate) time_slice: Cell<(u64, f64)>,
     /// Whether the effects of the script's commands are replicated.
     pub is_replicated: Cell<bool>,
     /// The error with which to abort the script, if it is being killed.
-    pub abort_error: Cell<Option<&'static str>>,
+    pub(crate) abort_error: Cell<Option<&'static str>>,
     /// The current `cjson` options.
     pub json: Cell<JsonOptions>,
     /// The functions registered by the library that is being loaded.
@@ -56,7 +56,7 @@ pub struct Context {
 
 impl Context {
     /// Frees the argument and reply buffers if a large request or reply has made them grow.
-    pub fn release_large_buffers(&self) {
+    pub(crate) fn release_large_buffers(&self) {
         if self.reply.borrow().queue.owned_bytes() > RETAINED_BUFFER_BYTES_MAX {
             self.reply.borrow_mut().queue.clear();
         }
@@ -66,7 +66,7 @@ impl Context {
     }
 
     /// Creates the context for a Lua state with a memory limit of `limit_bytes`.
-    pub fn new(limit_bytes: usize) -> Self {
+    pub(crate) fn new(limit_bytes: usize) -> Self {
         Self {
             memory: MemoryAccount::new(limit_bytes),
             yielder: Cell::new(None),
@@ -86,7 +86,7 @@ impl Context {
     /// Suspends the script's coroutine until the host resumes it. Returns false if the coroutine has not
     /// started.
     #[inline]
-    pub fn suspend(&self, step: YieldReason) -> bool {
+    pub(crate) fn suspend(&self, step: YieldReason) -> bool {
         let Some(yielder) = self.yielder.get() else { return false };
         let was_unlimited = self.memory.set_unlimited(true);
         // SAFETY: the coroutine's body stores this pointer and never returns, so the yielder stays valid

@@ -24,7 +24,7 @@ impl ScriptError {
 
     /// Converts the value on top of the stack to an error. If `has_failed` is false, the value is the
     /// script's result, and only a table with an `err` field is an error.
-    pub fn from_stack(stack: &mut Stack<'_>, has_failed: bool) -> Option<Self> {
+    pub(crate) fn from_stack(stack: &mut Stack<'_>, has_failed: bool) -> Option<Self> {
         if stack.type_of(-1) != LuaType::Table {
             // Only call `bytes` on a failure, because it converts a number to a string in place.
             let text = if has_failed { stack.bytes(-1)? } else { return None };
@@ -56,24 +56,24 @@ impl ScriptError {
 }
 
 /// Truncates `text` at the first NUL byte, like a C string.
-pub fn truncate_at_nul(text: &[u8]) -> &[u8] {
+pub(crate) fn truncate_at_nul(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
 
 /// Strips trailing CR and LF characters from an error message.
-pub fn trim_trailing_newlines(text: &[u8]) -> &[u8] {
+pub(crate) fn trim_trailing_newlines(text: &[u8]) -> &[u8] {
     let last = text.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n'));
     &text[..last.map_or(0, |last| last + 1)]
 }
 
 /// Pushes a plain string as the error value.
-pub fn push_string_error(stack: &mut Stack<'_>, text: &str) -> RaisedError {
+pub(crate) fn push_string_error(stack: &mut Stack<'_>, text: &str) -> RaisedError {
     stack.push_bytes(text.as_bytes());
     RaisedError::Value
 }
 
 /// Pushes an error table, `{err = text}`.
-pub fn push_error_table(stack: &mut Stack<'_>, text: &str) -> RaisedError {
+pub(crate) fn push_error_table(stack: &mut Stack<'_>, text: &str) -> RaisedError {
     stack.push_table(0, 1);
     stack.push_bytes(text.as_bytes());
     stack.set_field(-2, "err");
@@ -81,7 +81,7 @@ pub fn push_error_table(stack: &mut Stack<'_>, text: &str) -> RaisedError {
 }
 
 /// The Lua error handler: converts the error to a table and adds the source location.
-pub fn error_handler(stack: &mut Stack<'_>) -> NativeResult {
+pub(crate) fn error_handler(stack: &mut Stack<'_>) -> NativeResult {
     if let Some(text) = stack.context().abort_error.get() {
         // The script was killed, so report that error even if the script replaced it with another error.
         stack.set_len(0);

@@ -11,7 +11,7 @@ const DEPTH_MAX: usize = 256;
 /// Pushes the Lua value for a RESP reply. Returns false if the reply is an error.
 ///
 /// A RESP type with no Lua equivalent becomes a table with a single field that names the type.
-pub fn push_reply(stack: &mut Stack<'_>, reply: &[u8]) -> bool {
+pub(crate) fn push_reply(stack: &mut Stack<'_>, reply: &[u8]) -> bool {
     push_value(stack, &mut FrameReader::new(reply), 0);
     reply.first() != Some(&b'-')
 }

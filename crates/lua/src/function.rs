@@ -9,7 +9,7 @@ use super::stack::Stack;
 
 /// An error that a native function raises in Lua.
 #[derive(Debug, PartialEq, Eq)]
-pub enum RaisedError {
+pub(crate) enum RaisedError {
     /// A message, which is prefixed with the source location in the script.
     Text(String),
     /// A bad argument: its index and a description of the problem.
@@ -20,16 +20,16 @@ pub enum RaisedError {
 
 impl RaisedError {
     /// Returns an `Err` with this message.
-    pub fn text<T>(text: impl Into<String>) -> Result<T, Self> {
+    pub(crate) fn text<T>(text: impl Into<String>) -> Result<T, Self> {
         Err(Self::Text(text.into()))
     }
 }
 
 /// The number of return values on top of the stack, or the error to raise.
-pub type NativeResult = Result<c_int, RaisedError>;
+pub(crate) type NativeResult = Result<c_int, RaisedError>;
 
 /// A native function that Lua can call. Its arguments are on the stack.
-pub type NativeFunction = fn(&mut Stack<'_>) -> NativeResult;
+pub(crate) type NativeFunction = fn(&mut Stack<'_>) -> NativeResult;
 
 /// Pushes a native function as a Lua closure.
 pub(super) fn push(stack: &mut Stack<'_>, function: NativeFunction) {

@@ -358,7 +358,7 @@ impl Interpreter {
     }
 
     /// Runs a full garbage collection.
-    pub fn collect_garbage(&mut self) {
+    pub(crate) fn collect_garbage(&mut self) {
         // SAFETY: the state is live, and a collection does not call any of our native functions.
         unsafe { ffi::lua_gc(self.state.as_ptr(), ffi::LUA_GCCOLLECT, 0) };
     }

@@ -13,7 +13,7 @@ use super::stack::Stack;
 impl Context {
     /// Returns true if the script has used up its time slice.
     #[inline]
-    pub fn is_time_slice_over(&self) -> bool {
+    pub(crate) fn is_time_slice_over(&self) -> bool {
         let (start, length_us) = self.time_slice.get();
         ticks_to_us(ticks().wrapping_sub(start)) >= length_us
     }
@@ -23,7 +23,7 @@ impl Context {
 ///
 /// # Errors
 /// The script was killed. It cannot catch this error.
-pub fn preemption_point(stack: &mut Stack<'_>) -> Result<(), RaisedError> {
+pub(crate) fn preemption_point(stack: &mut Stack<'_>) -> Result<(), RaisedError> {
     let context = stack.context();
     if context.abort_error.get().is_none() && context.is_time_slice_over() {
         context.suspend(YieldReason::SliceExpired);
@@ -37,7 +37,7 @@ pub fn preemption_point(stack: &mut Stack<'_>) -> Result<(), RaisedError> {
 ///
 /// # Safety
 /// `state` must be a live Lua state created by this module.
-pub unsafe extern "C-unwind" fn count_hook(state: *mut ffi::lua_State, _event: *mut ffi::lua_Debug) {
+pub(crate) unsafe extern "C-unwind" fn count_hook(state: *mut ffi::lua_State, _event: *mut ffi::lua_Debug) {
     // SAFETY: the caller guarantees that `state` is one of our live states. `should_abort` has pushed the
     // error value, and the frame that `lua_error` jumps over holds nothing to drop.
     unsafe {

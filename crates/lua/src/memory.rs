@@ -1,4 +1,7 @@
 //! The Lua allocator, which tracks and limits the memory of scripts.
+//!
+//! Allocations never fail inside a Rust function, because Lua would leave it with `longjmp`. A script that
+//! exceeds its limit is aborted when the function returns.
 
 use std::alloc::{Layout, alloc, dealloc, realloc};
 use std::cell::Cell;
@@ -14,7 +17,7 @@ const ALIGN_BYTES: usize = 16;
 
 /// The memory usage and limit of a Lua state.
 #[derive(Debug)]
-pub struct MemoryAccount {
+pub(crate) struct MemoryAccount {
     used_bytes: Cell<usize>,
     limit_bytes: Cell<usize>,
     /// Disables the limit while Rust code runs. On allocation failure, Lua would jump out of the Rust frame
@@ -24,28 +27,28 @@ pub struct MemoryAccount {
 
 impl MemoryAccount {
     /// Creates an empty account. The limit starts disabled, so that the state can be initialised.
-    pub fn new(limit_bytes: usize) -> Self {
+    pub(crate) fn new(limit_bytes: usize) -> Self {
         Self { used_bytes: Cell::new(0), limit_bytes: Cell::new(limit_bytes), is_unlimited: Cell::new(true) }
     }
 
     /// Returns the bytes in use, including allocator overhead.
-    pub fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         self.used_bytes.get()
     }
 
-    pub fn set_limit(&self, bytes: usize) {
+    pub(crate) fn set_limit(&self, bytes: usize) {
         self.limit_bytes.set(bytes);
     }
 
     /// Returns true if the usage exceeds the limit.
     #[inline]
-    pub fn is_exceeded(&self) -> bool {
+    pub(crate) fn is_exceeded(&self) -> bool {
         self.used_bytes.get() > self.limit_bytes.get()
     }
 
     /// Disables or enables the limit. Returns the previous setting.
     #[inline]
-    pub fn set_unlimited(&self, is_unlimited: bool) -> bool {
+    pub(crate) fn set_unlimited(&self, is_unlimited: bool) -> bool {
         self.is_unlimited.replace(is_unlimited)
     }
 
@@ -65,7 +68,7 @@ impl MemoryAccount {
 /// # Safety
 /// `context` must point to the state's [`Context`]. `block` must be null or a block of `old_bytes` bytes
 /// returned by this function.
-pub unsafe extern "C" fn allocate(
+pub(crate) unsafe extern "C" fn allocate(
     context: *mut c_void,
     block: *mut c_void,
     old_bytes: usize,

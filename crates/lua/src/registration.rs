@@ -17,7 +17,7 @@ pub struct Registration {
 }
 
 /// Pushes the restricted table of globals that a library sees while it loads.
-pub fn push_loading_globals(stack: &mut Stack<'_>) {
+pub(crate) fn push_loading_globals(stack: &mut Stack<'_>) {
     stack.push_table(0, 2);
     server_table::push_api_table(stack, server_table::LOAD_TIME_FUNCTIONS);
     stack.push_function(register_function);

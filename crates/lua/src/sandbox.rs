@@ -13,7 +13,7 @@ use super::{library, server_table};
 const REMOVED_GLOBALS: [&str; 6] = ["dofile", "getfenv", "loadfile", "newproxy", "print", "setfenv"];
 
 /// Populates the globals of a new Lua state and makes them read-only.
-pub fn install_globals(stack: &mut Stack<'_>, for_scripts: bool) {
+pub(crate) fn install_globals(stack: &mut Stack<'_>, for_scripts: bool) {
     for (name, open) in [
         (c"", ffi::luaopen_base as ffi::lua_CFunction),
         (c"table", ffi::luaopen_table),
@@ -65,7 +65,7 @@ fn freeze_globals(stack: &mut Stack<'_>) {
 }
 
 /// Recursively makes the table on top of the stack read-only.
-pub fn freeze_table(stack: &mut Stack<'_>) {
+pub(crate) fn freeze_table(stack: &mut Stack<'_>) {
     // Stop at a table that is already read-only, because `_G` contains itself.
     if stack.is_readonly(-1) || !stack.reserve(4) {
         return;
@@ -86,7 +86,7 @@ pub fn freeze_table(stack: &mut Stack<'_>) {
 
 impl Stack<'_> {
     /// Makes reading an undefined key of the table on top of the stack raise an error.
-    pub fn forbid_undefined_keys(&mut self) {
+    pub(crate) fn forbid_undefined_keys(&mut self) {
         self.push_table(0, 1);
         self.add_functions(&[("__index", raise_undefined_global)]);
         self.set_metatable(-2);

@@ -9,12 +9,12 @@ use super::function::{NativeResult, RaisedError};
 use super::stack::{LuaType, Stack};
 
 /// `server.call(command, ...)`: returns the command's reply. An error reply is raised as a Lua error.
-pub fn call(stack: &mut Stack<'_>) -> NativeResult {
+pub(crate) fn call(stack: &mut Stack<'_>) -> NativeResult {
     if yield_request(stack, YieldReason::Call)? { Ok(1) } else { Err(RaisedError::Value) }
 }
 
 /// `server.pcall(command, ...)`: returns the command's reply, including an error reply.
-pub fn pcall(stack: &mut Stack<'_>) -> NativeResult {
+pub(crate) fn pcall(stack: &mut Stack<'_>) -> NativeResult {
     match yield_request(stack, YieldReason::Call) {
         Ok(_) | Err(RaisedError::Value) => Ok(1),
         Err(error) => Err(error),
@@ -23,7 +23,7 @@ pub fn pcall(stack: &mut Stack<'_>) -> NativeResult {
 
 /// `server.acl_check_cmd(command, ...)`: returns whether the ACL allows the script's client to run the
 /// command.
-pub fn acl_check_cmd(stack: &mut Stack<'_>) -> NativeResult {
+pub(crate) fn acl_check_cmd(stack: &mut Stack<'_>) -> NativeResult {
     if !yield_request(stack, YieldReason::AclCheck)? {
         return Err(RaisedError::Value);
     }

@@ -47,10 +47,10 @@ const CONSTANTS: &[(&str, f64)] = &[
 ];
 
 /// The API available while a library loads, in addition to `register_function`.
-pub const LOAD_TIME_FUNCTIONS: &[(&str, NativeFunction)] = &[("log", log)];
+pub(crate) const LOAD_TIME_FUNCTIONS: &[(&str, NativeFunction)] = &[("log", log)];
 
 /// Installs the table as the globals `server` and `redis`.
-pub fn install(stack: &mut Stack<'_>, for_scripts: bool) {
+pub(crate) fn install(stack: &mut Stack<'_>, for_scripts: bool) {
     push_api_table(stack, FUNCTIONS);
     if for_scripts {
         stack.add_functions(SCRIPT_ONLY_FUNCTIONS);
@@ -61,7 +61,7 @@ pub fn install(stack: &mut Stack<'_>, for_scripts: bool) {
 }
 
 /// Pushes a table with `functions` and the API's constants.
-pub fn push_api_table(stack: &mut Stack<'_>, functions: &[(&str, NativeFunction)]) {
+pub(crate) fn push_api_table(stack: &mut Stack<'_>, functions: &[(&str, NativeFunction)]) {
     stack.push_table(0, 32);
     stack.add_functions(functions);
     for (name, value) in CONSTANTS {
@@ -75,7 +75,7 @@ pub fn push_api_table(stack: &mut Stack<'_>, functions: &[(&str, NativeFunction)
 }
 
 /// Replace the Redis version in the read-only `server` table of the globals at stack index `globals`.
-pub fn replace_redis_version(stack: &mut Stack<'_>, globals: std::ffi::c_int, version: Version) {
+pub(crate) fn replace_redis_version(stack: &mut Stack<'_>, globals: std::ffi::c_int, version: Version) {
     stack.get_field(globals, "server");
     stack.set_readonly(-1, false);
     set_version(stack, "REDIS_VERSION", version);

@@ -26,13 +26,13 @@ unsafe extern "C-unwind" {
 }
 
 /// Pseudo-index of the table of globals.
-pub const GLOBALS_INDEX: c_int = ffi::LUA_GLOBALSINDEX;
+pub(crate) const GLOBALS_INDEX: c_int = ffi::LUA_GLOBALSINDEX;
 /// Pseudo-index of the registry, a table that scripts cannot access.
-pub const REGISTRY_INDEX: c_int = ffi::LUA_REGISTRYINDEX;
+pub(crate) const REGISTRY_INDEX: c_int = ffi::LUA_REGISTRYINDEX;
 
 /// The type of a Lua value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LuaType {
+pub(crate) enum LuaType {
     /// There is no value at the index.
     None,
     Nil,
@@ -63,7 +63,7 @@ impl LuaType {
     }
 
     /// Returns Lua's name for the type.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::None => "no value",
             Self::Nil => "nil",
@@ -80,15 +80,15 @@ impl LuaType {
 
 /// A source location in a script.
 #[derive(Debug)]
-pub struct SourceLocation {
+pub(crate) struct SourceLocation {
     pub source: Vec<u8>,
     pub line: i32,
-    pub is_native: bool,
+    pub(crate) is_native: bool,
 }
 
 /// The Lua stack of the current call. Indexes count up from 1 at the bottom, or down from -1 at the top.
 #[derive(Debug)]
-pub struct Stack<'c> {
+pub(crate) struct Stack<'c> {
     state: NonNull<ffi::lua_State>,
     context: PhantomData<&'c Context>,
 }
@@ -100,7 +100,7 @@ impl<'c> Stack<'c> {
     /// While the `Stack` is in use, `state` must stay live, must have a [`Context`] as its allocator data,
     /// and must have its memory limit disabled.
     #[inline]
-    pub unsafe fn new(state: NonNull<ffi::lua_State>) -> Self {
+    pub(crate) unsafe fn new(state: NonNull<ffi::lua_State>) -> Self {
         Self { state, context: PhantomData }
     }
 
@@ -111,7 +111,7 @@ impl<'c> Stack<'c> {
 
     /// Returns the context shared with the host.
     #[inline]
-    pub fn context(&self) -> &'c Context {
+    pub(crate) fn context(&self) -> &'c Context {
         let mut context: *mut c_void = std::ptr::null_mut();
         // SAFETY: `new` requires a live state whose allocator data is a `Context`, and the context outlives
         // the state.
@@ -123,14 +123,14 @@ impl<'c> Stack<'c> {
 
     /// Returns the number of values on the stack.
     #[inline]
-    pub fn len(&self) -> c_int {
+    pub(crate) fn len(&self) -> c_int {
         // SAFETY: the state is live, as `new` requires, and `lua_gettop` only reads it.
         unsafe { ffi::lua_gettop(self.state()) }
     }
 
     /// Pops values or pushes nils until the stack holds `count` values.
     #[inline]
-    pub fn set_len(&mut self, count: c_int) {
+    pub(crate) fn set_len(&mut self, count: c_int) {
         debug_assert!(count >= 0);
         // SAFETY: the state is live, and callers pass a non-negative count within the stack's capacity.
         // `&mut self` rules out borrows of the popped strings.
@@ -139,7 +139,7 @@ impl<'c> Stack<'c> {
 
     /// Pops `count` values.
     #[inline]
-    pub fn pop(&mut self, count: c_int) {
+    pub(crate) fn pop(&mut self, count: c_int) {
         debug_assert!(count <= self.len());
         // SAFETY: the state is live, and callers pop at most `len()` values. `&mut self` rules out borrows of
         // the popped strings.
@@ -149,7 +149,7 @@ impl<'c> Stack<'c> {
     /// Ensures space for `count` more values. Returns false if that would exceed Lua's stack limit.
     #[inline]
     #[must_use]
-    pub fn reserve(&mut self, count: c_int) -> bool {
+    pub(crate) fn reserve(&mut self, count: c_int) -> bool {
         // SAFETY: the state is live and the memory limit is off, so growing the stack does not raise an
         // error.
         unsafe { ffi::lua_checkstack(self.state(), count) != 0 }
@@ -157,7 +157,7 @@ impl<'c> Stack<'c> {
 
     /// Returns the type of the value at `index`.
     #[inline]
-    pub fn type_of(&self, index: c_int) -> LuaType {
+    pub(crate) fn type_of(&self, index: c_int) -> LuaType {
         // SAFETY: the state is live. `lua_type` only reads, and returns `LUA_TNONE` for an index above the
         // top.
         LuaType::from_raw(unsafe { ffi::lua_type(self.state(), index) })
@@ -165,28 +165,28 @@ impl<'c> Stack<'c> {
 
     /// Returns the value of a number or numeric string, or 0 for anything else.
     #[inline]
-    pub fn number(&self, index: c_int) -> f64 {
+    pub(crate) fn number(&self, index: c_int) -> f64 {
         // SAFETY: the state is live. `lua_tonumber` accepts a value of any type and never raises an error.
         unsafe { ffi::lua_tonumber(self.state(), index) }
     }
 
     /// Returns true if the value is a number or a numeric string.
     #[inline]
-    pub fn is_number(&self, index: c_int) -> bool {
+    pub(crate) fn is_number(&self, index: c_int) -> bool {
         // SAFETY: the state is live. `lua_isnumber` accepts a value of any type and never raises an error.
         unsafe { ffi::lua_isnumber(self.state(), index) != 0 }
     }
 
     /// Returns true if the value is truthy, that is, neither nil nor false.
     #[inline]
-    pub fn is_truthy(&self, index: c_int) -> bool {
+    pub(crate) fn is_truthy(&self, index: c_int) -> bool {
         // SAFETY: the state is live. `lua_toboolean` accepts a value of any type and never raises an error.
         unsafe { ffi::lua_toboolean(self.state(), index) != 0 }
     }
 
     /// Returns the pointer of a light userdata.
     #[inline]
-    pub fn pointer(&self, index: c_int) -> *mut c_void {
+    pub(crate) fn pointer(&self, index: c_int) -> *mut c_void {
         // SAFETY: the state is live. `lua_touserdata` returns null for other types, and the pointer is not
         // dereferenced here.
         unsafe { ffi::lua_touserdata(self.state(), index) }
@@ -194,7 +194,7 @@ impl<'c> Stack<'c> {
 
     /// Returns the bytes of a string. A number is first converted to a string in place.
     #[inline]
-    pub fn bytes(&self, index: c_int) -> Option<&[u8]> {
+    pub(crate) fn bytes(&self, index: c_int) -> Option<&[u8]> {
         let mut length = 0;
         // SAFETY: `lua_tolstring` returns null or a pointer to `length` bytes. The result borrows `self`, so
         // the string stays on the stack and is not collected.
@@ -204,37 +204,30 @@ impl<'c> Stack<'c> {
         }
     }
 
-    /// Returns the length of a table, like the `#` operator.
-    #[inline]
-    pub fn length_of(&self, index: c_int) -> usize {
-        // SAFETY: the state is live. `lua_objlen` accepts a value of any type and invokes no metamethods.
-        unsafe { ffi::lua_objlen(self.state(), index) }
-    }
-
     /// Pushes nil.
     #[inline]
-    pub fn push_nil(&mut self) {
+    pub(crate) fn push_nil(&mut self) {
         // SAFETY: the state is live, and callers keep a stack slot free (see `reserve`).
         unsafe { ffi::lua_pushnil(self.state()) }
     }
 
     /// Pushes a number.
     #[inline]
-    pub fn push_number(&mut self, value: f64) {
+    pub(crate) fn push_number(&mut self, value: f64) {
         // SAFETY: the state is live, and callers keep a stack slot free (see `reserve`).
         unsafe { ffi::lua_pushnumber(self.state(), value) }
     }
 
     /// Pushes a boolean.
     #[inline]
-    pub fn push_boolean(&mut self, value: bool) {
+    pub(crate) fn push_boolean(&mut self, value: bool) {
         // SAFETY: the state is live, and callers keep a stack slot free (see `reserve`).
         unsafe { ffi::lua_pushboolean(self.state(), c_int::from(value)) }
     }
 
     /// Pushes a string.
     #[inline]
-    pub fn push_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_bytes(&mut self, bytes: &[u8]) {
         // SAFETY: Lua copies `bytes` during the call. Callers keep a stack slot free, and the memory limit is
         // off, so the allocation does not raise an error.
         unsafe { ffi::lua_pushlstring_(self.state(), bytes.as_ptr().cast(), bytes.len()) }
@@ -242,14 +235,14 @@ impl<'c> Stack<'c> {
 
     /// Pushes a light userdata, which is opaque to scripts.
     #[inline]
-    pub fn push_pointer(&mut self, pointer: *mut c_void) {
+    pub(crate) fn push_pointer(&mut self, pointer: *mut c_void) {
         // SAFETY: the state is live, and callers keep a stack slot free. Lua never dereferences the pointer.
         unsafe { ffi::lua_pushlightuserdata(self.state(), pointer) }
     }
 
     /// Pushes an empty table, preallocated for `elements` array elements and `fields` other fields.
     #[inline]
-    pub fn push_table(&mut self, elements: usize, fields: usize) {
+    pub(crate) fn push_table(&mut self, elements: usize, fields: usize) {
         // Cap the size hints, because an announced length may exceed the actual data.
         let size_hint = |count: usize| count.min(1 << 16) as c_int;
         // SAFETY: callers keep a stack slot free. The sizes are capped and the memory limit is off, so the
@@ -258,12 +251,12 @@ impl<'c> Stack<'c> {
     }
 
     /// Pushes a native function.
-    pub fn push_function(&mut self, function: NativeFunction) {
+    pub(crate) fn push_function(&mut self, function: NativeFunction) {
         function::push(self, function);
     }
 
     /// Stores `functions` in the table on top of the stack.
-    pub fn add_functions(&mut self, functions: &[(&str, NativeFunction)]) {
+    pub(crate) fn add_functions(&mut self, functions: &[(&str, NativeFunction)]) {
         for (name, function) in functions {
             self.push_function(*function);
             self.set_field(-2, name);
@@ -272,29 +265,21 @@ impl<'c> Stack<'c> {
 
     /// Pushes a copy of the value at `index`.
     #[inline]
-    pub fn push_copy(&mut self, index: c_int) {
+    pub(crate) fn push_copy(&mut self, index: c_int) {
         // SAFETY: the state is live, and callers pass a valid index and keep a stack slot free.
         unsafe { ffi::lua_pushvalue(self.state(), index) }
     }
 
-    /// Removes the value at `index`, shifting the values above it down.
-    #[inline]
-    pub fn remove(&mut self, index: c_int) {
-        // SAFETY: the state is live, and callers pass a valid stack index. `&mut self` rules out borrows of
-        // the removed value.
-        unsafe { ffi::lua_remove(self.state(), index) }
-    }
-
     /// Moves the top value to `index`, shifting the values from there upwards.
     #[inline]
-    pub fn insert(&mut self, index: c_int) {
+    pub(crate) fn insert(&mut self, index: c_int) {
         // SAFETY: the state is live, and callers pass a valid stack index. `lua_insert` only reorders values.
         unsafe { ffi::lua_insert(self.state(), index) }
     }
 
     /// Replaces the key on top of the stack with its value in `table`, and returns the value's type.
     #[inline]
-    pub fn get(&mut self, table: c_int) -> LuaType {
+    pub(crate) fn get(&mut self, table: c_int) -> LuaType {
         debug_assert_eq!(self.type_of(table), LuaType::Table);
         // SAFETY: callers pass the index of a table and have pushed a key. Raw access invokes no metamethods.
         unsafe { ffi::lua_rawget_(self.state(), table) };
@@ -303,7 +288,7 @@ impl<'c> Stack<'c> {
 
     /// Pushes `table[name]` and returns its type.
     #[inline]
-    pub fn get_field(&mut self, table: c_int, name: &str) -> LuaType {
+    pub(crate) fn get_field(&mut self, table: c_int, name: &str) -> LuaType {
         let table = self.absolute_index(table);
         self.push_bytes(name.as_bytes());
         self.get(table)
@@ -311,7 +296,7 @@ impl<'c> Stack<'c> {
 
     /// Pushes `table[index]` and returns its type.
     #[inline]
-    pub fn get_element(&mut self, table: c_int, index: c_int) -> LuaType {
+    pub(crate) fn get_element(&mut self, table: c_int, index: c_int) -> LuaType {
         debug_assert_eq!(self.type_of(table), LuaType::Table);
         // SAFETY: callers pass the index of a table and keep a stack slot free. Raw access invokes no
         // metamethods.
@@ -322,7 +307,7 @@ impl<'c> Stack<'c> {
     /// Pops a value and the key below it, and stores them in `table`. The key must not be nil or NaN, and the
     /// table must not be read-only.
     #[inline]
-    pub fn set(&mut self, table: c_int) {
+    pub(crate) fn set(&mut self, table: c_int) {
         debug_assert!(self.type_of(table) == LuaType::Table && !self.is_readonly(table));
         debug_assert_ne!(self.type_of(-2), LuaType::Nil);
         // SAFETY: callers pass a writable table and a key that is not nil or NaN, and the memory limit is
@@ -332,7 +317,7 @@ impl<'c> Stack<'c> {
 
     /// Pops a value and stores it as `table[name]`.
     #[inline]
-    pub fn set_field(&mut self, table: c_int, name: &str) {
+    pub(crate) fn set_field(&mut self, table: c_int, name: &str) {
         let table = self.absolute_index(table);
         self.push_bytes(name.as_bytes());
         self.insert(-2);
@@ -341,7 +326,7 @@ impl<'c> Stack<'c> {
 
     /// Pops a value and stores it as `table[index]`.
     #[inline]
-    pub fn set_element(&mut self, table: c_int, index: c_int) {
+    pub(crate) fn set_element(&mut self, table: c_int, index: c_int) {
         debug_assert!(self.type_of(table) == LuaType::Table && !self.is_readonly(table));
         // SAFETY: callers pass a writable table and have pushed a value, and the memory limit is off, so
         // `lua_rawseti` does not raise an error. It invokes no metamethods.
@@ -351,35 +336,35 @@ impl<'c> Stack<'c> {
     /// Pops a key and pushes the next key and value of `table`. At the end, pushes nothing and returns false.
     /// No keys may be added to the table during the traversal.
     #[inline]
-    pub fn next(&mut self, table: c_int) -> bool {
+    pub(crate) fn next(&mut self, table: c_int) -> bool {
         // SAFETY: callers pass the index of a table and keep a stack slot free. The key on top is nil or an
         // existing key, so `lua_next` does not raise an error.
         unsafe { ffi::lua_next(self.state(), table) != 0 }
     }
 
     /// Pops a table and sets it as the metatable of `table`.
-    pub fn set_metatable(&mut self, table: c_int) {
+    pub(crate) fn set_metatable(&mut self, table: c_int) {
         // SAFETY: callers pass the index of a writable table and have pushed the metatable, so no error is
         // raised.
         unsafe { ffi::lua_setmetatable(self.state(), table) };
     }
 
     /// Pushes the metatable of the value at `index`. If it has none, pushes nothing and returns false.
-    pub fn get_metatable(&mut self, index: c_int) -> bool {
+    pub(crate) fn get_metatable(&mut self, index: c_int) -> bool {
         // SAFETY: the state is live, and callers keep a stack slot free. `lua_getmetatable` accepts a value
         // of any type.
         unsafe { ffi::lua_getmetatable(self.state(), index) != 0 }
     }
 
     /// Pops a table and sets it as the environment of `function`.
-    pub fn set_environment(&mut self, function: c_int) {
+    pub(crate) fn set_environment(&mut self, function: c_int) {
         debug_assert!(self.type_of(function) == LuaType::Function && self.type_of(-1) == LuaType::Table);
         // SAFETY: callers pass the index of a function and have pushed a table, as `lua_setfenv` requires.
         unsafe { ffi::lua_setfenv(self.state(), function) };
     }
 
     /// Sets or clears the read-only flag of a table.
-    pub fn set_readonly(&mut self, table: c_int, readonly: bool) {
+    pub(crate) fn set_readonly(&mut self, table: c_int, readonly: bool) {
         debug_assert_eq!(self.type_of(table), LuaType::Table);
         // SAFETY: the state is live, and callers pass the index of a table. `lua_setreadonly` only sets a
         // flag in it.
@@ -387,27 +372,27 @@ impl<'c> Stack<'c> {
     }
 
     /// Returns true if the table is read-only.
-    pub fn is_readonly(&self, table: c_int) -> bool {
+    pub(crate) fn is_readonly(&self, table: c_int) -> bool {
         // SAFETY: the state is live, and callers pass the index of a table. `lua_isreadonly` only reads its
         // flag.
         unsafe { lua_isreadonly(self.state(), table) != 0 }
     }
 
     /// Sets whether the script is being aborted. During the abort, the script cannot catch errors.
-    pub fn set_aborting(&mut self, aborting: bool) {
+    pub(crate) fn set_aborting(&mut self, aborting: bool) {
         // SAFETY: the state is live, and `lua_setended` only sets a flag in it.
         unsafe { lua_setended(self.state(), c_int::from(aborting)) }
     }
 
     /// Pops a value, stores it in the [`REGISTRY_INDEX`], and returns its reference.
-    pub fn create_ref(&mut self) -> c_int {
+    pub(crate) fn create_ref(&mut self) -> c_int {
         // SAFETY: callers have pushed a value. The registry is a writable table and the memory limit is off,
         // so no error is raised.
         unsafe { ffi::luaL_ref(self.state(), REGISTRY_INDEX) }
     }
 
     /// Releases a reference returned by [`Stack::create_ref`].
-    pub fn release_ref(&mut self, reference: c_int) {
+    pub(crate) fn release_ref(&mut self, reference: c_int) {
         // SAFETY: callers pass a reference from `create_ref` and release it only once. The registry is
         // writable, so no error is raised.
         unsafe { ffi::luaL_unref(self.state(), REGISTRY_INDEX, reference) }
@@ -415,12 +400,12 @@ impl<'c> Stack<'c> {
 
     /// Converts `index` to an absolute index, which stays valid when more values are pushed.
     #[inline]
-    pub fn absolute_index(&self, index: c_int) -> c_int {
+    pub(crate) fn absolute_index(&self, index: c_int) -> c_int {
         if index < 0 && index > REGISTRY_INDEX { self.len() + index + 1 } else { index }
     }
 
     /// Prefixes the string on top of the stack with the source location of the calling script.
-    pub fn prepend_location(&mut self) {
+    pub(crate) fn prepend_location(&mut self) {
         // SAFETY: the top value is a string and `luaL_where` pushes another, so `lua_concat` invokes no
         // metamethods. The memory limit is off, so no error is raised.
         unsafe {
@@ -431,7 +416,7 @@ impl<'c> Stack<'c> {
     }
 
     /// Returns the source location of the frame `level` calls above the current one.
-    pub fn location(&self, level: c_int) -> Option<SourceLocation> {
+    pub(crate) fn location(&self, level: c_int) -> Option<SourceLocation> {
         // SAFETY: `lua_Debug` is a plain C struct, so all zeros is valid. After a successful `lua_getstack`,
         // `lua_getinfo` with "Sl" sets `source` and `what` to C strings that live as long as the frame's
         // function.
@@ -456,7 +441,7 @@ impl Stack<'_> {
     ///
     /// # Errors
     /// The argument is neither a number nor a numeric string.
-    pub fn number_argument(&self, index: c_int) -> Result<f64, RaisedError> {
+    pub(crate) fn number_argument(&self, index: c_int) -> Result<f64, RaisedError> {
         if self.is_number(index) {
             Ok(self.number(index))
         } else {
@@ -468,7 +453,7 @@ impl Stack<'_> {
     ///
     /// # Errors
     /// The argument is neither a number nor a numeric string.
-    pub fn integer_argument(&self, index: c_int) -> Result<i64, RaisedError> {
+    pub(crate) fn integer_argument(&self, index: c_int) -> Result<i64, RaisedError> {
         self.number_argument(index).map(truncate_to_i64)
     }
 
@@ -476,12 +461,12 @@ impl Stack<'_> {
     ///
     /// # Errors
     /// The argument is neither a string nor a number.
-    pub fn bytes_argument(&self, index: c_int) -> Result<&[u8], RaisedError> {
+    pub(crate) fn bytes_argument(&self, index: c_int) -> Result<&[u8], RaisedError> {
         self.bytes(index).ok_or_else(|| self.type_error(index, LuaType::String))
     }
 
     /// Returns the error for an argument of the wrong type.
-    pub fn type_error(&self, index: c_int, expected: LuaType) -> RaisedError {
+    pub(crate) fn type_error(&self, index: c_int, expected: LuaType) -> RaisedError {
         let found = self.type_of(index).name();
         RaisedError::Argument(index, format!("{} expected, got {found}", expected.name()))
     }
@@ -490,7 +475,7 @@ impl Stack<'_> {
 /// Truncates a number to an integer. NaN and out-of-range values become `i64::MIN`, as with a C cast on
 /// x86-64.
 #[inline]
-pub fn truncate_to_i64(value: f64) -> i64 {
+pub(crate) fn truncate_to_i64(value: f64) -> i64 {
     const I64_LIMIT: f64 = 9_223_372_036_854_775_808.0;
     if (-I64_LIMIT..I64_LIMIT).contains(&value) { value as i64 } else { i64::MIN }
 }

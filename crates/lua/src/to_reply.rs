@@ -10,7 +10,7 @@ const DEPTH_MAX: u32 = 1_000;
 
 /// Pops the top value and writes it as a reply. `protocol` is the protocol that the script selected, and
 /// `depth` is the current table nesting level.
-pub fn write_value(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) {
+pub(crate) fn write_value(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) {
     if depth > DEPTH_MAX || !stack.reserve(6) {
         reply.error("ERR reached lua stack limit");
         return stack.pop(1);

@@ -168,7 +168,7 @@ impl SlabAllocator {
     }
 
     /// Ensures that the next allocation of `size` bytes does not fault in a huge page.
-    pub fn prepare_regular_pages(&mut self, size: usize) {
+    pub(crate) fn prepare_regular_pages(&mut self, size: usize) {
         if size <= SMALL_BYTES_MAX {
             self.small.prepare_regular_pages(size);
         } else if size <= MEDIUM_BYTES_MAX {

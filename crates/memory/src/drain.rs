@@ -86,7 +86,7 @@ pub(super) struct Drain {
 
 /// The result of the last round.
 #[derive(Clone, Copy, Default)]
-pub struct DrainOutcome {
+pub(crate) struct DrainOutcome {
     /// Number of slabs selected.
     pub slabs: usize,
     /// Unused bytes in the selected slabs that were not emptied.
@@ -94,7 +94,7 @@ pub struct DrainOutcome {
 }
 
 impl Drain {
-    pub const IDLE: Self = Self {
+    pub(crate) const IDLE: Self = Self {
         stage: Stage::Idle,
         region: 0,
         counts: Vec::new(),
@@ -111,7 +111,7 @@ fn is_draining(slab: &Slab) -> bool {
 
 impl<S: SlabKind> Slabs<S> {
     /// Starts a drain round.
-    pub fn begin_drain(&mut self, selection: DrainSelection) {
+    pub(crate) fn begin_drain(&mut self, selection: DrainSelection) {
         let numbers = || self.regions.iter().map(|region| region.address() / REGION_BYTES);
         let first_region = numbers().min().unwrap_or_default();
         let span = numbers().max().map_or(0, |last| last + 1 - first_region).min(REGIONS_MAX);
@@ -125,7 +125,7 @@ impl<S: SlabKind> Slabs<S> {
     }
 
     /// Continues selecting slabs to drain. Returns true when the selection is complete.
-    pub fn drain_selection_step(&mut self) -> bool {
+    pub(crate) fn drain_selection_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Count => {
                 if !self.visit_next_regions(Self::record_slab_occupancy) {
@@ -146,7 +146,7 @@ impl<S: SlabKind> Slabs<S> {
 
     /// Continues to restore normal use of the slabs that were not emptied. Returns true when the round is
     /// over.
-    pub fn end_drain_step(&mut self) -> bool {
+    pub(crate) fn end_drain_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Idle => return true,
             Stage::Restore => {}
@@ -160,13 +160,13 @@ impl<S: SlabKind> Slabs<S> {
     }
 
     /// Returns the result of the last finished round.
-    pub fn outcome(&self) -> DrainOutcome {
+    pub(crate) fn outcome(&self) -> DrainOutcome {
         self.drain.outcome
     }
 
     /// Whether `block` is in a draining slab. Any address is allowed.
     #[inline]
-    pub fn is_in_draining_slab(&self, block: NonNull<u8>) -> bool {
+    pub(crate) fn is_in_draining_slab(&self, block: NonNull<u8>) -> bool {
         self.drain.set.contains::<S>(block.as_ptr() as usize)
     }
 
@@ -176,7 +176,7 @@ impl<S: SlabKind> Slabs<S> {
     /// # Safety
     /// The requirements of [`Slabs::free`] apply, and `update_pointers` must update every pointer to the
     /// block.
-    pub unsafe fn relocate(
+    pub(crate) unsafe fn relocate(
         &mut self,
         block: NonNull<u8>,
         update_pointers: impl FnOnce(NonNull<u8>),

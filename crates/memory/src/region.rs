@@ -3,6 +3,9 @@
 //! A region is aligned to its own size, and its first slab holds the descriptors of all its slabs. A block's
 //! descriptor is therefore found by address arithmetic, and adjacent descriptors share cache lines. Headers
 //! at the start of each slab would all map to the same few cache sets.
+//!
+//! A partly released region stops using huge pages until it is empty. Otherwise the next access to the same
+//! huge page would make the released part resident again.
 
 use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,10 +15,10 @@ use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 use super::poison::unpoison;
 
 /// Size and alignment of a region. Only pages that are touched become resident.
-pub const REGION_BYTES: usize = 32 << 20;
+pub(crate) const REGION_BYTES: usize = 32 << 20;
 
 /// Sentinel that terminates a slab's free list.
-pub const NO_BLOCK: u16 = u16::MAX;
+pub(crate) const NO_BLOCK: u16 = u16::MAX;
 
 /// The `huge-pages` setting. It is process-wide because some slabs are shared by the whole process.
 static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
@@ -28,7 +31,7 @@ pub fn use_huge_pages(enabled: bool) {
 
 /// The kind of page in which an allocation should get memory that is not resident yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PageSize {
+pub(crate) enum PageSize {
     /// Huge pages, where the region uses them.
     Any,
     /// Regular pages, because the fault of a huge page can take milliseconds.
@@ -37,7 +40,7 @@ pub enum PageSize {
 
 /// The descriptor of a slab, stored in the first slab of its region.
 #[repr(C, align(32))]
-pub struct Slab {
+pub(crate) struct Slab {
     /// Links in the list that contains this slab: the partial list of its class, or a list of empty slabs.
     pub next: *mut Slab,
     pub previous: *mut Slab,
@@ -45,9 +48,9 @@ pub struct Slab {
     pub base: *mut u8,
     /// Head of the free list, as an offset from `base` in steps, or [`NO_BLOCK`]. The first two bytes of each
     /// free block link to the next.
-    pub free_head: u16,
+    pub(crate) free_head: u16,
     /// Number of blocks that have ever been allocated. The memory after them is untouched and not resident.
-    pub high_water: u16,
+    pub(crate) high_water: u16,
     /// Number of blocks in use.
     pub live: u16,
     /// Index of the slab's size class.
@@ -55,7 +58,7 @@ pub struct Slab {
 }
 
 /// A mapped region, from which slabs are taken one at a time.
-pub struct Region {
+pub(crate) struct Region {
     base: NonNull<u8>,
     slabs_taken: usize,
 }
@@ -68,7 +71,7 @@ impl Region {
     /// next incarnation soon has memory for the same data. The first region is exempt because huge pages
     /// would only inflate a node with little data. With [`PageSize::Regular`], the region uses no
     /// huge pages until it is empty again.
-    pub fn map(is_first: bool, page_size: PageSize) -> Option<Region> {
+    pub(crate) fn map(is_first: bool, page_size: PageSize) -> Option<Region> {
         let mapping_bytes = REGION_BYTES * 2;
         let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
         // SAFETY: the address is null and `MAP_FIXED` is not set, so the kernel creates a new mapping that
@@ -113,19 +116,19 @@ impl Region {
     }
 
     /// Returns the start address of the region.
-    pub fn address(&self) -> usize {
+    pub(crate) fn address(&self) -> usize {
         self.base.as_ptr() as usize
     }
 
     /// Returns the descriptors of all slabs taken so far.
-    pub fn slabs(&self) -> impl Iterator<Item = *mut Slab> + use<> {
+    pub(crate) fn slabs(&self) -> impl Iterator<Item = *mut Slab> + use<> {
         let first = self.base.cast::<Slab>().as_ptr();
         (1..self.slabs_taken).map(move |index| first.wrapping_add(index))
     }
 
     /// Takes the next unused slab, or returns `None` if the region is exhausted. `slab_bytes` must be the
     /// same on every call.
-    pub fn take_slab(&mut self, slab_bytes: usize) -> Option<NonNull<Slab>> {
+    pub(crate) fn take_slab(&mut self, slab_bytes: usize) -> Option<NonNull<Slab>> {
         assert!(size_of::<Slab>() * (REGION_BYTES / slab_bytes) <= slab_bytes);
         if self.slabs_taken == REGION_BYTES / slab_bytes {
             return None;
@@ -192,7 +195,7 @@ unsafe fn region_header<'a>(slab: &Slab) -> (&'a mut RegionHeader, *mut u8) {
 ///
 /// # Safety
 /// `slab` must belong to a mapped region to which the caller has exclusive access.
-pub unsafe fn mark_slab_used(slab: &Slab) {
+pub(crate) unsafe fn mark_slab_used(slab: &Slab) {
     // SAFETY: the caller guarantees that the region is mapped. Its allocator belongs to one thread or is
     // behind a lock, and the reference ends with this statement, so it is exclusive.
     unsafe { region_header(slab) }.0.slabs_in_use += 1;
@@ -203,7 +206,7 @@ pub unsafe fn mark_slab_used(slab: &Slab) {
 ///
 /// # Safety
 /// The requirements of [`mark_slab_used`] apply, and it must have been called for this slab.
-pub unsafe fn mark_slab_unused(slab: &Slab) {
+pub(crate) unsafe fn mark_slab_unused(slab: &Slab) {
     // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
     // this function.
     let (header, base) = unsafe { region_header(slab) };
@@ -219,7 +222,7 @@ pub unsafe fn mark_slab_unused(slab: &Slab) {
 ///
 /// # Safety
 /// The requirements of [`mark_slab_used`] apply.
-pub unsafe fn disable_huge_pages(slab: &Slab) {
+pub(crate) unsafe fn disable_huge_pages(slab: &Slab) {
     // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
     // this function.
     let (header, base) = unsafe { region_header(slab) };
@@ -235,7 +238,7 @@ pub unsafe fn disable_huge_pages(slab: &Slab) {
 /// # Safety
 /// `block` must be in a mapped region whose slabs are `slab_bytes` long.
 #[inline]
-pub unsafe fn slab_of(block: NonNull<u8>, slab_bytes: usize) -> NonNull<Slab> {
+pub(crate) unsafe fn slab_of(block: NonNull<u8>, slab_bytes: usize) -> NonNull<Slab> {
     let offset = block.as_ptr() as usize & (REGION_BYTES - 1);
     // SAFETY: the region is aligned to its size, so subtracting `offset` gives its base. The descriptor array
     // starts there and has one element per slab, so the index is in bounds.
@@ -246,7 +249,7 @@ pub unsafe fn slab_of(block: NonNull<u8>, slab_bytes: usize) -> NonNull<Slab> {
 ///
 /// # Safety
 /// The slab must have no live blocks and must be `slab_bytes` long.
-pub unsafe fn release_memory(slab: &mut Slab, slab_bytes: usize) {
+pub(crate) unsafe fn release_memory(slab: &mut Slab, slab_bytes: usize) {
     // SAFETY: the slab consists of whole pages of a mapped region, and the caller guarantees that it has no
     // live blocks, so its contents can be discarded. A failure only leaves the memory resident.
     let _ = unsafe { madvise(slab.base.cast(), slab_bytes, Advice::LinuxDontNeed) };

@@ -14,19 +14,19 @@ use std::ptr;
 use super::region::Slab;
 
 /// The largest request that is served from small slabs.
-pub const SMALL_BYTES_MAX: usize = 2 << 10;
+pub(crate) const SMALL_BYTES_MAX: usize = 2 << 10;
 /// The largest request that is served from any slabs.
-pub const MEDIUM_BYTES_MAX: usize = 32 << 10;
+pub(crate) const MEDIUM_BYTES_MAX: usize = 32 << 10;
 
 /// A size class: the block size and the number of blocks per slab.
 #[derive(Clone, Copy)]
-pub struct SizeClass {
+pub(crate) struct SizeClass {
     pub block_bytes: u16,
     pub blocks: u16,
 }
 
 /// A slab size and the size classes that it serves.
-pub trait SlabKind {
+pub(crate) trait SlabKind {
     /// Size and alignment of a slab.
     const SLAB_BYTES: usize;
     /// Block sizes, and block offsets within a slab, are multiples of this.
@@ -45,9 +45,9 @@ pub trait SlabKind {
 }
 
 /// Blocks of up to [`SMALL_BYTES_MAX`].
-pub struct SmallSlabs;
+pub(crate) struct SmallSlabs;
 /// Larger blocks of up to [`MEDIUM_BYTES_MAX`].
-pub struct MediumSlabs;
+pub(crate) struct MediumSlabs;
 
 impl SlabKind for SmallSlabs {
     const SLAB_BYTES: usize = 64 << 10;

@@ -13,7 +13,7 @@ use super::size_classes::{SizeClass, SlabKind};
 const CACHED_EMPTY_BYTES_MAX: usize = 4 << 20;
 
 /// All slabs of one slab size, covering its size classes. Dropping this frees all blocks.
-pub struct Slabs<S: SlabKind> {
+pub(crate) struct Slabs<S: SlabKind> {
     /// For each class, the list of slabs with free blocks. Allocation uses the first.
     partial: S::Lists,
     /// Lists of empty slabs: `warm` slabs are still resident, and `cold` slabs have been returned to the OS.
@@ -32,7 +32,7 @@ unsafe impl<S: SlabKind> Send for Slabs<S> {}
 
 impl<S: SlabKind> Slabs<S> {
     /// Creates an empty set of slabs.
-    pub const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             partial: S::EMPTY_LISTS,
             warm: ptr::null_mut(),
@@ -47,17 +47,17 @@ impl<S: SlabKind> Slabs<S> {
 
     /// Returns the total size of the live blocks.
     #[inline]
-    pub fn allocated_bytes(&self) -> u64 {
+    pub(crate) fn allocated_bytes(&self) -> u64 {
         self.allocated_bytes
     }
 
     /// Returns the total size of the slabs that hold at least one block.
-    pub fn slab_bytes(&self) -> u64 {
+    pub(crate) fn slab_bytes(&self) -> u64 {
         (self.slabs_in_use * S::SLAB_BYTES) as u64
     }
 
     /// Returns the memory of empty slabs to the OS.
-    pub fn release_unused(&mut self) {
+    pub(crate) fn release_unused(&mut self) {
         while !self.warm.is_null() {
             // SAFETY: `warm` is non-null and points to the initialised descriptor of a mapped slab with no
             // live blocks. `&mut self` makes the access exclusive.
@@ -75,7 +75,7 @@ impl<S: SlabKind> Slabs<S> {
     /// Allocates an uninitialised block of at least `size` bytes, which must be in the range that these slabs
     /// serve.
     #[inline]
-    pub fn allocate(&mut self, size: usize) -> NonNull<u8> {
+    pub(crate) fn allocate(&mut self, size: usize) -> NonNull<u8> {
         let class = S::class_of(size);
         let mut slab = self.partial[class];
         if slab.is_null() {
@@ -108,7 +108,7 @@ impl<S: SlabKind> Slabs<S> {
     }
 
     /// Ensures that the next allocation of `size` bytes does not fault in a huge page.
-    pub fn prepare_regular_pages(&mut self, size: usize) {
+    pub(crate) fn prepare_regular_pages(&mut self, size: usize) {
         let class = S::class_of(size);
         if self.partial[class].is_null() {
             self.add_slab(class, PageSize::Regular);
@@ -121,7 +121,7 @@ impl<S: SlabKind> Slabs<S> {
     /// `block` must be a live block that these slabs returned for a size of the same class. It must not be
     /// used afterwards.
     #[inline]
-    pub unsafe fn free(&mut self, block: NonNull<u8>, size: usize) {
+    pub(crate) unsafe fn free(&mut self, block: NonNull<u8>, size: usize) {
         // SAFETY: the caller guarantees that `block` is a live block of these slabs, so its descriptor is
         // valid, and `&mut self` makes the access exclusive. The block is aligned and no longer used, so its
         // first two bytes can hold the free-list link.

@@ -96,7 +96,7 @@ impl Drop for SlabBytes {
 }
 
 /// Returns the memory of empty shared slabs to the OS.
-pub fn release_unused() {
+pub(crate) fn release_unused() {
     shared_slabs().release_unused();
 }
 

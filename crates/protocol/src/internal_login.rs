@@ -2,7 +2,7 @@
 //!
 //! The caller sends a nonce and receives a fresh nonce from the node. Both the caller's proof and the node's
 //! answer are HMACs over the two nonces, so neither side's messages can be replayed.
-//! `runtime/member_login.py` and `search_coordinator/connection.rs` implement the caller.
+//! `runtime/member_login.py` and the server's search coordinator implement the caller.
 
 use hmac::{Hmac, KeyInit, Mac};
 use pycluster_system::clock::random_bytes;

@@ -20,7 +20,7 @@ mod resolve;
 mod spec;
 mod subscriptions;
 mod timeout;
-pub mod unsupported;
+mod unsupported;
 
 pub use arguments::{parse_cursor, validate_library_info, validate_name};
 pub use databases::{destination_database, selected_database};
@@ -31,7 +31,7 @@ pub use key_spec::{BeginSearch, FindKeys, KEY_FLAG_NAMES, KeyFinder, KeyFlags, K
 pub use keys::{FirstKey, InvalidKeysError, first_key_position, for_each_key, keys_and_flags};
 pub use registry::{Entry, Registry};
 pub use renamed::RenamedCommands;
-pub use resolve::{is_http_request, truncate_for_error, unknown_command_error};
+pub use resolve::is_http_request;
 pub use spec::{CommandSpec, Group};
 pub use subscriptions::{SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error};
 pub use timeout::Timeout;

@@ -7,6 +7,9 @@
 //! - `MEMCACHED kind arg...` runs a memcached request that the proxy has parsed, and returns the response as a
 //!   bulk string.
 //! - `SHARDSLOTS` returns the bitmap of the shard's slots, or null while a slot is being migrated key by key.
+//!
+//! On a link, SCAN uses a cursor that any node can continue, and a replica rejects reads, so that a demoted
+//! primary of a plain port cannot serve stale data.
 
 /// The size of the largest request, and of the largest reply to a read, that a shared link carries.
 pub const SHARED_BYTES_MAX: usize = 256 << 10;

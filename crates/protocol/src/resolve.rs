@@ -48,13 +48,13 @@ pub fn is_http_request(args: Args<'_>) -> bool {
 const QUOTED_BYTES_MAX: usize = 128;
 
 /// Truncates an argument for an error message, at its first NUL or at `bytes_max`.
-pub fn truncate_for_error(arg: &[u8], bytes_max: usize) -> &[u8] {
+pub(crate) fn truncate_for_error(arg: &[u8], bytes_max: usize) -> &[u8] {
     let arg = truncate_at_nul(arg);
     &arg[..arg.len().min(bytes_max)]
 }
 
 #[cold]
-pub fn unknown_command_error(args: Args<'_>) -> CommandError {
+pub(crate) fn unknown_command_error(args: Args<'_>) -> CommandError {
     let mut list: Vec<u8> = Vec::new();
     for arg in args.iter_from(1) {
         if list.len() >= QUOTED_BYTES_MAX {

@@ -17,11 +17,11 @@ use rustix::net::{self, SocketFlags};
 use super::shared::{Settings, Shared, lock};
 
 /// The interval of the workers' periodic tasks.
-pub const TICK_US: u64 = 100_000;
+pub(crate) const TICK_US: u64 = 100_000;
 const ACCEPTS_PER_EVENT_MAX: usize = 128;
 
 /// Accepts connections until the proxy drains.
-pub fn run(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
+pub(crate) fn run(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
     let mut spare = SpareFd::default();
     spare.reserve();
     let mut polled = vec![PollFd::new(&shared.acceptor_waker, PollFlags::IN)];

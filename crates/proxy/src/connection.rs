@@ -10,12 +10,12 @@ use rustix::io::Errno;
 use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, sockopt};
 
 /// The capacity of an input buffer, and the least free space for a read into a buffer that holds data.
-pub const READ_BYTES: usize = 32 << 10;
+pub(crate) const READ_BYTES: usize = 32 << 10;
 /// The most that one call sends, so that a large value does not delay other connections.
 const SEND_BYTES_MAX: usize = 512 << 10;
 
 /// The socket and the received bytes of a client or a link.
-pub struct Connection {
+pub(crate) struct Connection {
     pub socket: OwnedFd,
     pub transport: Transport,
     pub input: Vec<u8>,
@@ -25,7 +25,7 @@ pub struct Connection {
 
 impl Connection {
     /// Registers a socket for reading. Its events carry `token`.
-    pub fn new(
+    pub(crate) fn new(
         poll: BorrowedFd<'_>,
         token: u64,
         socket: OwnedFd,
@@ -38,7 +38,7 @@ impl Connection {
     /// Appends received bytes to the input. Returns their number, or 0 at EOF. An idle connection has no
     /// buffer, and borrows `spare` until [`Self::release_input`].
     #[inline]
-    pub fn receive(&mut self, spare: &mut Vec<u8>) -> Result<usize, Errno> {
+    pub(crate) fn receive(&mut self, spare: &mut Vec<u8>) -> Result<usize, Errno> {
         if self.input.capacity() == 0 {
             std::mem::swap(&mut self.input, spare);
         }
@@ -60,7 +60,7 @@ impl Connection {
 
     /// Gives up the input buffer if it is empty.
     #[inline]
-    pub fn release_input(&mut self, spare: &mut Vec<u8>) {
+    pub(crate) fn release_input(&mut self, spare: &mut Vec<u8>) {
         if self.input.is_empty() && self.input.capacity() > 0 {
             let buffer = std::mem::take(&mut self.input);
             if spare.capacity() == 0 && buffer.capacity() <= 4 * READ_BYTES {
@@ -71,7 +71,7 @@ impl Connection {
 
     /// Sends as much of `queue` as the socket accepts, and returns the number of bytes.
     #[inline]
-    pub fn send(&mut self, queue: &mut SendQueue) -> Result<usize, Errno> {
+    pub(crate) fn send(&mut self, queue: &mut SendQueue) -> Result<usize, Errno> {
         let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
         let result = match (&mut self.transport, queue.as_single_slice()) {
             (Transport::Tls(stream), _) if queue.is_empty() => stream.flush(&self.socket).map(|()| 0),
@@ -89,14 +89,14 @@ impl Connection {
     }
 
     /// Delays the last bytes of the output, so that the peer receives them together with the EOF.
-    pub fn cork(&self) {
+    pub(crate) fn cork(&self) {
         // The option does not exist for Unix sockets.
         let _ = sockopt::set_tcp_cork(&self.socket, true);
     }
 
     /// Sends EOF. The connection can still receive. If TLS's `close_notify` does not fit into the socket, that alert
     /// follows later and is the only EOF.
-    pub fn half_close(&mut self) {
+    pub(crate) fn half_close(&mut self) {
         self.transport.close(&self.socket);
         if !self.transport.has_unsent() {
             // This fails only if the connection is already broken, which the next read reports.
@@ -106,7 +106,12 @@ impl Connection {
 
     /// Selects the events that epoll reports. `has_output` is true if output is waiting to be sent.
     #[inline]
-    pub fn set_interest(&mut self, poll: BorrowedFd<'_>, reads: bool, has_output: bool) -> Result<(), Errno> {
+    pub(crate) fn set_interest(
+        &mut self,
+        poll: BorrowedFd<'_>,
+        reads: bool,
+        has_output: bool,
+    ) -> Result<(), Errno> {
         let writes = (has_output && !self.transport.is_handshake_pending()) || self.transport.has_unsent();
         let mut interest = EventFlags::empty();
         interest.set(EventFlags::IN, reads);

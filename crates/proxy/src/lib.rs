@@ -1,9 +1,9 @@
 //! The proxy: serves a cluster's slots, or a plain port's shard, as one standalone Redis or memcached server.
 //!
 //! An acceptor thread hands each connection to a worker thread. A worker turns its clients' requests into
-//! operations (`client/batch.rs`), sends them over its links to the nodes (`backend/`), and retries them until
-//! they succeed or time out (`client/schedule.rs`). Workers share only the routes, the settings and the script
-//! cache. `dispatch/proxy_link.rs` is the node's side of a link.
+//! operations (`client/batch.rs`), sends them over its links to the nodes (`backend/`), and retries them
+//! until they succeed or time out (`client/schedule.rs`). Workers share only the routes, the settings and the
+//! script cache. `pycluster_protocol::proxy_link` defines the links.
 
 mod acceptor;
 mod backend;

@@ -28,7 +28,7 @@ pub struct NodeRoute {
 
 /// The destination of an operation. It is resolved again for each attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Route {
+pub(crate) enum Route {
     Slot(SlotIndex),
     /// The primary of the shard with this ID.
     Shard(u64),
@@ -42,7 +42,7 @@ pub enum Route {
 
 /// The result of resolving a [`Route`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Destination {
+pub(crate) enum Destination {
     /// The node with this index.
     Node(usize),
     /// No node can serve the route, since this time if it is known.
@@ -53,7 +53,7 @@ pub enum Destination {
 
 /// A node, with the IDs by which routes name it.
 #[derive(Debug)]
-pub struct Node {
+pub(crate) struct Node {
     pub route: NodeRoute,
     pub id: u64,
     pub shard_id: u64,
@@ -62,7 +62,7 @@ pub struct Node {
 
 /// An immutable routing table.
 #[derive(Debug, Default)]
-pub struct Routes {
+pub(crate) struct Routes {
     /// The primaries that serve slots, ordered by their first slot, and then the remaining nodes.
     pub nodes: Vec<Node>,
     primary_count: usize,
@@ -73,7 +73,12 @@ pub struct Routes {
 
 impl Routes {
     /// Returns the routes that follow `previous`, or `None` if nothing has changed.
-    pub fn after(previous: &Self, mut nodes: Vec<NodeRoute>, is_sharded: bool, now_us: u64) -> Option<Self> {
+    pub(crate) fn after(
+        previous: &Self,
+        mut nodes: Vec<NodeRoute>,
+        is_sharded: bool,
+        now_us: u64,
+    ) -> Option<Self> {
         if !is_sharded {
             nodes
                 .iter_mut()
@@ -113,12 +118,12 @@ impl Routes {
     }
 
     /// Returns the primaries that serve slots.
-    pub fn primaries(&self) -> &[Node] {
+    pub(crate) fn primaries(&self) -> &[Node] {
         &self.nodes[..self.primary_count]
     }
 
     /// Returns the slots that have a shard.
-    pub fn assigned_slots(&self) -> SlotSet {
+    pub(crate) fn assigned_slots(&self) -> SlotSet {
         SlotIndex::all()
             .zip(&self.owners)
             .filter(|(_, owner)| **owner != NO_OWNER)
@@ -127,7 +132,7 @@ impl Routes {
     }
 
     #[inline]
-    pub fn resolve(&self, route: Route, now_us: u64) -> Destination {
+    pub(crate) fn resolve(&self, route: Route, now_us: u64) -> Destination {
         let found = match route {
             Route::Slot(slot) => self
                 .owners
@@ -154,37 +159,37 @@ impl Routes {
     }
 
     /// Returns the index of the home shard's primary: the first shard that has not been down for long.
-    pub fn home(&self, now_us: u64) -> Option<usize> {
+    pub(crate) fn home(&self, now_us: u64) -> Option<usize> {
         let is_usable =
             |node: &Node| node.unavailable_since_us.is_none_or(|since_us| now_us < since_us + HOME_GRACE_US);
         self.primaries().iter().position(is_usable).or((self.primary_count > 0).then_some(0))
     }
 
     /// Returns a route that stays with one slot of the current home shard, for a retry that needs its record.
-    pub fn pinned_home(&self, now_us: u64) -> Route {
+    pub(crate) fn pinned_home(&self, now_us: u64) -> Route {
         let first = self.home(now_us).and_then(|index| self.nodes[index].route.slots.iter().min());
         first.and_then(|range| SlotIndex::new(range.0)).map_or(Route::Home, Route::Slot)
     }
 
     /// Returns one route per shard that serves slots. Without such a shard, the only route times out.
-    pub fn all_shards(&self) -> Vec<Route> {
+    pub(crate) fn all_shards(&self) -> Vec<Route> {
         let routes: Vec<_> = self.primaries().iter().map(|node| Route::Shard(node.shard_id)).collect();
         if routes.is_empty() { vec![Route::Home] } else { routes }
     }
 
     /// Returns [`Self::all_shards`], followed by a route for each of the other available nodes.
-    pub fn all_nodes(&self) -> Vec<Route> {
+    pub(crate) fn all_nodes(&self) -> Vec<Route> {
         let others = self.nodes[self.primary_count..].iter().filter(|node| node.route.is_available);
         self.all_shards().into_iter().chain(others.map(|node| Route::Node(node.id))).collect()
     }
 
-    pub fn index_of(&self, id: u64) -> Option<usize> {
+    pub(crate) fn index_of(&self, id: u64) -> Option<usize> {
         self.nodes.iter().position(|node| node.id == id)
     }
 
     /// Returns the route to the `host:port` of a redirect. A node that listens on all addresses reports a host
     /// that differs from the view's, so the port alone decides if no host matches.
-    pub fn redirect_target(&self, endpoint: &str) -> Option<Route> {
+    pub(crate) fn redirect_target(&self, endpoint: &str) -> Option<Route> {
         let (host, port) = endpoint.rsplit_once(':')?;
         let port: u16 = port.parse().ok()?;
         let candidates = self.nodes.iter().filter(|node| node.route.address.port() == port);

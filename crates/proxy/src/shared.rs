@@ -32,7 +32,7 @@ pub struct PortOptions {
 
 /// The nodes' settings, which the proxy applies to its own clients too.
 #[derive(Default)]
-pub struct Settings {
+pub(crate) struct Settings {
     pub config: Config,
     pub tls: TlsSetup,
     pub secret: Vec<u8>,
@@ -40,52 +40,52 @@ pub struct Settings {
 
 /// The inbox and the statistics of a worker. The alignment keeps each worker's counters in its own cache lines.
 #[repr(align(128))]
-pub struct WorkerHandle {
+pub(crate) struct WorkerHandle {
     pub waker: Waker,
     pub accepted: Mutex<Vec<OwnedFd>>,
     /// The number of clients, including those in `accepted`.
     pub clients: AtomicU64,
     pub links: AtomicU64,
     pub requests: AtomicU64,
-    pub retries: AtomicU64,
-    pub timeouts: AtomicU64,
+    pub(crate) retries: AtomicU64,
+    pub(crate) timeouts: AtomicU64,
     /// The latest round that the worker has completed, and the latest that it has started (`worker/rounds.rs`).
-    pub completed_round: AtomicU64,
-    pub awaited_round: AtomicU64,
+    pub(crate) completed_round: AtomicU64,
+    pub(crate) awaited_round: AtomicU64,
     /// The worker's clients, and the number of the CLIENT LIST for which it has listed them.
-    pub client_list: Mutex<(u64, Vec<ClientLine>)>,
+    pub(crate) client_list: Mutex<(u64, Vec<ClientLine>)>,
 }
 
 /// A client's line in the reply to CLIENT LIST.
 #[derive(Clone)]
-pub struct ClientLine {
+pub(crate) struct ClientLine {
     pub id: u64,
-    pub is_subscribed: bool,
+    pub(crate) is_subscribed: bool,
     pub text: String,
 }
 
 /// The state that the threads of one port share.
-pub struct Shared {
+pub(crate) struct Shared {
     pub options: PortOptions,
     pub settings: Mutex<Arc<Settings>>,
     pub routes: Mutex<Arc<Routes>>,
     pub scripts: Mutex<ScriptCache>,
     pub workers: Vec<WorkerHandle>,
-    pub acceptor_waker: Waker,
+    pub(crate) acceptor_waker: Waker,
     /// The time at which a drain closes the remaining clients, or `u64::MAX` while the proxy is not draining.
-    pub drain_deadline_us: AtomicU64,
+    pub(crate) drain_deadline_us: AtomicU64,
     /// The acceptor has stopped, so the workers drain their clients.
-    pub is_draining: AtomicBool,
+    pub(crate) is_draining: AtomicBool,
     pub failure: Mutex<Option<String>>,
     pub connections_received: AtomicU64,
     pub connections_rejected: AtomicU64,
-    pub last_client_id: AtomicU64,
-    pub latest_round: AtomicU64,
-    pub client_lists_requested: AtomicU64,
+    pub(crate) last_client_id: AtomicU64,
+    pub(crate) latest_round: AtomicU64,
+    pub(crate) client_lists_requested: AtomicU64,
 }
 
 impl Shared {
-    pub fn new(options: PortOptions) -> io::Result<Self> {
+    pub(crate) fn new(options: PortOptions) -> io::Result<Self> {
         let handle = |_| {
             let [clients, links, requests, retries, timeouts, completed_round, awaited_round] =
                 Default::default();
@@ -120,22 +120,22 @@ impl Shared {
         })
     }
 
-    pub fn wake_workers(&self) {
+    pub(crate) fn wake_workers(&self) {
         self.workers.iter().for_each(|worker| worker.waker.wake());
     }
 
     /// Makes the acceptor stop and the workers drain their clients.
-    pub fn stop_accepting(&self) {
+    pub(crate) fn stop_accepting(&self) {
         self.is_draining.store(true, Ordering::SeqCst);
         self.acceptor_waker.wake();
         self.wake_workers();
     }
 
-    pub fn connected_clients(&self) -> u64 {
+    pub(crate) fn connected_clients(&self) -> u64 {
         self.sum(|worker| &worker.clients)
     }
 
-    pub fn stats(&self) -> [(&'static str, u64); 8] {
+    pub(crate) fn stats(&self) -> [(&'static str, u64); 8] {
         [
             ("workers", self.workers.len() as u64),
             ("connected_clients", self.connected_clients()),
@@ -154,6 +154,6 @@ impl Shared {
 }
 
 /// Locks a mutex, ignoring poisoning: a panic stops the proxy anyway.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

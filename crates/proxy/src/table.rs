@@ -2,25 +2,25 @@
 
 /// Identifies an entry of a [`Table`]. The default key identifies no entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Key {
+pub(crate) struct Key {
     index: u32,
     generation: u32,
 }
 
 impl Key {
     /// Encodes the key in the lower 63 bits.
-    pub fn to_bits(self) -> u64 {
+    pub(crate) fn to_bits(self) -> u64 {
         u64::from(self.index) << 32 | u64::from(self.generation)
     }
 
-    pub fn from_bits(bits: u64) -> Self {
+    pub(crate) fn from_bits(bits: u64) -> Self {
         Self { index: (bits >> 32) as u32, generation: bits as u32 }
     }
 }
 
 /// Stores boxed values in reusable positions. A reply for a removed client finds no entry, even if another
 /// client has taken its position.
-pub struct Table<T> {
+pub(crate) struct Table<T> {
     entries: Vec<(u32, Option<Box<T>>)>,
     free: Vec<u32>,
 }
@@ -32,12 +32,12 @@ impl<T> Default for Table<T> {
 }
 
 impl<T> Table<T> {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len() - self.free.len()
     }
 
     /// Inserts the value that `create` builds for its key.
-    pub fn insert<E>(&mut self, create: impl FnOnce(Key) -> Result<T, E>) -> Result<Key, E> {
+    pub(crate) fn insert<E>(&mut self, create: impl FnOnce(Key) -> Result<T, E>) -> Result<Key, E> {
         if self.free.is_empty() {
             self.free.push(self.entries.len() as u32);
             self.entries.push((0, None));
@@ -51,23 +51,23 @@ impl<T> Table<T> {
     }
 
     #[inline]
-    pub fn get(&self, key: Key) -> Option<&T> {
+    pub(crate) fn get(&self, key: Key) -> Option<&T> {
         self.entries.get(key.index as usize).filter(|entry| entry.0 == key.generation)?.1.as_deref()
     }
 
     #[inline]
-    pub fn get_mut(&mut self, key: Key) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, key: Key) -> Option<&mut T> {
         self.entries.get_mut(key.index as usize).filter(|entry| entry.0 == key.generation)?.1.as_deref_mut()
     }
 
-    pub fn remove(&mut self, key: Key) -> Option<Box<T>> {
+    pub(crate) fn remove(&mut self, key: Key) -> Option<Box<T>> {
         let value =
             self.entries.get_mut(key.index as usize).filter(|entry| entry.0 == key.generation)?.1.take()?;
         self.free.push(key.index);
         Some(value)
     }
 
-    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.entries.iter_mut().filter_map(|entry| entry.1.as_deref_mut())
     }
 }

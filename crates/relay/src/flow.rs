@@ -11,7 +11,7 @@ const READS_PER_PUMP_MAX: usize = 8;
 
 /// A socket and its readiness. Polling is edge-triggered, so the readiness has to be remembered.
 #[derive(Debug)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     pub socket: OwnedFd,
     /// True if a read may return data.
     pub is_readable: bool,
@@ -20,14 +20,14 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    pub fn new(socket: OwnedFd) -> Self {
+    pub(crate) fn new(socket: OwnedFd) -> Self {
         Self { socket, is_readable: true, has_hung_up: false }
     }
 }
 
 /// The side whose failure has stopped a direction permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FlowError {
+pub(crate) enum FlowError {
     /// Reading from the source failed before EOF.
     Source,
     /// Writing to the target failed.
@@ -37,7 +37,7 @@ pub enum FlowError {
 /// One direction of a connection. It buffers at most one read, and does not read while the buffer is
 /// non-empty, which applies backpressure to the sender.
 #[derive(Debug, Default)]
-pub struct Flow {
+pub(crate) struct Flow {
     pending: Vec<u8>,
     source_eof: bool,
     /// True once EOF has been forwarded to the target.
@@ -48,12 +48,12 @@ pub struct Flow {
 
 impl Flow {
     /// Returns true if everything that was read has been written to the target.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
     /// Queues `bytes` to be sent to the target before any further data.
-    pub fn enqueue(&mut self, bytes: &[u8]) {
+    pub(crate) fn enqueue(&mut self, bytes: &[u8]) {
         self.pending.extend_from_slice(bytes);
     }
 
@@ -63,7 +63,7 @@ impl Flow {
     /// # Errors
     ///
     /// Returns the side that failed.
-    pub fn pump(
+    pub(crate) fn pump(
         &mut self,
         mut source: Option<&mut Endpoint>,
         target: Option<&Endpoint>,

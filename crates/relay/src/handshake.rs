@@ -9,11 +9,11 @@ const ACCEPTED_REPLY: &[u8] = b"+OK\r\n";
 /// The errors that a client would also get from the primary directly. All others concern the handshake.
 const CLIENT_ERROR_PREFIXES: [&[u8]; 2] = [b"-ERR max number of clients", b"-DENIED"];
 /// The maximum length of the response.
-pub const RESPONSE_BYTES_MAX: usize = 512;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 512;
 
 /// The primary's response to the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HandshakeResponse {
+pub(crate) enum HandshakeResponse {
     /// More bytes are needed.
     Incomplete,
     Accepted,
@@ -26,7 +26,11 @@ pub enum HandshakeResponse {
 /// Encodes the handshake command that identifies the client. A loopback address is meaningless on another
 /// host, so it is sent as `-`, and the primary reports the relay's host instead. For a memcached client,
 /// `memcached_port` is the port that the client connected to.
-pub fn encode_handshake(client: Option<SocketAddr>, token: &str, memcached_port: Option<u16>) -> Vec<u8> {
+pub(crate) fn encode_handshake(
+    client: Option<SocketAddr>,
+    token: &str,
+    memcached_port: Option<u16>,
+) -> Vec<u8> {
     let remote = client.filter(|address| !address.ip().to_canonical().is_loopback());
     let address = remote.map_or_else(|| "-".to_owned(), |address| address.to_string());
     let port = memcached_port.map(|port| port.to_string());
@@ -40,14 +44,14 @@ pub fn encode_handshake(client: Option<SocketAddr>, token: &str, memcached_port:
 }
 
 /// Length of a header in memcached's binary protocol.
-pub const BINARY_HEADER_BYTES: usize = 24;
+pub(crate) const BINARY_HEADER_BYTES: usize = 24;
 const BINARY_REQUEST_MAGIC: u8 = 0x80;
 const BINARY_RESPONSE_MAGIC: u8 = 0x81;
 const TEMPORARY_FAILURE_STATUS: u8 = 0x86;
 
 /// Translates a RESP error for a memcached client. `received` is the start of the client's input, which
 /// reveals its protocol.
-pub fn to_memcached_error(error: &[u8], received: &[u8]) -> Vec<u8> {
+pub(crate) fn to_memcached_error(error: &[u8], received: &[u8]) -> Vec<u8> {
     let line = error.strip_prefix(b"-").unwrap_or(error);
     if received.len() < BINARY_HEADER_BYTES || received[0] != BINARY_REQUEST_MAGIC {
         return [b"SERVER_ERROR ", line].concat();
@@ -58,7 +62,7 @@ pub fn to_memcached_error(error: &[u8], received: &[u8]) -> Vec<u8> {
 }
 
 /// Classifies the handshake response from the bytes received so far.
-pub fn parse_response(received: &[u8]) -> HandshakeResponse {
+pub(crate) fn parse_response(received: &[u8]) -> HandshakeResponse {
     if received.starts_with(ACCEPTED_REPLY) {
         HandshakeResponse::Accepted
     } else if !received.contains(&b'\n') && received.len() < RESPONSE_BYTES_MAX {
@@ -71,7 +75,7 @@ pub fn parse_response(received: &[u8]) -> HandshakeResponse {
 }
 
 /// Length of the [`HandshakeResponse::Accepted`] response. Any bytes after it belong to the client.
-pub const ACCEPTED_REPLY_BYTES: usize = ACCEPTED_REPLY.len();
+pub(crate) const ACCEPTED_REPLY_BYTES: usize = ACCEPTED_REPLY.len();
 
 #[cfg(test)]
 mod tests {

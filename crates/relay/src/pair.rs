@@ -46,7 +46,7 @@ enum UpstreamState {
 
 /// The action that the event loop takes next for a pair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NextAction {
+pub(crate) enum NextAction {
     /// Wait for a socket event.
     Wait,
     /// Serve the pair again after the other pairs.
@@ -58,7 +58,7 @@ pub enum NextAction {
 }
 
 #[derive(Debug)]
-pub struct ConnectionPair {
+pub(crate) struct ConnectionPair {
     /// The plain port to which the client connected.
     pub port: u16,
     /// True if the client uses the memcached protocol.
@@ -77,7 +77,7 @@ pub struct ConnectionPair {
 }
 
 impl ConnectionPair {
-    pub fn new(socket: OwnedFd, address: Option<SocketAddr>, port: u16, now: Instant) -> Self {
+    pub(crate) fn new(socket: OwnedFd, address: Option<SocketAddr>, port: u16, now: Instant) -> Self {
         set_tcp_options(&socket);
         Self {
             port,
@@ -95,7 +95,7 @@ impl ConnectionPair {
 
     /// Directs the pair to the current primary. Returns true if this opened a new socket, which the caller
     /// must register.
-    pub fn route_to(&mut self, primary: Option<&Primary>, now: Instant) -> bool {
+    pub(crate) fn route_to(&mut self, primary: Option<&Primary>, now: Instant) -> bool {
         match &mut self.state {
             UpstreamState::Open(tunnel) => {
                 tunnel.set_superseded(self.primary.as_ref() != primary, now);
@@ -121,7 +121,7 @@ impl ConnectionPair {
     }
 
     /// Makes as much progress as possible without blocking.
-    pub fn serve(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
+    pub(crate) fn serve(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
         let deadline = self.accepted_at + PRIMARY_WAIT_TIMEOUT;
         if self.is_awaiting_primary() {
             if now >= deadline {
@@ -147,12 +147,12 @@ impl ConnectionPair {
     }
 
     /// Returns true if no primary has accepted the client yet.
-    pub fn is_awaiting_primary(&self) -> bool {
+    pub(crate) fn is_awaiting_primary(&self) -> bool {
         !matches!(self.state, UpstreamState::Open(_))
     }
 
     /// Gives up the connection to the primary if a partition has stalled it. Returns `None` if it has not.
-    pub fn reset_if_stalled(&mut self) -> Option<NextAction> {
+    pub(crate) fn reset_if_stalled(&mut self) -> Option<NextAction> {
         let upstream = self.upstream.as_ref().filter(|upstream| is_stalled(&upstream.socket))?;
         reset_on_close(&upstream.socket);
         if let UpstreamState::Open(tunnel) = &mut self.state {
@@ -164,7 +164,7 @@ impl ConnectionPair {
 
     /// Advances a graceful shutdown. Requests are forwarded until the connection is idle, or until
     /// `is_overdue`. Returns true once the pair can be closed.
-    pub fn drain(&mut self, is_overdue: bool, now: Instant) -> bool {
+    pub(crate) fn drain(&mut self, is_overdue: bool, now: Instant) -> bool {
         let UpstreamState::Open(tunnel) = &mut self.state else { return is_overdue };
         if is_overdue || tunnel.is_idle(now) {
             tunnel.close_input(self.upstream.as_ref());

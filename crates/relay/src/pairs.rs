@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::pair::ConnectionPair;
 
 #[derive(Debug, Default)]
-pub struct ConnectionPairs {
+pub(crate) struct ConnectionPairs {
     slots: Vec<Option<ConnectionPair>>,
     free: Vec<usize>,
     /// Indexes removed since the last [`ConnectionPairs::recycle_indexes`]. They cannot be reused yet,
@@ -17,11 +17,11 @@ pub struct ConnectionPairs {
 }
 
 impl ConnectionPairs {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slots.len() - self.free.len() - self.removed.len()
     }
 
-    pub fn add(&mut self, pair: ConnectionPair) -> usize {
+    pub(crate) fn add(&mut self, pair: ConnectionPair) -> usize {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.deadlines.push(None);
@@ -31,12 +31,12 @@ impl ConnectionPairs {
         index
     }
 
-    pub fn get(&mut self, index: usize) -> Option<&mut ConnectionPair> {
+    pub(crate) fn get(&mut self, index: usize) -> Option<&mut ConnectionPair> {
         self.slots.get_mut(index)?.as_mut()
     }
 
     /// Removes a pair and closes both of its connections.
-    pub fn remove(&mut self, index: usize) {
+    pub(crate) fn remove(&mut self, index: usize) {
         if self.slots[index].take().is_some() {
             self.set_timer(index, None);
             self.removed.push(index);
@@ -44,16 +44,16 @@ impl ConnectionPairs {
     }
 
     /// Makes the indexes of removed pairs available again. Call it only after all polled events are handled.
-    pub fn recycle_indexes(&mut self) {
+    pub(crate) fn recycle_indexes(&mut self) {
         self.free.append(&mut self.removed);
     }
 
-    pub fn indexes(&self) -> Vec<usize> {
+    pub(crate) fn indexes(&self) -> Vec<usize> {
         (0..self.slots.len()).filter(|index| self.slots[*index].is_some()).collect()
     }
 
     /// Sets or clears the pair's timer, replacing any previous one.
-    pub fn set_timer(&mut self, index: usize, time: Option<Instant>) {
+    pub(crate) fn set_timer(&mut self, index: usize, time: Option<Instant>) {
         if self.deadlines[index] == time {
             return;
         }
@@ -66,12 +66,12 @@ impl ConnectionPairs {
     }
 
     /// Returns the earliest timer deadline.
-    pub fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(time, _)| *time)
     }
 
     /// Returns the indexes of the pairs whose timers have expired.
-    pub fn due_indexes(&self, now: Instant) -> Vec<usize> {
+    pub(crate) fn due_indexes(&self, now: Instant) -> Vec<usize> {
         self.timers.iter().take_while(|(time, _)| *time <= now).map(|(_, index)| *index).collect()
     }
 }

@@ -12,7 +12,7 @@ const EVENTS_MAX: usize = 256;
 
 /// Identifies the socket that an event belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     Control,
     /// A listening socket, by listener index.
     Listener(usize),
@@ -45,57 +45,57 @@ impl Source {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Event {
+pub(crate) struct Event {
     pub source: Source,
     flags: epoll::EventFlags,
 }
 
 impl Event {
-    pub fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::IN) || self.has_hung_up()
     }
 
     /// Returns true if the peer has closed its write half.
-    pub fn has_hung_up(&self) -> bool {
+    pub(crate) fn has_hung_up(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::RDHUP) || self.is_lost()
     }
 
     /// Returns true if the connection is closed in both directions or has failed.
-    pub fn is_lost(&self) -> bool {
+    pub(crate) fn is_lost(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::HUP | epoll::EventFlags::ERR)
     }
 }
 
 #[derive(Debug)]
-pub struct Poll {
+pub(crate) struct Poll {
     fd: OwnedFd,
 }
 
 impl Poll {
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         Ok(Self { fd: epoll::create(epoll::CreateFlags::CLOEXEC)? })
     }
 
     /// Registers a connection for all events, edge-triggered.
-    pub fn register(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
+    pub(crate) fn register(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
         let flags =
             epoll::EventFlags::IN | epoll::EventFlags::OUT | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
         Ok(epoll::add(&self.fd, socket, source.to_data(), flags)?)
     }
 
     /// Registers a socket for read events, level-triggered.
-    pub fn register_readable(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
+    pub(crate) fn register_readable(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
         Ok(epoll::add(&self.fd, socket, source.to_data(), epoll::EventFlags::IN)?)
     }
 
     /// Deregisters a socket that stays open because other processes share it.
-    pub fn deregister(&self, socket: &impl AsFd) {
+    pub(crate) fn deregister(&self, socket: &impl AsFd) {
         // Ignore the error if the socket was not registered.
         let _ = epoll::delete(&self.fd, socket);
     }
 
     /// Waits for events until the timeout expires.
-    pub fn wait(&self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
+    pub(crate) fn wait(&self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
         let timeout = timeout.map(|timeout| Timespec {
             tv_sec: timeout.as_secs() as i64,
             tv_nsec: i64::from(timeout.subsec_nanos()),

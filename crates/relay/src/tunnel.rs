@@ -22,7 +22,7 @@ const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 const IDLE_THRESHOLD: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
-pub struct Tunnel {
+pub(crate) struct Tunnel {
     to_primary: Flow,
     to_client: Flow,
     /// True once the client's input is discarded instead of forwarded.
@@ -38,7 +38,7 @@ pub struct Tunnel {
 
 impl Tunnel {
     /// Creates a tunnel. `received` holds the bytes that followed the handshake response.
-    pub fn new(received: &[u8], now: Instant) -> Self {
+    pub(crate) fn new(received: &[u8], now: Instant) -> Self {
         let mut to_client = Flow::default();
         to_client.enqueue(received);
         Self {
@@ -53,23 +53,23 @@ impl Tunnel {
     }
 
     /// Records whether the route names another primary. It may do so only briefly.
-    pub fn set_superseded(&mut self, is_superseded: bool, now: Instant) {
+    pub(crate) fn set_superseded(&mut self, is_superseded: bool, now: Instant) {
         self.superseded_at = is_superseded.then(|| self.superseded_at.unwrap_or(now));
     }
 
     /// Returns true if no request appears to be in flight, judging by traffic alone.
-    pub fn is_idle(&self, now: Instant) -> bool {
+    pub(crate) fn is_idle(&self, now: Instant) -> bool {
         let is_drained = self.to_primary.is_empty() && self.to_client.is_empty() && self.is_answered;
         is_drained && now >= self.copied_at + IDLE_THRESHOLD
     }
 
     /// Returns true if the primary has closed the connection and the client has received all of its replies.
-    pub fn is_delivered(&self, client: &Endpoint) -> bool {
+    pub(crate) fn is_delivered(&self, client: &Endpoint) -> bool {
         self.to_client.eof_forwarded && !has_undelivered_output(&client.socket)
     }
 
     /// Stops forwarding the client's requests, which makes the primary close the connection.
-    pub fn close_input(&mut self, upstream: Option<&Endpoint>) {
+    pub(crate) fn close_input(&mut self, upstream: Option<&Endpoint>) {
         if !std::mem::replace(&mut self.is_input_closed, true)
             && let Some(upstream) = upstream
         {
@@ -79,7 +79,7 @@ impl Tunnel {
     }
 
     /// Copies the available data in both directions. `upstream` is `None` once the primary is lost.
-    pub fn forward(
+    pub(crate) fn forward(
         &mut self,
         client: &mut Endpoint,
         upstream: &mut Option<Endpoint>,
@@ -130,7 +130,7 @@ impl Tunnel {
     }
 
     /// Resets the connection to the primary. The client is reset too, unless replies are on their way to it.
-    pub fn lose_primary(&mut self, client: &Endpoint, upstream: &mut Option<Endpoint>) -> NextAction {
+    pub(crate) fn lose_primary(&mut self, client: &Endpoint, upstream: &mut Option<Endpoint>) -> NextAction {
         if self.to_client.is_empty() && !has_undelivered_output(&client.socket) {
             return abort(client, upstream);
         }

@@ -18,13 +18,13 @@ pub(super) struct Discarder {
 
 impl Discarder {
     /// Prepares to discard `strings` bulk strings, the first of which has `bytes` bytes.
-    pub fn new(bytes: u64, strings: u32) -> Self {
+    pub(crate) fn new(bytes: u64, strings: u32) -> Self {
         Self { bytes, strings, line: Vec::new() }
     }
 
     /// Skips the received part of the current string and its terminator. Returns the offset after the
     /// terminator and whether it is a CRLF, or `None` if more input is needed.
-    pub fn skip_block(&mut self, bytes: &[u8]) -> Option<(usize, bool)> {
+    pub(crate) fn skip_block(&mut self, bytes: &[u8]) -> Option<(usize, bool)> {
         let mut at = self.bytes.min(bytes.len() as u64) as usize;
         self.bytes -= at as u64;
         while self.line.len() < CRLF.len() {
@@ -36,7 +36,7 @@ impl Discarder {
 
     /// Skips the received part of a value that has no terminator. Returns its end offset, or `None` if more
     /// input is needed.
-    pub fn skip_value(&mut self, bytes: &[u8]) -> Option<usize> {
+    pub(crate) fn skip_value(&mut self, bytes: &[u8]) -> Option<usize> {
         let skipped = self.bytes.min(bytes.len() as u64);
         self.bytes -= skipped;
         (self.bytes == 0).then_some(skipped as usize)
@@ -45,7 +45,7 @@ impl Discarder {
     /// Skips the received part of the remaining bulk strings. Returns the command's end offset, or `None` if
     /// more input is needed. `header` parses a complete bulk string header, and returns the length as the
     /// first tuple element.
-    pub fn skip_command(
+    pub(crate) fn skip_command(
         &mut self,
         bytes: &[u8],
         header: impl Fn(&[u8]) -> Result<Option<(u64, usize)>, ProtocolError>,

@@ -302,11 +302,6 @@ impl Reply {
         self.queue.mark()
     }
 
-    /// Returns whether nothing has been written since `mark`.
-    pub fn is_at(&self, mark: Mark) -> bool {
-        self.queue.is_at(mark)
-    }
-
     /// Removes and returns all output as one buffer. That output must still be unsent.
     pub fn take_all(&mut self) -> Vec<u8> {
         self.queue.take_since(Mark::default())

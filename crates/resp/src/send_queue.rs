@@ -249,11 +249,6 @@ impl SendQueue {
         Mark { chunks: self.chunks.len(), tail: self.tail.len() }
     }
 
-    /// Returns whether nothing has been written since `mark`.
-    pub(super) fn is_at(&self, mark: Mark) -> bool {
-        self.chunks.len() == mark.chunks && self.tail.len() == mark.tail
-    }
-
     /// Inserts bytes at `mark`. Nothing after the mark may have been sent.
     pub fn insert(&mut self, mark: Mark, bytes: Vec<u8>) {
         let Mark { chunks, tail: at } = mark;

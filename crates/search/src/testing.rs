@@ -3,14 +3,14 @@
 use pycluster_hashing::Rng;
 
 /// A seeded generator of indexes.
-pub struct Random(Rng);
+pub(crate) struct Random(Rng);
 
 impl Random {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(Rng::from_seed(seed))
     }
 
-    pub fn below(&mut self, limit: usize) -> usize {
+    pub(crate) fn below(&mut self, limit: usize) -> usize {
         (self.0.next_u64() % limit as u64) as usize
     }
 }

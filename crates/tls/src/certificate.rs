@@ -11,22 +11,22 @@ use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName};
 use x509_cert::spki::{ObjectIdentifier, SubjectPublicKeyInfoRef};
 
 /// A parsed X.509 certificate.
-pub struct Certificate(x509_cert::Certificate);
+pub(crate) struct Certificate(x509_cert::Certificate);
 
 impl Certificate {
     /// Parses a DER certificate. Returns `None` if it is malformed.
-    pub fn from_der(der: &[u8]) -> Option<Self> {
+    pub(crate) fn from_der(der: &[u8]) -> Option<Self> {
         Some(Self(x509_cert::Certificate::from_der(der).ok()?))
     }
 
     /// Returns the subject's first common name.
-    pub fn common_name(&self) -> Option<String> {
+    pub(crate) fn common_name(&self) -> Option<String> {
         let name = self.0.tbs_certificate().subject().common_name().ok()??;
         Some(name.value().into_owned())
     }
 
     /// Returns the URIs among the subject alternative names.
-    pub fn uris(&self) -> Vec<String> {
+    pub(crate) fn uris(&self) -> Vec<String> {
         let Ok(Some((_, names))) = self.0.tbs_certificate().get_extension::<SubjectAltName>() else {
             return Vec::new();
         };
@@ -38,19 +38,19 @@ impl Certificate {
     }
 
     /// Returns the expiry time, as a duration since the Unix epoch.
-    pub fn valid_until(&self) -> Duration {
+    pub(crate) fn valid_until(&self) -> Duration {
         self.0.tbs_certificate().validity().not_after.to_unix_duration()
     }
 
     /// Returns whether the certificate is valid at `time`, a duration since the Unix epoch.
-    pub fn is_valid_at(&self, time: Duration) -> bool {
+    pub(crate) fn is_valid_at(&self, time: Duration) -> bool {
         let begin = self.0.tbs_certificate().validity().not_before.to_unix_duration();
         (begin..=self.valid_until()).contains(&time)
     }
 
     /// Returns whether this is an X.509 v1 or CA certificate. WebPKI accepts neither as an end-entity
     /// certificate.
-    pub fn is_v1_or_ca(&self) -> bool {
+    pub(crate) fn is_v1_or_ca(&self) -> bool {
         let body = self.0.tbs_certificate();
         body.version() == Version::V1
             || matches!(body.get_extension::<BasicConstraints>(), Ok(Some((_, constraints))) if constraints.ca)
@@ -58,7 +58,7 @@ impl Certificate {
 
     /// Returns whether the extended key usage allows `purpose`. Without that extension, every purpose is
     /// allowed.
-    pub fn allows_purpose(&self, purpose: ObjectIdentifier) -> bool {
+    pub(crate) fn allows_purpose(&self, purpose: ObjectIdentifier) -> bool {
         match self.0.tbs_certificate().get_extension::<ExtendedKeyUsage>() {
             Ok(None) => true,
             Ok(Some((_, usage))) => usage.0.contains(&purpose),
@@ -67,20 +67,24 @@ impl Certificate {
     }
 
     /// Returns whether the certificate is self-issued.
-    pub fn is_root(&self) -> bool {
+    pub(crate) fn is_root(&self) -> bool {
         let body = self.0.tbs_certificate();
         body.issuer() == body.subject()
     }
 
     /// Returns whether `key` is the certificate's public key.
-    pub fn has_key(&self, key: &SubjectPublicKeyInfoDer<'_>) -> bool {
+    pub(crate) fn has_key(&self, key: &SubjectPublicKeyInfoDer<'_>) -> bool {
         let own = &self.0.tbs_certificate().subject_public_key_info().subject_public_key;
         SubjectPublicKeyInfoRef::from_der(key)
             .is_ok_and(|key| key.subject_public_key.raw_bytes() == own.raw_bytes())
     }
 
     /// Returns whether `issuer` signed this certificate.
-    pub fn is_signed_by(&self, issuer: &Self, algorithms: &[&dyn SignatureVerificationAlgorithm]) -> bool {
+    pub(crate) fn is_signed_by(
+        &self,
+        issuer: &Self,
+        algorithms: &[&dyn SignatureVerificationAlgorithm],
+    ) -> bool {
         let (body, by) = (self.0.tbs_certificate(), issuer.0.tbs_certificate());
         let Ok(signed) = body.to_der() else { return false };
         let Some(method) = algorithm_id_bytes(self.0.signature_algorithm()) else { return false };
@@ -92,7 +96,7 @@ impl Certificate {
     }
 
     /// Verifies a signature with the certificate's public key.
-    pub fn verify_signature(
+    pub(crate) fn verify_signature(
         &self,
         algorithm: &dyn SignatureVerificationAlgorithm,
         message: &[u8],

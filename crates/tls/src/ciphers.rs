@@ -14,13 +14,13 @@ use sm4::Sm4;
 type Decrypt = fn(&[u8], &[u8], &[u8]) -> Option<Vec<u8>>;
 
 /// A block cipher in CBC mode.
-pub struct Cipher {
+pub(crate) struct Cipher {
     /// The name used in a PEM `DEK-Info` header.
     name: &'static str,
     /// The ASN.1 object identifier, or empty if there is none.
     oid: &'static str,
     pub key_bytes: usize,
-    pub iv_bytes: usize,
+    pub(crate) iv_bytes: usize,
     decrypt: Decrypt,
 }
 
@@ -62,17 +62,17 @@ fn decrypt<C: BlockCipherDecrypt + KeyInit>(key: &[u8], iv: &[u8], data: &[u8]) 
 
 impl Cipher {
     /// Looks up a cipher by its name in a PEM header.
-    pub fn by_name(name: &str) -> Option<&'static Self> {
+    pub(crate) fn by_name(name: &str) -> Option<&'static Self> {
         const { &CIPHERS }.iter().find(|cipher| cipher.name.eq_ignore_ascii_case(name))
     }
 
     /// Looks up a cipher by its OID in dotted notation.
-    pub fn by_oid(oid: &str) -> Option<&'static Self> {
+    pub(crate) fn by_oid(oid: &str) -> Option<&'static Self> {
         const { &CIPHERS }.iter().find(|cipher| cipher.oid == oid)
     }
 
     /// Decrypts `data`. Returns `None` if decryption fails, as with a wrong key.
-    pub fn decrypt(&self, key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn decrypt(&self, key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
         (self.decrypt)(key, iv, data)
     }
 }

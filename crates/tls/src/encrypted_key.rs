@@ -12,7 +12,7 @@ use super::ciphers::Cipher;
 
 /// The reason why a key cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DecryptError {
+pub(crate) enum DecryptError {
     WrongPassword,
     /// The encryption scheme is unknown, or the file is corrupt.
     UnknownFormat,
@@ -39,7 +39,7 @@ impl KeyedCipher {
 ///
 /// # Errors
 /// Fails if the password is wrong or the format is unknown.
-pub fn decrypt_pkcs8(encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, DecryptError> {
+pub(crate) fn decrypt_pkcs8(encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, DecryptError> {
     let parts = AnyRef::from_der(encrypted).and_then(|any| {
         any.sequence(|reader| {
             let scheme = AlgorithmIdentifierRef::decode(reader)?;
@@ -55,7 +55,11 @@ pub fn decrypt_pkcs8(encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, DecryptEr
 ///
 /// # Errors
 /// Fails if the password is wrong or the format is unknown.
-pub fn decrypt_with_header(info: &str, encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, DecryptError> {
+pub(crate) fn decrypt_with_header(
+    info: &str,
+    encrypted: &[u8],
+    pass: &[u8],
+) -> Result<Vec<u8>, DecryptError> {
     cipher_from_header(info, pass).ok_or(DecryptError::UnknownFormat)?.decrypt(encrypted)
 }
 

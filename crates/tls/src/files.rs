@@ -23,7 +23,7 @@ const INVALID_PEM_ERROR: &str = "the file is not valid PEM";
 ///
 /// # Errors
 /// Returns a message for the administrator if the file is unreadable, corrupt or has no certificate.
-pub fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |reason: &str| format!("Failed to load certificate: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&error_message(&error)))?;
     match parse_certificates(&bytes) {
@@ -53,7 +53,11 @@ fn first_der_element(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
 ///
 /// # Errors
 /// Returns a message for the administrator if the key is missing, unreadable or cannot be decrypted.
-pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKeyDer<'static>, String> {
+pub(crate) fn read_key(
+    path: &str,
+    pass: &[u8],
+    pass_setting: &str,
+) -> Result<PrivateKeyDer<'static>, String> {
     let failed = |reason: &str| format!("Failed to load private key: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&error_message(&error)))?;
     let blocks = pem::parse_blocks(&bytes).ok_or_else(|| failed(INVALID_PEM_ERROR))?;
@@ -87,7 +91,10 @@ pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKe
 ///
 /// # Errors
 /// Returns a message for the administrator if a given path is unreadable or has no certificate.
-pub fn read_ca_certificates(file: &str, directory: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn read_ca_certificates(
+    file: &str,
+    directory: &str,
+) -> Result<Vec<CertificateDer<'static>>, String> {
     let mut found = if file.is_empty() { Vec::new() } else { read_ca_file(file)? };
     if !directory.is_empty() {
         let failed = |error: io::Error| {

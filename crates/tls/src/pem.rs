@@ -8,7 +8,7 @@ const BOUNDARY_SUFFIX: &str = "-----";
 
 /// A PEM block.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Block {
+pub(crate) struct Block {
     /// The block type, such as `CERTIFICATE`.
     pub label: String,
     /// The `Name: value` header lines.
@@ -18,12 +18,12 @@ pub struct Block {
 
 impl Block {
     /// Returns the value of a header.
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, text)| text.as_str())
     }
 
     /// Decodes the block's contents. Returns `None` if the base64 is invalid.
-    pub fn decode(&self) -> Option<Vec<u8>> {
+    pub(crate) fn decode(&self) -> Option<Vec<u8>> {
         Base64::decode_vec(&self.base64).ok()
     }
 }
@@ -31,7 +31,7 @@ impl Block {
 /// Parses the blocks in a file, ignoring any text between them. Returns `None` if a block is unterminated.
 ///
 /// All line endings are accepted. Byte-order marks are ignored, even in the middle of concatenated files.
-pub fn parse_blocks(file: &[u8]) -> Option<Vec<Block>> {
+pub(crate) fn parse_blocks(file: &[u8]) -> Option<Vec<Block>> {
     let text = decode_text(file).replace('\u{feff}', "\n");
     let (mut blocks, mut open) = (Vec::new(), None::<Block>);
     for line in text.split(['\n', '\r']).map(str::trim) {

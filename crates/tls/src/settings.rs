@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::SystemTime;
 
 /// A file's modification time, inode and size.
-pub type FileStamp = (SystemTime, u64, u64);
+pub(crate) type FileStamp = (SystemTime, u64, u64);
 
 /// Whether clients must present a certificate (`tls-auth-clients`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl Default for TlsSettings {
 
 impl TlsSettings {
     /// Returns the configured paths, each with a stamp that changes when the file is written or replaced.
-    pub fn file_stamps(&self) -> Vec<(String, Option<FileStamp>)> {
+    pub(crate) fn file_stamps(&self) -> Vec<(String, Option<FileStamp>)> {
         let named = [
             &self.cert_file,
             &self.key_file,
@@ -141,7 +141,7 @@ impl TlsSettings {
     }
 
     /// Returns whether clients can connect with TLS.
-    pub fn accepts_tls(&self) -> bool {
+    pub(crate) fn accepts_tls(&self) -> bool {
         self.port != 0 || (self.is_member && !self.cert_file.is_empty())
     }
 
@@ -152,7 +152,7 @@ impl TlsSettings {
     }
 
     /// Returns whether a CA file or directory is configured.
-    pub fn has_ca(&self) -> bool {
+    pub(crate) fn has_ca(&self) -> bool {
         !self.ca_cert_file.is_empty() || !self.ca_cert_dir.is_empty()
     }
 

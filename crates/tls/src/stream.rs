@@ -1,4 +1,7 @@
 //! Encrypts and decrypts the TLS records of one connection.
+//!
+//! Entire reply buffers are encrypted, up to the amount that the socket accepts. Decrypted input that does
+//! not fit in the read buffer is processed in the next batch, because the socket does not signal it again.
 
 use std::io::{self, BufRead, IoSlice, Write};
 use std::mem::MaybeUninit;
@@ -67,7 +70,7 @@ impl TlsStream {
     }
 
     /// Returns whether the handshake is still in progress.
-    pub fn is_handshaking(&self) -> bool {
+    pub(crate) fn is_handshaking(&self) -> bool {
         self.connection.is_handshaking()
     }
 

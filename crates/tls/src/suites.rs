@@ -5,7 +5,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use super::settings::TlsSettings;
 
 /// Returns the crypto provider, restricted to the suites that `tls-ciphersuites` and `tls-ciphers` allow.
-pub fn build_crypto_provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
+pub(crate) fn build_crypto_provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
     #[expect(deprecated, reason = "the suggested replacement needs more than a C compiler to build")]
     let mut provider = ring::default_provider();
     let wanted: Vec<&str> = settings.ciphersuites.split(':').filter(|name| !name.is_empty()).collect();

@@ -1,4 +1,6 @@
 //! The transport of a connection: plaintext or TLS, detected from its first byte.
+//!
+//! A TLS handshake starts with the byte `0x16`, and no command does.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;

@@ -21,7 +21,7 @@ use super::certificate::Certificate;
 
 /// The peer's role in the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerRole {
+pub(crate) enum PeerRole {
     Client,
     Server,
 }
@@ -34,7 +34,7 @@ impl PeerRole {
 
 /// The trusted CA certificates and the crypto provider that verifies signatures.
 #[derive(Debug)]
-pub struct TrustStore {
+pub(crate) struct TrustStore {
     ca_certificates: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
@@ -47,7 +47,7 @@ impl TrustStore {
     ///
     /// # Errors
     /// Fails if a certificate is invalid.
-    pub fn new(
+    pub(crate) fn new(
         ca_certificates: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, String> {
@@ -68,12 +68,12 @@ impl TrustStore {
     }
 
     /// Returns the verifier for standard WebPKI client chains, if any CA is configured.
-    pub fn client_verifier(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
+    pub(crate) fn client_verifier(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
         self.client_verifier.as_ref()
     }
 
     /// Appends the known intermediate CAs to a chain, because peers may have only the root.
-    pub fn complete_chain(&self, chain: &mut Vec<CertificateDer<'static>>) {
+    pub(crate) fn complete_chain(&self, chain: &mut Vec<CertificateDer<'static>>) {
         let algorithms = self.provider.signature_verification_algorithms.all;
         while let Some(last) = chain.last().and_then(|last| Certificate::from_der(last))
             && !last.is_root()
@@ -88,7 +88,7 @@ impl TrustStore {
 
     /// Verifies the peer's certificate. As in Redis, the host name is not checked, because nodes are reached
     /// by address.
-    pub fn verify(
+    pub(crate) fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -135,7 +135,7 @@ impl TrustStore {
     }
 
     /// Verifies the handshake signature, which proves that the peer has the certificate's private key.
-    pub fn verify_signature(
+    pub(crate) fn verify_signature(
         &self,
         message: &[u8],
         end_entity: &CertificateDer<'_>,
@@ -165,7 +165,7 @@ impl TrustStore {
     }
 
     /// Returns the signature schemes that the peer may use.
-    pub fn signature_schemes(&self) -> Vec<SignatureScheme> {
+    pub(crate) fn signature_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
 }

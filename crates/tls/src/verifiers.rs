@@ -38,8 +38,8 @@ macro_rules! signatures {
 
 /// Verifies the servers that this node connects to.
 #[derive(Debug)]
-pub struct ServerVerifier {
-    pub trust: Arc<TrustStore>,
+pub(crate) struct ServerVerifier {
+    pub(crate) trust: Arc<TrustStore>,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -60,10 +60,10 @@ impl ServerCertVerifier for ServerVerifier {
 
 /// Verifies client certificates.
 #[derive(Debug)]
-pub struct ClientVerifier {
-    pub trust: Arc<TrustStore>,
+pub(crate) struct ClientVerifier {
+    pub(crate) trust: Arc<TrustStore>,
     /// Whether every client must present a certificate.
-    pub is_mandatory: bool,
+    pub(crate) is_mandatory: bool,
 }
 
 impl ClientCertVerifier for ClientVerifier {

@@ -18,13 +18,13 @@ pub(crate) struct Distance {
 }
 
 impl Distance {
-    pub fn new(params: &VectorParams) -> Self {
+    pub(crate) fn new(params: &VectorParams) -> Self {
         let VectorParams { metric, element_type, .. } = *params;
         Self { metric, element_type, kernels: Kernels::fastest(element_type) }
     }
 
     #[inline]
-    pub fn between(&self, a_row: &[u8], b_row: &[u8]) -> f64 {
+    pub(crate) fn between(&self, a_row: &[u8], b_row: &[u8]) -> f64 {
         match self.metric {
             Metric::L2 => self.squared_l2(a_row, b_row),
             Metric::InnerProduct => 1.0 - self.dot(a_row, b_row),
@@ -37,7 +37,7 @@ impl Distance {
     }
 
     /// The squared Euclidean distance after mapping each vector `x` to `x / |x|^2`.
-    pub fn inverted_l2(&self, a_row: &[u8], b_row: &[u8]) -> f64 {
+    pub(crate) fn inverted_l2(&self, a_row: &[u8], b_row: &[u8]) -> f64 {
         let squared_l2 = self.squared_l2(a_row, b_row);
         let scale = split_row(a_row).1 * split_row(b_row).1;
         // The mapping takes a zero vector to infinity.

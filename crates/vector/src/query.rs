@@ -22,11 +22,11 @@ pub(crate) struct Query<'a> {
 }
 
 impl Query<'_> {
-    pub fn scan(&mut self, k: usize, radius: f64) -> Result<Vec<Ranked>, Interrupted> {
+    pub(crate) fn scan(&mut self, k: usize, radius: f64) -> Result<Vec<Ranked>, Interrupted> {
         scan(self.store, self.row, k, radius, self.filter, self.keep_going)
     }
 
-    pub fn knn(&mut self, graph: &Graph, k: usize, ef: usize) -> Result<Vec<Ranked>, Interrupted> {
+    pub(crate) fn knn(&mut self, graph: &Graph, k: usize, ef: usize) -> Result<Vec<Ranked>, Interrupted> {
         let ef = ef.max(k);
         // A filter makes the search pass through proportionally more nodes.
         let unfiltered_ef = ef.saturating_mul(self.store.len()) / self.candidate_count().max(1);
@@ -43,7 +43,7 @@ impl Query<'_> {
         self.scan(k, f64::INFINITY)
     }
 
-    pub fn range(
+    pub(crate) fn range(
         &mut self,
         graph: &Graph,
         radius: f64,

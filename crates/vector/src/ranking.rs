@@ -12,13 +12,13 @@ pub(crate) struct Ranked<T = u32> {
 
 impl<T> Ranked<T> {
     #[inline]
-    pub fn new(id: T, distance: f64) -> Self {
+    pub(crate) fn new(id: T, distance: f64) -> Self {
         // Adding zero turns -0 into +0.
         Self { key: flip_if_negative((distance + 0.0).to_bits() as i64), id }
     }
 
     #[inline]
-    pub fn distance(&self) -> f64 {
+    pub(crate) fn distance(&self) -> f64 {
         f64::from_bits(flip_if_negative(self.key) as u64)
     }
 }
@@ -35,13 +35,13 @@ pub(crate) struct Nearest {
 }
 
 impl Nearest {
-    pub fn new(capacity: usize) -> Self {
+    pub(crate) fn new(capacity: usize) -> Self {
         Self { heap: BinaryHeap::with_capacity(capacity.min(256)), capacity }
     }
 
     /// The distance beyond which an item is certain to be rejected.
     #[inline]
-    pub fn bound(&self) -> f64 {
+    pub(crate) fn bound(&self) -> f64 {
         match self.heap.peek() {
             Some(farthest) if self.heap.len() == self.capacity => farthest.distance(),
             _ => f64::INFINITY,
@@ -49,7 +49,7 @@ impl Nearest {
     }
 
     #[inline]
-    pub fn offer(&mut self, item: Ranked) {
+    pub(crate) fn offer(&mut self, item: Ranked) {
         if self.heap.len() < self.capacity {
             self.heap.push(item);
         } else if let Some(mut farthest) = self.heap.peek_mut()
@@ -60,7 +60,7 @@ impl Nearest {
     }
 
     /// The retained items, nearest first.
-    pub fn into_sorted(self) -> Vec<Ranked> {
+    pub(crate) fn into_sorted(self) -> Vec<Ranked> {
         let mut items = self.heap.into_vec();
         items.sort_unstable();
         items

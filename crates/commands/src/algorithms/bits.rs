@@ -2,7 +2,7 @@
 
 /// Returns the number of set bits.
 #[inline]
-pub fn popcount(bytes: &[u8]) -> u64 {
+pub(crate) fn popcount(bytes: &[u8]) -> u64 {
     #[cfg(target_arch = "x86_64")]
     if bytes.len() >= SIMD_BYTES_MIN && std::arch::is_x86_feature_detected!("avx2") {
         // SAFETY: AVX2 support was just detected at run time, and every CPU with AVX2 also has POPCNT.
@@ -31,7 +31,7 @@ fn popcount_by_words(bytes: &[u8]) -> u64 {
 }
 
 /// Returns the number of set bits in `first..=last`. The range must lie within `bytes`.
-pub fn popcount_in_range(bytes: &[u8], first: u64, last: u64) -> u64 {
+pub(crate) fn popcount_in_range(bytes: &[u8], first: u64, last: u64) -> u64 {
     let (first_byte, last_byte) = (byte_index_of(first), byte_index_of(last));
     let before = bytes[first_byte] & !head_mask(first);
     let after = bytes[last_byte] & !tail_mask(last);
@@ -39,7 +39,7 @@ pub fn popcount_in_range(bytes: &[u8], first: u64, last: u64) -> u64 {
 }
 
 /// Returns the position of the first bit equal to `bit` in `first..=last`. The range must lie within `bytes`.
-pub fn find_bit_in_range(bytes: &[u8], bit: bool, first: u64, last: u64) -> Option<u64> {
+pub(crate) fn find_bit_in_range(bytes: &[u8], bit: bool, first: u64, last: u64) -> Option<u64> {
     let (first_byte, last_byte) = (byte_index_of(first), byte_index_of(last));
     // Invert the byte if necessary, so that matching bits are ones.
     let wanted = |index: usize| if bit { bytes[index] } else { !bytes[index] };
@@ -86,7 +86,7 @@ fn find_byte_other_than(bytes: &[u8], byte: u8) -> Option<usize> {
 
 /// A bitwise operation on two strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub(crate) enum Operation {
     And,
     Or,
     Xor,
@@ -96,7 +96,7 @@ pub enum Operation {
 
 impl Operation {
     /// Combines `other` into `result`. The shorter string is padded with zeros.
-    pub fn combine(self, result: &mut Vec<u8>, other: &[u8]) {
+    pub(crate) fn combine(self, result: &mut Vec<u8>, other: &[u8]) {
         if result.len() < other.len() {
             result.resize(other.len(), 0);
         }
@@ -119,13 +119,13 @@ const FIELD_BYTES_MAX: usize = 9;
 /// Reads an unsigned field of `width` bits (1 to 64) at bit `offset`. Bits past the end of `bytes` read as
 /// zero.
 #[inline]
-pub fn read_field(bytes: &[u8], offset: u64, width: u32) -> u64 {
+pub(crate) fn read_field(bytes: &[u8], offset: u64, width: u32) -> u64 {
     (field_window(bytes, offset) << (offset % 8) >> (128 - width)) as u64
 }
 
 /// Writes the lowest `width` bits (1 to 64) of `value` at bit `offset`. The field must lie within `bytes`.
 #[inline]
-pub fn write_field(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
+pub(crate) fn write_field(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     let shift = 128 - width - (offset % 8) as u32;
     let mask = u128::from(u64::MAX >> (64 - width)) << shift;
     let window = field_window(bytes, offset) & !mask | u128::from(value) << shift & mask;

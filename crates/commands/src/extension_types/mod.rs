@@ -1,5 +1,5 @@
-//! The commands of the extension types, one folder per type. See "Adding a value type" in
-//! docs/internals/engine.md.
+//! The commands of the extension types, one folder per type. See "Add a value type" in
+//! docs/internals/extending.md.
 
 #[cfg(any(test, feature = "testing"))]
 mod example;

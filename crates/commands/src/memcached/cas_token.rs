@@ -3,6 +3,11 @@
 //! A value is assigned a token when a client first requests one, and loses the token when the value changes.
 //! Redis has no command for this metadata, so it is replicated as the argument of an ECHO, which other
 //! servers treat as a no-op.
+//!
+//! Binary responses always include the token, so binary reads and non-quiet writes assign one. A process that
+//! assigns more than 1,024 tokens per second runs ahead of the clock. Tokens stay below 2^53 for the first
+//! 6e12 assignments, unless SWAPDB has invalidated a larger token of an earlier release. Clients that
+//! choose tokens with the `E` flag must keep them unique.
 
 use pycluster_protocol::CommandError;
 use pycluster_server::limits::memory::is_exceeded;
@@ -64,7 +69,7 @@ pub(super) fn replicate_item(call: &mut Call<'_>, key: &HashedKey<'_>, item: Ite
 
 /// Applies a metadata record from a replicated ECHO.
 #[cold]
-pub fn apply_metadata_record(call: &mut Call<'_>, message: &[u8]) {
+pub(crate) fn apply_metadata_record(call: &mut Call<'_>, message: &[u8]) {
     let Some((item, key)) = Item::decode_record(message) else {
         if let Some(space) = message.iter().position(|byte| *byte == b' ') {
             call.keys.keyspace.apply_memcached_state_field(&message[..space], &message[space + 1..]);

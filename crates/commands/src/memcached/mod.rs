@@ -6,7 +6,7 @@
 
 mod admin;
 mod arithmetic;
-pub mod binary;
+pub(crate) mod binary;
 mod cas_token;
 mod connection;
 mod dump;
@@ -17,7 +17,7 @@ mod remove;
 mod stats;
 mod store;
 
-pub use cas_token::apply_metadata_record;
+pub(crate) use cas_token::apply_metadata_record;
 
 use std::ops::Deref;
 use std::sync::LazyLock;

@@ -47,7 +47,7 @@ fn evalsha_ro(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Converts a client's SHA-1 argument to lower case. Returns `None` if its length is wrong.
-pub fn parse_sha(name: &[u8]) -> Option<Sha> {
+pub(crate) fn parse_sha(name: &[u8]) -> Option<Sha> {
     let mut sha = Sha::try_from(name).ok()?;
     sha.make_ascii_lowercase();
     Some(sha)

@@ -1,4 +1,9 @@
 //! Runs a script or function: executes the commands that it calls and writes its reply.
+//!
+//! While a script is suspended, expiry, eviction, lazy freeing and new snapshots are postponed, a running
+//! snapshot continues, and a replica leaves its primary's stream unread. The script's changes are replicated
+//! as one transaction when it finishes. It continues if its client disconnects. A shutdown or a role change
+//! aborts it without a rollback.
 
 use pycluster_lua::{Interpreter, YieldReason};
 use pycluster_protocol::CommandError;
@@ -16,7 +21,7 @@ use crate::shared::nested::NestedExecutor;
 const TIME_SLICE_US: f64 = 2_000.0;
 
 /// Resumes the client's script if it is suspended.
-pub fn resume(call: &mut Call<'_>) -> Option<CommandResult> {
+pub(super) fn resume(call: &mut Call<'_>) -> Option<CommandResult> {
     let mut running = call.server.scripting.scripts.running.take()?;
     if std::mem::take(&mut running.holds_stream) {
         call.server.stream.end_command();
@@ -37,7 +42,7 @@ fn busy_threshold_us(call: &Call<'_>) -> f64 {
 
 /// The script or function to run.
 #[derive(Clone, Copy, Debug)]
-pub enum Source<'a> {
+pub(super) enum Source<'a> {
     Script(&'a Sha),
     /// The name of an existing library function.
     Function(&'a [u8]),
@@ -47,7 +52,12 @@ pub enum Source<'a> {
 ///
 /// # Errors
 /// The script cannot be run, or has failed.
-pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only: bool) -> CommandResult {
+pub(super) fn run(
+    call: &mut Call<'_>,
+    source: Source<'_>,
+    keys_count: usize,
+    read_only: bool,
+) -> CommandResult {
     let keys = call.args.skip(3).first_n(keys_count);
     let arguments = call.args.skip(3 + keys_count);
     let (keys, arguments) = (keys.iter_from(0), arguments.iter_from(0));
@@ -115,7 +125,10 @@ fn recycle_interpreter(call: &mut Call<'_>, machine: Box<Interpreter>, is_functi
 ///
 /// # Errors
 /// `invalid_number_error` if it is not an integer; Redis's errors if it is negative or too large.
-pub fn parse_numkeys(call: &Call<'_>, invalid_number_error: CommandError) -> Result<usize, CommandError> {
+pub(crate) fn parse_numkeys(
+    call: &Call<'_>,
+    invalid_number_error: CommandError,
+) -> Result<usize, CommandError> {
     let count = parse_i64(call.args.get(2)).ok_or(invalid_number_error)?;
     if count > call.args.len() as i64 - 3 {
         return Err(CommandError::from_static("ERR Number of keys can't be greater than number of args"));
@@ -209,7 +222,7 @@ fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
 }
 
 /// The error of EVALSHA for a script that is not cached.
-pub const NO_SCRIPT_ERROR: CommandError = CommandError::from_static("NOSCRIPT No matching script.");
+pub(crate) const NO_SCRIPT_ERROR: CommandError = CommandError::from_static("NOSCRIPT No matching script.");
 
 /// Derives the restrictions of a script from its declared flags.
 ///

@@ -16,7 +16,11 @@ use crate::registry;
 use crate::shared::nested::NestedExecutor;
 
 /// Runs the command that the script has called, and passes the reply back to the script.
-pub fn run_called_command(call: &mut Call<'_>, nested: &mut NestedExecutor, running: &mut RunningScript) {
+pub(crate) fn run_called_command(
+    call: &mut Call<'_>,
+    nested: &mut NestedExecutor,
+    running: &mut RunningScript,
+) {
     let RunningScript { machine, session, rules, control_request: question, .. } = running;
     let is_replicated = machine.is_replicated();
     let (request_args, mut reply) = machine.request_and_reply_buffers();
@@ -71,7 +75,7 @@ fn flush_keys_before_write(call: &mut Call<'_>, db: usize, entry: Entry, args: A
 }
 
 /// Handles `server.acl_check_cmd()`: reports whether the client's user may run a command.
-pub fn check_acl(call: &Call<'_>, running: &mut RunningScript) {
+pub(crate) fn check_acl(call: &Call<'_>, running: &mut RunningScript) {
     let RunningScript { machine, session, .. } = running;
     let (request_args, mut reply) = machine.request_and_reply_buffers();
     let args = request_args.args();

@@ -1,6 +1,9 @@
 //! The internal commands that run one shard's part of a search command for a coordinator.
 //!
 //! Each takes the protocol version and the ACL rules of the coordinator's client, followed by its command.
+//!
+//! FT._SHARDREAD is a read without keys, so in acknowledged mode it waits as KEYS does. The empty key of
+//! FT._SHARDCHANGE is in slot 0, so the usual redirects and pauses apply.
 
 use std::sync::Arc;
 

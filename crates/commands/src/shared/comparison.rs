@@ -28,7 +28,7 @@ enum Operand<'a> {
 
 impl<'a> Comparison<'a> {
     /// Parses a condition from its keyword and operand. Returns `None` for any other keyword.
-    pub fn parse(keyword: &[u8], operand: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(keyword: &[u8], operand: &'a [u8]) -> Option<Self> {
         let (operand, wants_equal) = match keyword.to_ascii_uppercase().as_slice() {
             b"IFEQ" => (Operand::String(operand), true),
             b"IFNE" => (Operand::String(operand), false),
@@ -40,7 +40,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns whether the condition holds for a missing key, which equals nothing.
-    pub fn holds_for_missing(self) -> bool {
+    pub(crate) fn holds_for_missing(self) -> bool {
         !self.wants_equal
     }
 
@@ -48,7 +48,7 @@ impl<'a> Comparison<'a> {
     ///
     /// # Errors
     /// The digest operand has the wrong length.
-    pub fn holds_for(self, value: Value<'_>) -> Result<bool, CommandError> {
+    pub(crate) fn holds_for(self, value: Value<'_>) -> Result<bool, CommandError> {
         let equal = match self.operand {
             Operand::String(expected) => *bytes_of(value) == *expected,
             Operand::Digest(expected) if expected.len() != DIGEST_DIGITS => return Err(INVALID_DIGEST_ERROR),
@@ -59,7 +59,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// Returns the digest of a string as DIGEST reports it: XXH3 in hexadecimal.
-pub fn digest(value: Value<'_>) -> String {
+pub(crate) fn digest(value: Value<'_>) -> String {
     format!("{:0DIGEST_DIGITS$x}", XxHash3_64::oneshot(&bytes_of(value)))
 }
 

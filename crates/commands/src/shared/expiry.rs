@@ -16,16 +16,16 @@ pub(crate) struct TimeFormat {
 
 impl TimeFormat {
     /// Seconds from now: EX, EXPIRE.
-    pub const SECONDS: Self = Self { seconds: true, relative: true };
+    pub(crate) const SECONDS: Self = Self { seconds: true, relative: true };
     /// Milliseconds from now: PX, PEXPIRE.
-    pub const MILLISECONDS: Self = Self { seconds: false, relative: true };
+    pub(crate) const MILLISECONDS: Self = Self { seconds: false, relative: true };
     /// Unix time in seconds: EXAT, EXPIREAT.
-    pub const UNIX_SECONDS: Self = Self { seconds: true, relative: false };
+    pub(crate) const UNIX_SECONDS: Self = Self { seconds: true, relative: false };
     /// Unix time in milliseconds: PXAT, PEXPIREAT.
-    pub const UNIX_MILLISECONDS: Self = Self { seconds: false, relative: false };
+    pub(crate) const UNIX_MILLISECONDS: Self = Self { seconds: false, relative: false };
 
     /// Returns the format for one of the keywords EX, PX, EXAT and PXAT.
-    pub fn from_keyword(keyword: &[u8]) -> Option<Self> {
+    pub(crate) fn from_keyword(keyword: &[u8]) -> Option<Self> {
         let forms: [(&[u8], Self); 4] = [
             (b"EX", Self::SECONDS),
             (b"PX", Self::MILLISECONDS),
@@ -36,7 +36,7 @@ impl TimeFormat {
     }
 
     /// Converts an absolute deadline to this format. Seconds are rounded to the nearest.
-    pub fn convert_deadline(self, deadline_ms: i64, now_ms: i64) -> i64 {
+    pub(crate) fn convert_deadline(self, deadline_ms: i64, now_ms: i64) -> i64 {
         let time_ms = if self.relative { deadline_ms.saturating_sub(now_ms).max(0) } else { deadline_ms };
         if self.seconds { time_ms.saturating_add(500) / 1_000 } else { time_ms }
     }
@@ -111,7 +111,7 @@ impl ExpiryOption {
     ///
     /// # Errors
     /// See [`parse_positive_deadline`].
-    pub fn for_new_value(self, call: &Call<'_>) -> Result<NewExpiry, CommandError> {
+    pub(crate) fn for_new_value(self, call: &Call<'_>) -> Result<NewExpiry, CommandError> {
         match self {
             Self::Unspecified | Self::Persist => Ok(NewExpiry::None),
             Self::Keep => Ok(NewExpiry::Keep),
@@ -121,7 +121,7 @@ impl ExpiryOption {
 
     /// Returns the PXAT keyword for the replicated command. If the client sent PXAT, its spelling is kept, as
     /// in Redis.
-    pub fn replicated_keyword(self, args: Args<'_>) -> &[u8] {
+    pub(crate) fn replicated_keyword(self, args: Args<'_>) -> &[u8] {
         match self {
             Self::At { format: TimeFormat::UNIX_MILLISECONDS, index } => args.get(index - 1),
             _ => b"PXAT",

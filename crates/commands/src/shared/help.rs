@@ -24,7 +24,7 @@ fn help(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Returns the command table row for a container's HELP subcommand.
-pub const fn row(name: &'static str, group: Group, since: &'static str) -> Command {
+pub(crate) const fn row(name: &'static str, group: Group, since: &'static str) -> Command {
     Command::new(name, 2, group, help)
         .flags(Flags::LOADING.union(Flags::STALE))
         .with_docs(since, "List the available subcommands.")

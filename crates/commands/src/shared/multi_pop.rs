@@ -22,7 +22,7 @@ impl<E: Copy> MultiPop<E> {
     ///
     /// # Errors
     /// Redis's errors for a count below 1 and for invalid syntax.
-    pub fn parse<'a>(
+    pub(crate) fn parse<'a>(
         call: &Call<'a>,
         first: usize,
         parse_end: impl FnOnce(&Call<'a>, usize) -> Result<E, CommandError>,
@@ -41,7 +41,7 @@ impl<E: Copy> MultiPop<E> {
     ///
     /// # Errors
     /// A key before the first non-empty one holds the wrong type.
-    pub fn pop(
+    pub(crate) fn pop(
         &self,
         call: &mut Call<'_>,
         pop_from: impl Fn(&mut Call<'_>, &HashedKey<'_>, E, usize) -> Result<bool, CommandError>,

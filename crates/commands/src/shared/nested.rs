@@ -18,13 +18,13 @@ pub(crate) struct NestedExecutor {
 
 impl NestedExecutor {
     /// Starts running nested commands for `call`.
-    pub fn begin(call: &Call<'_>) -> Self {
+    pub(crate) fn begin(call: &Call<'_>) -> Self {
         Self { frozen_now: call.server.now, latest: call.server.now }
     }
 
     /// Runs a command that has already passed the checks, and appends its reply to the outer command's reply.
     #[inline]
-    pub fn run(
+    pub(crate) fn run(
         &mut self,
         call: &mut Call<'_>,
         args: Args<'_>,
@@ -41,7 +41,7 @@ impl NestedExecutor {
 
     /// Runs a command that has already passed the checks, with a separate session and reply buffer.
     #[inline]
-    pub fn run_in_session(
+    pub(crate) fn run_in_session(
         &mut self,
         call: &mut Call<'_>,
         (session, reply): (&mut Session, &mut Reply),
@@ -73,7 +73,7 @@ impl NestedExecutor {
     }
 
     /// Unfreezes the clock.
-    pub fn end(self, call: &mut Call<'_>) {
+    pub(crate) fn end(self, call: &mut Call<'_>) {
         call.server.now = self.latest;
     }
 }

@@ -48,7 +48,7 @@ impl Condition<'_> {
 pub(crate) struct Options<'a> {
     pub condition: Condition<'a>,
     /// The condition on the fields of a hash: FNX or FXX.
-    pub field_condition: Condition<'a>,
+    pub(crate) field_condition: Condition<'a>,
     /// GET: reply with the old value.
     pub get: bool,
     pub expiry: ExpiryOption,
@@ -59,7 +59,7 @@ impl<'a> Options<'a> {
     ///
     /// # Errors
     /// `syntax error` if an option is unknown, conflicts with another, or lacks its argument.
-    pub fn parse(
+    pub(crate) fn parse(
         args: Args<'a>,
         first: usize,
         end: usize,

@@ -12,12 +12,12 @@ impl Call<'_> {
     /// By default, a command that changes data is replicated verbatim. A handler must call this if replaying
     /// the command later or on another node could give a different result: because it is random, depends on
     /// the clock, or blocks. If the arguments are expensive to build, check [`Call::is_replicated`] first.
-    pub fn replicate(&mut self, args: &[&[u8]]) {
+    pub(crate) fn replicate(&mut self, args: &[&[u8]]) {
         self.replicate_in_db(self.keys.db, args);
     }
 
     /// Like [`Call::replicate`], but for database `db`.
-    pub fn replicate_in_db(&mut self, db: usize, args: &[&[u8]]) {
+    pub(crate) fn replicate_in_db(&mut self, db: usize, args: &[&[u8]]) {
         self.has_custom_replication = true;
         if self.is_replicated {
             self.server.replicate_effects(self.keys.keyspace);
@@ -26,7 +26,7 @@ impl Call<'_> {
     }
 
     /// Like [`Call::replicate`], but takes the arguments from an iterator.
-    pub fn replicate_iter<'w>(&mut self, args: impl ExactSizeIterator<Item = &'w [u8]>) {
+    pub(crate) fn replicate_iter<'w>(&mut self, args: impl ExactSizeIterator<Item = &'w [u8]>) {
         self.has_custom_replication = true;
         if self.is_replicated {
             self.server.replicate_effects(self.keys.keyspace);
@@ -35,7 +35,7 @@ impl Call<'_> {
     }
 
     /// Replicates a key's expiry as PEXPIREAT with a Unix time in milliseconds.
-    pub fn replicate_expiry(&mut self, key: &HashedKey<'_>, deadline_ms: i64) {
+    pub(crate) fn replicate_expiry(&mut self, key: &HashedKey<'_>, deadline_ms: i64) {
         if !self.is_replicated {
             return;
         }
@@ -45,7 +45,7 @@ impl Call<'_> {
 
     /// Replicates a hash field command: the leading arguments followed by `fields`. Replicates nothing if
     /// `fields` is empty.
-    pub fn replicate_fields(&mut self, leading_args: &[&[u8]], fields: &[&[u8]]) {
+    pub(crate) fn replicate_fields(&mut self, leading_args: &[&[u8]], fields: &[&[u8]]) {
         self.suppress_verbatim_replication();
         if self.is_replicated && !fields.is_empty() {
             self.replicate(&[leading_args, fields].concat());
@@ -53,7 +53,7 @@ impl Call<'_> {
     }
 
     /// Like [`Call::replicate_fields`], but inserts `FIELDS numfields` before the fields.
-    pub fn replicate_counted_fields(&mut self, leading_args: &[&[u8]], fields: &[&[u8]]) {
+    pub(crate) fn replicate_counted_fields(&mut self, leading_args: &[&[u8]], fields: &[&[u8]]) {
         if !self.is_replicated {
             return;
         }
@@ -63,13 +63,13 @@ impl Call<'_> {
     }
 
     /// Suppresses verbatim replication. Only the commands passed to [`Call::replicate`] are replicated.
-    pub fn suppress_verbatim_replication(&mut self) {
+    pub(crate) fn suppress_verbatim_replication(&mut self) {
         self.has_custom_replication = true;
     }
 
     /// Replicates a published message, because replicas have their own subscribers. In a cluster, the nodes
     /// forward messages to each other instead.
-    pub fn replicate_message(&mut self) {
+    pub(crate) fn replicate_message(&mut self) {
         if self.is_replicated && self.server.stream.replicates_pubsub() && !self.server.identity.cluster {
             if self.server.commands.renamed.is_none() {
                 return self.server.stream.add(self.keys.db, self.args.iter_from(0));

@@ -29,7 +29,7 @@ pub(crate) fn parse_sample_count(call: &Call<'_>, index: usize) -> Result<i64, C
 ///
 /// # Errors
 /// The count exceeds `REPEATED_SAMPLES_MAX`.
-pub fn checked_sample_count(count: i64) -> Result<usize, CommandError> {
+pub(crate) fn checked_sample_count(count: i64) -> Result<usize, CommandError> {
     let repeats = count.unsigned_abs();
     if repeats > REPEATED_SAMPLES_MAX { Err(CommandError::VALUE_OUT_OF_RANGE) } else { Ok(repeats as usize) }
 }
@@ -39,7 +39,7 @@ pub fn checked_sample_count(count: i64) -> Result<usize, CommandError> {
 ///
 /// Large samples use Algorithm S from Knuth, The Art of Computer Programming, volume 2. Small samples use
 /// Bentley and Floyd, "Programming pearls: a sample of brilliance", 1987.
-pub fn sample(rng: &mut Rng, bound: usize, count: usize) -> Vec<usize> {
+pub(crate) fn sample(rng: &mut Rng, bound: usize, count: usize) -> Vec<usize> {
     if count >= bound / 4 {
         let mut drawn = Vec::with_capacity(count);
         for number in 0..bound {

@@ -33,14 +33,14 @@ pub(crate) struct Fingerprint(u32);
 
 impl Fingerprint {
     /// The fingerprint of a cursor that is valid everywhere.
-    pub const NONE: Self = Self(0);
+    pub(crate) const NONE: Self = Self(0);
 
     /// Reduces a hash to a fingerprint other than [`NONE`](Self::NONE).
-    pub fn from_hash(hash: u64) -> Self {
+    pub(crate) fn from_hash(hash: u64) -> Self {
         Self((hash % ((1 << FINGERPRINT_BITS) - 1)) as u32 + 1)
     }
 
-    pub fn of_process(call: &Call<'_>) -> Self {
+    pub(crate) fn of_process(call: &Call<'_>) -> Self {
         Self::from_hash(process_hash(call))
     }
 }
@@ -56,11 +56,11 @@ pub(crate) struct TableCursor {
     pub position: u16,
     /// How often the scan has restarted this table.
     pub restarts: u8,
-    pub fingerprint: Fingerprint,
+    pub(crate) fingerprint: Fingerprint,
 }
 
 impl TableCursor {
-    pub fn decode(bits: u64) -> Self {
+    pub(crate) fn decode(bits: u64) -> Self {
         Self {
             position: bits as u16,
             restarts: (bits >> POSITION_BITS) as u8 & RESTARTS_MAX,
@@ -70,7 +70,7 @@ impl TableCursor {
         }
     }
 
-    pub fn encode(self) -> u64 {
+    pub(crate) fn encode(self) -> u64 {
         u64::from(self.fingerprint.0) << (POSITION_BITS + RESTART_BITS)
             | u64::from(self.restarts) << POSITION_BITS
             | u64::from(self.position)
@@ -80,7 +80,12 @@ impl TableCursor {
     ///
     /// # Errors
     /// The table has been restarted too often, and is too large for a single page.
-    pub fn resume(self, own: Fingerprint, len: usize, count: usize) -> Result<(Self, usize), CommandError> {
+    pub(crate) fn resume(
+        self,
+        own: Fingerprint,
+        len: usize,
+        count: usize,
+    ) -> Result<(Self, usize), CommandError> {
         let start = Self { position: 0, restarts: 0, fingerprint: own };
         if self.position == 0 {
             Ok((start, count))
@@ -104,24 +109,24 @@ pub(crate) struct KeyCursor {
 }
 
 impl KeyCursor {
-    pub fn start_of(slot: SlotIndex) -> Self {
+    pub(crate) fn start_of(slot: SlotIndex) -> Self {
         Self { slot, table: TableCursor::default() }
     }
 
-    pub fn decode(bits: u64) -> Self {
+    pub(crate) fn decode(bits: u64) -> Self {
         Self { slot: SlotIndex::of_cursor(bits), table: TableCursor::decode(bits >> SLOT_BITS) }
     }
 
-    pub fn encode(self) -> u64 {
+    pub(crate) fn encode(self) -> u64 {
         self.table.encode() << SLOT_BITS | u64::from(self.slot.get())
     }
 
-    pub fn position(self) -> KeyPosition {
+    pub(crate) fn position(self) -> KeyPosition {
         KeyPosition { slot: self.slot, position: self.table.position }
     }
 
     /// Like [`TableCursor::resume`], for the table of the cursor's slot.
-    pub fn resume(
+    pub(crate) fn resume(
         self,
         call: &Call<'_>,
         own: Fingerprint,
@@ -132,7 +137,7 @@ impl KeyCursor {
     }
 
     /// Returns the cursor after a page that began at this resumed cursor and ended at `next`.
-    pub fn advance_to(self, next: KeyPosition) -> Self {
+    pub(crate) fn advance_to(self, next: KeyPosition) -> Self {
         if next.position == 0 {
             return Self::start_of(next.slot);
         }
@@ -151,7 +156,7 @@ pub(crate) struct CollectionCursor {
 impl CollectionCursor {
     /// # Errors
     /// The argument is not a cursor, or this node has no data in which the scan could continue.
-    pub fn parse(call: &Call<'_>) -> Result<Self, CommandError> {
+    pub(crate) fn parse(call: &Call<'_>) -> Result<Self, CommandError> {
         let bits = parse_cursor_arg(call, 2)?;
         if bits != 0 {
             check_is_synced(call)?;
@@ -161,7 +166,7 @@ impl CollectionCursor {
 
     /// Scans one page of a collection with `len` elements, and returns the next cursor. `scan` receives the
     /// position and the page size, and returns the next position, or 0 at the end.
-    pub fn scan(
+    pub(crate) fn scan(
         self,
         len: usize,
         count: usize,

@@ -24,11 +24,11 @@ pub(crate) struct ScanOptions<'a> {
     pub count: usize,
     /// The MATCH pattern. `None` matches all elements.
     pub pattern: Option<&'a [u8]>,
-    pub type_name: Option<&'static str>,
+    pub(crate) type_name: Option<&'static str>,
     /// The SLOT option of CLUSTERSCAN, which restricts the scan to one slot.
     pub slot: Option<SlotIndex>,
     /// NOVALUES of HSCAN or NOSCORES of ZSCAN.
-    pub names_only: bool,
+    pub(crate) names_only: bool,
 }
 
 impl<'a> ScanOptions<'a> {
@@ -36,7 +36,7 @@ impl<'a> ScanOptions<'a> {
     ///
     /// # Errors
     /// An option is unknown, lacks its argument or belongs to another command, or the count is not positive.
-    pub fn parse(args: Args<'a>, first: usize, target: ScanTarget) -> Result<Self, CommandError> {
+    pub(crate) fn parse(args: Args<'a>, first: usize, target: ScanTarget) -> Result<Self, CommandError> {
         let mut options =
             Self { count: COUNT_DEFAULT, pattern: None, type_name: None, slot: None, names_only: false };
         let mut index = first;
@@ -78,7 +78,7 @@ impl<'a> ScanOptions<'a> {
 
     /// Returns whether an element matches the MATCH pattern.
     #[inline]
-    pub fn matches(&self, element: &[u8]) -> bool {
+    pub(crate) fn matches(&self, element: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, element, false))
     }
 }

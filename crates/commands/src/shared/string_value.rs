@@ -64,7 +64,7 @@ pub(crate) fn length_of(value: Value<'_>) -> usize {
 }
 
 /// Returns the bytes of a string.
-pub fn bytes_of(value: Value<'_>) -> Cow<'_, [u8]> {
+pub(crate) fn bytes_of(value: Value<'_>) -> Cow<'_, [u8]> {
     match value {
         Value::Int(value) => Cow::Owned(itoa::Buffer::new().format(value).as_bytes().to_vec()),
         Value::Bytes { bytes, .. } => Cow::Borrowed(bytes),

@@ -55,15 +55,15 @@ pub struct Setting {
     /// A legacy name, which older clients use.
     alias: Option<&'static str>,
     /// Can only be set at startup.
-    pub immutable: bool,
+    pub(crate) immutable: bool,
     /// Immutable here although Valkey can change it at run time. CONFIG SET accepts only the current value.
-    pub accepts_current_value: bool,
+    pub(crate) accepts_current_value: bool,
     /// CONFIG GET returns the setting only for its exact name, not for a pattern.
     pub hidden: bool,
     /// Accepted only at startup, and unknown to CONFIG.
-    pub unlisted: bool,
+    pub(crate) unlisted: bool,
     /// Clients may not change it.
-    pub protected: bool,
+    pub(crate) protected: bool,
     /// The value is a secret.
     pub sensitive: bool,
     /// Where in a cluster the setting has one value.
@@ -110,7 +110,7 @@ impl Setting {
 
     /// Returns whether the setting accepts its current value (see `accepts_current_value`) and `value` is
     /// equivalent to the current value.
-    pub fn is_noop_change(&self, config: &Config, value: &[u8]) -> bool {
+    pub(crate) fn is_noop_change(&self, config: &Config, value: &[u8]) -> bool {
         let mut changed = config.clone();
         self.accepts_current_value
             && self.set(&mut changed, value).is_ok()

@@ -17,14 +17,14 @@ use pycluster_store::rdb::write::ReplicationInfo;
 use super::replay::Replay;
 
 /// The size of each read.
-pub const READ_BYTES: usize = 256 << 10;
+pub(crate) const READ_BYTES: usize = 256 << 10;
 
 /// Describes an incomplete tail that was truncated during loading.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TruncatedTail {
+pub(crate) struct TruncatedTail {
     pub path: PathBuf,
     pub valid_bytes: u64,
-    pub lost_bytes: u64,
+    pub(crate) lost_bytes: u64,
 }
 
 impl fmt::Display for TruncatedTail {
@@ -41,7 +41,7 @@ impl fmt::Display for TruncatedTail {
 }
 
 /// The state of loading a sequence of AOF files.
-pub struct AofLoad {
+pub(crate) struct AofLoad {
     files: Vec<PathBuf>,
     /// The index of the next file to open.
     next: usize,
@@ -74,7 +74,7 @@ pub(super) struct StreamTail {
 
 impl StreamTail {
     /// Reads at most the last `bytes_max` bytes of the tail. Returns no bytes if the file is unreadable.
-    pub fn read(&self, bytes_max: u64) -> Vec<u8> {
+    pub(super) fn read(&self, bytes_max: u64) -> Vec<u8> {
         self.try_read(bytes_max).unwrap_or_default()
     }
 
@@ -113,7 +113,11 @@ impl AofLoad {
     ///
     /// # Errors
     /// Fails if a file does not exist.
-    pub fn new(files: Vec<PathBuf>, allow_truncation: bool, is_exclusive: bool) -> Result<Self, LoadError> {
+    pub(crate) fn new(
+        files: Vec<PathBuf>,
+        allow_truncation: bool,
+        is_exclusive: bool,
+    ) -> Result<Self, LoadError> {
         let mut total_bytes = 0;
         for path in &files {
             let data = path.metadata().map_err(|error| LoadError::Io { path: path.clone(), error })?;
@@ -144,7 +148,7 @@ impl AofLoad {
     ///
     /// # Errors
     /// See [`LoadError`].
-    pub fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
+    pub(crate) fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
         let Some(mut open) = self.open.take() else {
             self.keys_loaded = core.keyspace.total_len();
             let Some(path) = self.files.get(self.next) else {

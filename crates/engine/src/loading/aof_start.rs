@@ -13,7 +13,7 @@ use pycluster_system::log_lines;
 use super::aof_files::{AofLoad, LoadedPosition};
 
 /// The startup job that loads the AOF's files and then starts the writer thread.
-pub struct AofStartupJob {
+pub(crate) struct AofStartupJob {
     /// If true, the node resumes the replication history of the loaded data.
     resume_replication: bool,
     /// `None` once the job has finished.
@@ -27,7 +27,11 @@ impl AofStartupJob {
     ///
     /// # Errors
     /// Fails if the manifest is corrupt or lists a missing file, or if `dump` cannot be made the base.
-    pub fn open(config: &Config, resume_replication: bool, dump: Option<&Path>) -> Result<Self, StartError> {
+    pub(crate) fn open(
+        config: &Config,
+        resume_replication: bool,
+        dump: Option<&Path>,
+    ) -> Result<Self, StartError> {
         if let Some(dump) = dump {
             Directory::open_unchecked(aof_paths(config)).adopt_rdb_file(dump).map_err(StartError::Open)?;
         }
@@ -105,7 +109,7 @@ impl Job for AofStartupJob {
 ///
 /// # Errors
 /// See [`StartError`].
-pub fn start_aof(core: &mut Core) -> Result<(), StartError> {
+pub(crate) fn start_aof(core: &mut Core) -> Result<(), StartError> {
     let mut start = AofStartupJob::open(&core.server.config, false, None)?;
     while !start.advance(core)? {}
     Ok(())
@@ -115,7 +119,7 @@ pub fn start_aof(core: &mut Core) -> Result<(), StartError> {
 ///
 /// # Errors
 /// See [`StartError`]. The data loaded before the error remains, and appending stays off.
-pub fn reload_aof(core: &mut Core) -> Result<(), StartError> {
+pub(crate) fn reload_aof(core: &mut Core) -> Result<(), StartError> {
     let Core { keyspace, server, .. } = core;
     aof::abort_rewrite(keyspace, server);
     cancel_snapshot(keyspace, server, Purpose::Save);
@@ -129,7 +133,7 @@ pub fn reload_aof(core: &mut Core) -> Result<(), StartError> {
 }
 
 /// Flushes and fsyncs the AOF, then stops appending.
-pub fn stop_aof(core: &mut Core) {
+pub(crate) fn stop_aof(core: &mut Core) {
     let Core { keyspace, server, .. } = core;
     server.persistence.aof.cancel_task();
     server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));

@@ -6,6 +6,6 @@ mod rdb_file;
 mod replay;
 
 #[cfg(test)]
-pub use aof_start::start_aof;
-pub use aof_start::{AofStartupJob, reload_aof, stop_aof};
-pub use rdb_file::RdbFile;
+pub(crate) use aof_start::start_aof;
+pub(crate) use aof_start::{AofStartupJob, reload_aof, stop_aof};
+pub(crate) use rdb_file::RdbFile;

@@ -16,7 +16,7 @@ const READ_BYTES: usize = 1 << 20;
 const STEP_BYTES: usize = 64 << 10;
 
 /// An RDB file that is being loaded.
-pub struct RdbFile {
+pub(crate) struct RdbFile {
     path: PathBuf,
     file: File,
     total_bytes: u64,
@@ -33,7 +33,7 @@ impl RdbFile {
     ///
     /// # Errors
     /// Fails if the file cannot be opened.
-    pub fn open(path: &Path, options: LoadOptions) -> Result<Self, LoadError> {
+    pub(crate) fn open(path: &Path, options: LoadOptions) -> Result<Self, LoadError> {
         let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let (total_bytes, file) =
             opened.map_err(|error| LoadError { path: path.to_owned(), cause: LoadErrorCause::Io(error) })?;

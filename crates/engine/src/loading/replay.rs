@@ -15,7 +15,7 @@ use pycluster_store::keyspace::ExpiryMode;
 ///
 /// Commands between `MULTI` and `EXEC` run only once `EXEC` is read, so an incomplete transaction has no
 /// effect.
-pub struct Replay {
+pub(super) struct Replay {
     reader: CommandReader,
     runner: CommandRunner,
 }
@@ -40,7 +40,7 @@ struct OpenTransaction {
 
 impl Replay {
     /// Creates a replay that starts at file offset `offset`.
-    pub fn new(core: &mut Core, offset: u64) -> Self {
+    pub(super) fn new(core: &mut Core, offset: u64) -> Self {
         // Expirations are logged as explicit deletions. If a key's deletion has not been read yet, the key
         // still existed when the command originally ran.
         core.keyspace.expiry_mode = ExpiryMode::Ignore;
@@ -56,19 +56,19 @@ impl Replay {
     /// # Errors
     /// Returns [`ReplayError`] at the first malformed or [rejected](Self::take_rejected) command. All earlier
     /// commands have been executed.
-    pub fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
+    pub(super) fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
         let runner = &mut self.runner;
         self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args))
     }
 
     /// Returns the end of the last complete command, or the start of the unfinished transaction. Later bytes
     /// have had no effect.
-    pub fn valid_bytes(&self) -> u64 {
+    pub(super) fn valid_bytes(&self) -> u64 {
         self.runner.transaction.as_ref().map_or(self.reader.offset(), |queued| queued.offset)
     }
 
     /// Returns true if a command or transaction has been read only in part.
-    pub fn has_partial_command(&self) -> bool {
+    pub(crate) fn has_partial_command(&self) -> bool {
         self.runner.transaction.is_some() || self.reader.has_partial_command()
     }
 
@@ -77,7 +77,7 @@ impl Replay {
     ///
     /// # Errors
     /// Fails if the file cannot be read.
-    pub fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
+    pub(crate) fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
         self.reader.is_torn_write(path)
     }
 
@@ -92,7 +92,7 @@ impl Replay {
     }
 
     /// Takes the command that was rejected, if any, with its file offset or its transaction's file offset.
-    pub fn take_rejected(&mut self) -> Option<(u64, UnappliedCommand)> {
+    pub(crate) fn take_rejected(&mut self) -> Option<(u64, UnappliedCommand)> {
         self.runner.rejected.take()
     }
 }

@@ -15,7 +15,7 @@ use super::error::EngineError;
 pub(super) struct TlsLink(Mutex<Option<TlsStream>>);
 
 impl TlsLink {
-    pub fn new(stream: TlsStream) -> Self {
+    pub(super) fn new(stream: TlsStream) -> Self {
         Self(Mutex::new(Some(stream)))
     }
 

@@ -70,7 +70,7 @@ impl Reactor {
     }
 
     /// Sends each client as much output as its socket accepts, and closes those that need no more.
-    pub fn close_answered_clients(&mut self, core: &mut Core) {
+    pub(crate) fn close_answered_clients(&mut self, core: &mut Core) {
         for key in core.server.clients.keys() {
             let Some(mut client) = core.server.clients.take(key) else { continue };
             let is_open = self.flush_before_close(core, &mut client);
@@ -90,7 +90,7 @@ impl Reactor {
 
     /// Blocks until the remaining clients have received their replies or [`EXIT_TIMEOUT`] has passed, then
     /// closes every connection.
-    pub fn deliver_last_replies(&mut self, core: &mut Core) {
+    pub(crate) fn deliver_last_replies(&mut self, core: &mut Core) {
         let deadline = Instant::now() + EXIT_TIMEOUT;
         loop {
             self.close_answered_clients(core);

@@ -16,7 +16,7 @@ use super::stalled_links::reset_stalled_links;
 /// The periodic housekeeping timer.
 #[derive(Debug)]
 pub(super) struct Ticker {
-    pub timer: OwnedFd,
+    pub(crate) timer: OwnedFd,
     interval_ms: u64,
     /// When the clients were last checked, on the monotonic clock.
     clients_checked_us: u64,
@@ -29,7 +29,7 @@ impl Ticker {
     ///
     /// # Errors
     /// Fails if the timerfd cannot be created or set.
-    pub fn new(hz: i64) -> io::Result<Self> {
+    pub(super) fn new(hz: i64) -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let timer = rustix::time::timerfd_create(TimerfdClockId::Monotonic, flags)?;
         let mut ticker = Self { timer, interval_ms: 0, clients_checked_us: 0, sockets_checked_us: 0 };
@@ -37,7 +37,7 @@ impl Ticker {
         Ok(ticker)
     }
 
-    pub fn set_interval(&mut self, interval_ms: u64) -> io::Result<()> {
+    pub(crate) fn set_interval(&mut self, interval_ms: u64) -> io::Result<()> {
         if interval_ms == self.interval_ms {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the timerfd cannot be set.
-    pub fn schedule_early_tick(&mut self) -> io::Result<()> {
+    pub(crate) fn schedule_early_tick(&mut self) -> io::Result<()> {
         self.ticker.set_interval(BUSY_INTERVAL_MS)
     }
 

@@ -9,20 +9,20 @@ use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, 
 /// too coarse.
 #[derive(Debug)]
 pub(super) struct DeadlineTimer {
-    pub timer: OwnedFd,
+    pub(crate) timer: OwnedFd,
     armed_us: Option<u64>,
 }
 
 impl DeadlineTimer {
     /// Creates a disarmed timer.
-    pub fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         Ok(Self { timer: rustix::time::timerfd_create(TimerfdClockId::Monotonic, flags)?, armed_us: None })
     }
 
     /// Arms the timer to fire no later than `next_us`, on the monotonic clock in microseconds.
     #[inline]
-    pub fn arm(&mut self, next_us: Option<u64>) -> io::Result<()> {
+    pub(crate) fn arm(&mut self, next_us: Option<u64>) -> io::Result<()> {
         // Never move the timer later. A cancelled deadline may cause a spurious wakeup, but those are rarer
         // than cancellations.
         match next_us {
@@ -43,7 +43,7 @@ impl DeadlineTimer {
     }
 
     /// Resets the timer after it has fired.
-    pub fn reset_after_firing(&mut self) {
+    pub(crate) fn reset_after_firing(&mut self) {
         // Reading resets the timerfd. An error only means that it was already read.
         let _ = rustix::io::read(&self.timer, &mut [0u8; 8]);
         self.armed_us = None;

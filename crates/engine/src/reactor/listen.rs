@@ -42,7 +42,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if `host` cannot be resolved or an address cannot be bound.
-    pub fn listen(&mut self, core: &mut Core, host: &str, port: u16, is_tls: bool) -> io::Result<u16> {
+    pub(crate) fn listen(&mut self, core: &mut Core, host: &str, port: u16, is_tls: bool) -> io::Result<u16> {
         let backlog = self.prepare_to_listen(core);
         let mut bound = port;
         for mut address in (host, port).to_socket_addrs()? {
@@ -62,7 +62,12 @@ impl Reactor {
     /// # Errors
     /// Fails if another server is listening on `path`, if `path` is another kind of file, or on a system
     /// error.
-    pub fn listen_unix(&mut self, core: &mut Core, path: &Path, access: SocketPermissions) -> io::Result<()> {
+    pub(crate) fn listen_unix(
+        &mut self,
+        core: &mut Core,
+        path: &Path,
+        access: SocketPermissions,
+    ) -> io::Result<()> {
         let backlog = self.prepare_to_listen(core);
         let (socket, file) = SocketFile::bind(path, access)?;
         net::listen(&socket, backlog)?;
@@ -82,7 +87,7 @@ impl Reactor {
     }
 
     /// Closes the listening sockets.
-    pub fn stop_listening(&mut self) {
+    pub(crate) fn stop_listening(&mut self) {
         self.listeners.clear();
         self.close_plain_sockets();
         self.socket_files.clear();

@@ -76,7 +76,7 @@ fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
 impl Lookahead {
     /// Parses the requests in `bytes` from offset `at`, and prefetches the memory that they will access.
     #[inline]
-    pub fn parse<D: WireProtocol>(
+    pub(super) fn parse<D: WireProtocol>(
         &mut self,
         core: &Core,
         client: &mut Client,
@@ -151,25 +151,29 @@ impl Lookahead {
     }
 
     /// Returns the number of parsed requests.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns a request's arguments and prepared data, or `None` for an empty line.
     #[inline]
-    pub fn get<'a>(&'a self, index: usize, bytes: &'a [u8]) -> Option<(Args<'a>, &'a PreparedRequest)> {
+    pub(super) fn get<'a>(
+        &'a self,
+        index: usize,
+        bytes: &'a [u8],
+    ) -> Option<(Args<'a>, &'a PreparedRequest)> {
         let request = &self.requests[index];
         Some((request.parser.args(&bytes[request.start..]), request.prepared.as_ref()?))
     }
 
     /// Returns the offset at which a request ends.
-    pub fn request_end(&self, index: usize) -> usize {
+    pub(crate) fn request_end(&self, index: usize) -> usize {
         self.requests[index].end
     }
 
     /// Hands request `index` back to the client to be retried later, and returns its start offset. The
     /// requests after it are discarded.
-    pub fn postpone(&mut self, client: &mut Client, index: usize) -> usize {
+    pub(crate) fn postpone(&mut self, client: &mut Client, index: usize) -> usize {
         let request = &mut self.requests[index];
         std::mem::swap(&mut client.parser, &mut request.parser);
         client.pending_request_len = Some(request.end - request.start);
@@ -180,7 +184,7 @@ impl Lookahead {
 
     /// Discards the parsed requests.
     #[inline(always)]
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         for request in &mut self.requests[..self.len] {
             request.parser.reset();
         }

@@ -52,7 +52,7 @@ pub(crate) use plain_port::count_plain_clients;
 use plain_port::{PlainPort, is_drained};
 use poll::{Event, Poll, Source};
 use socket_file::SocketFile;
-pub use socket_file::SocketPermissions;
+pub(crate) use socket_file::SocketPermissions;
 
 /// The time budget of an iteration while Python has notices to collect: subscription announcements for other
 /// nodes, closed links or log lines.
@@ -62,7 +62,7 @@ const READ_BYTES_MAX: usize = 64 << 10;
 
 /// The event loop: its sockets, its timers and the buffers that clients share.
 #[derive(Debug)]
-pub struct Reactor {
+pub(crate) struct Reactor {
     poll: Poll,
     ticker: Ticker,
     deadline_timer: DeadlineTimer,
@@ -97,7 +97,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the epoll instance, a timer or the waker cannot be created.
-    pub fn new(hz: i64) -> io::Result<Self> {
+    pub(crate) fn new(hz: i64) -> io::Result<Self> {
         let poll = Poll::new()?;
         let ticker = Ticker::new(hz)?;
         poll.add(&ticker.timer, Source::Timer, true, false)?;
@@ -130,12 +130,12 @@ impl Reactor {
     }
 
     /// Returns a waker that triggers the next event-loop iteration.
-    pub fn waker(&self) -> Arc<Waker> {
+    pub(crate) fn waker(&self) -> Arc<Waker> {
         Arc::clone(&self.waker)
     }
 
     /// Returns the epoll file descriptor.
-    pub fn fd(&self) -> BorrowedFd<'_> {
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
         self.poll.fd()
     }
 
@@ -143,7 +143,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the descriptor cannot be added to epoll.
-    pub fn watch(&mut self, fd: BorrowedFd<'_>) -> io::Result<()> {
+    pub(crate) fn watch(&mut self, fd: BorrowedFd<'_>) -> io::Result<()> {
         use std::os::fd::AsRawFd;
         self.poll.add(&fd, Source::Python, true, false)?;
         self.watched.push(fd.as_raw_fd());
@@ -154,7 +154,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the descriptor is not registered.
-    pub fn unwatch(&mut self, fd: BorrowedFd<'_>) -> io::Result<()> {
+    pub(crate) fn unwatch(&mut self, fd: BorrowedFd<'_>) -> io::Result<()> {
         use std::os::fd::AsRawFd;
         self.watched.retain(|watched| *watched != fd.as_raw_fd());
         self.poll.remove(&fd)
@@ -165,7 +165,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if a system call on epoll or on a timer fails.
-    pub fn turn(&mut self, core: &mut Core, budget_us: u64) -> io::Result<()> {
+    pub(crate) fn turn(&mut self, core: &mut Core, budget_us: u64) -> io::Result<()> {
         let start_us = monotonic_us();
         let config_changes = core.server.config.change_count;
         let mut lingers = false;
@@ -285,7 +285,7 @@ impl Reactor {
     }
 
     /// Aborts the long-running script, if any, because another operation needs the data.
-    pub fn abort_script(&mut self, core: &mut Core, reason: &'static str) {
+    pub(crate) fn abort_script(&mut self, core: &mut Core, reason: &'static str) {
         while let Some(running) = &mut core.server.scripting.scripts.running {
             running.machine.abort(reason);
             core.server.scripting.scripts.deliver_control_reply(&ReplyValue::Error(reason.to_owned()));
@@ -314,7 +314,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.
-    pub fn resume(&mut self, core: &mut Core, key: ClientKey) -> io::Result<()> {
+    pub(crate) fn resume(&mut self, core: &mut Core, key: ClientKey) -> io::Result<()> {
         core.set_now(Now::read());
         self.resume_client(core, key);
         self.run_post_batch(core)
@@ -324,7 +324,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.
-    pub fn on_topology_changed(&mut self, core: &mut Core) -> io::Result<()> {
+    pub(crate) fn on_topology_changed(&mut self, core: &mut Core) -> io::Result<()> {
         core.set_now(Now::read());
         if core.server.identity.cluster {
             self.redirect_blocked(core);

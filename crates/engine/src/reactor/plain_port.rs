@@ -3,6 +3,9 @@
 //!
 //! The sockets outlive any single node. While no node is accepting, new connections wait in the kernel's
 //! listen queue for the next primary.
+//!
+//! The kernel also holds a connection for up to a second until its client sends data, so a crash does not
+//! lose such a connection.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -35,12 +38,12 @@ pub(super) struct PlainPort {
 pub(super) struct PlainSocket {
     pub socket: OwnedFd,
     /// The database for this socket's clients, if it serves the memcached protocol.
-    pub memcached_db: Option<usize>,
+    pub(crate) memcached_db: Option<usize>,
 }
 
 impl PlainPort {
     /// Returns the socket with this listener index, counted from [`FIRST_LISTENER_INDEX`].
-    pub fn socket(&self, index: usize) -> Option<&PlainSocket> {
+    pub(super) fn socket(&self, index: usize) -> Option<&PlainSocket> {
         self.sockets.get(index.checked_sub(FIRST_LISTENER_INDEX)?)
     }
 }
@@ -49,7 +52,7 @@ impl Reactor {
     /// Adds a socket that is already listening. No connection is accepted until
     /// [`Reactor::set_plain_accepting`] is called. If `memcached` is set, the socket's clients use the
     /// memcached protocol with that database.
-    pub fn add_plain_socket(&mut self, socket: OwnedFd, memcached: Option<usize>) {
+    pub(crate) fn add_plain_socket(&mut self, socket: OwnedFd, memcached: Option<usize>) {
         self.plain_port.sockets.push(PlainSocket { socket, memcached_db: memcached });
     }
 
@@ -65,7 +68,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if a socket cannot be added to epoll.
-    pub fn set_plain_accepting(&mut self, accepts: bool) -> io::Result<()> {
+    pub(crate) fn set_plain_accepting(&mut self, accepts: bool) -> io::Result<()> {
         let port = &mut self.plain_port;
         if port.accepts == accepts {
             return Ok(());
@@ -87,7 +90,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if a system call on epoll or on the deadline timer fails.
-    pub fn begin_drain(&mut self, core: &mut Core) -> io::Result<()> {
+    pub(crate) fn begin_drain(&mut self, core: &mut Core) -> io::Result<()> {
         self.set_plain_accepting(false)?;
         core.set_now(Now::read());
         for key in plain_clients(core) {
@@ -104,7 +107,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.
-    pub fn close_idle_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
+    pub(crate) fn close_idle_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
         core.set_now(Now::read());
         for key in plain_clients(core) {
             self.drain_input(core, key);
@@ -121,7 +124,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.
-    pub fn drop_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
+    pub(crate) fn drop_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
         self.set_plain_accepting(false)?;
         for key in plain_clients(core) {
             let Some(mut client) = core.server.clients.take(key) else { continue };
@@ -181,7 +184,7 @@ impl Reactor {
 }
 
 /// Returns the number of clients connected through the plain port.
-pub fn count_plain_clients(core: &Core) -> usize {
+pub(crate) fn count_plain_clients(core: &Core) -> usize {
     core.server.clients.others().filter(|client| is_plain_port_client(client.session.flags)).count()
 }
 

@@ -19,7 +19,7 @@ const LINK_TOKEN: u32 = u32::MAX - 6;
 
 /// The owner of a descriptor that is registered with epoll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(super) enum Source {
     Client(ClientKey),
     Listener(usize),
     Timer,
@@ -68,41 +68,41 @@ impl Source {
 
 /// A readiness event.
 #[derive(Clone, Copy, Debug)]
-pub struct Event {
+pub(super) struct Event {
     source: Source,
     flags: epoll::EventFlags,
 }
 
 impl Event {
     /// Creates a synthetic readable event for a client.
-    pub fn synthetic_readable(key: ClientKey) -> Self {
+    pub(crate) fn synthetic_readable(key: ClientKey) -> Self {
         Self { source: Source::Client(key), flags: epoll::EventFlags::IN }
     }
 
     /// Returns the source of the event.
-    pub fn source(&self) -> Source {
+    pub(super) fn source(&self) -> Source {
         self.source
     }
 
     /// Returns whether the descriptor is readable.
-    pub fn readable(&self) -> bool {
+    pub(crate) fn readable(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::IN)
     }
 
     /// Returns whether the descriptor is writable.
-    pub fn writable(&self) -> bool {
+    pub(crate) fn writable(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::OUT)
     }
 
     /// Returns whether the peer has closed the connection or its sending side, or the socket has an error.
-    pub fn hung_up(&self) -> bool {
+    pub(crate) fn hung_up(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::HUP | epoll::EventFlags::ERR | epoll::EventFlags::RDHUP)
     }
 }
 
 /// An epoll instance.
 #[derive(Debug)]
-pub struct Poll {
+pub(super) struct Poll {
     fd: OwnedFd,
 }
 
@@ -111,12 +111,12 @@ impl Poll {
     ///
     /// # Errors
     /// Fails if the file descriptor limit is reached.
-    pub fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         Ok(Self { fd: epoll::create(epoll::CreateFlags::CLOEXEC)? })
     }
 
     /// Returns the epoll descriptor, which is readable while any registered descriptor is ready.
-    pub fn fd(&self) -> BorrowedFd<'_> {
+    pub(super) fn fd(&self) -> BorrowedFd<'_> {
         self.fd.as_fd()
     }
 
@@ -124,7 +124,7 @@ impl Poll {
     ///
     /// # Errors
     /// Fails if the descriptor cannot be polled.
-    pub fn add(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
+    pub(super) fn add(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
         Ok(epoll::add(&self.fd, fd, source.to_data(), interest_flags(read, write))?)
     }
 
@@ -132,7 +132,7 @@ impl Poll {
     ///
     /// # Errors
     /// Fails if the descriptor is not registered.
-    pub fn modify(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
+    pub(super) fn modify(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
         Ok(epoll::modify(&self.fd, fd, source.to_data(), interest_flags(read, write))?)
     }
 
@@ -140,13 +140,13 @@ impl Poll {
     ///
     /// # Errors
     /// Fails if the descriptor is not registered.
-    pub fn remove(&self, fd: &impl AsFd) -> io::Result<()> {
+    pub(super) fn remove(&self, fd: &impl AsFd) -> io::Result<()> {
         Ok(epoll::delete(&self.fd, fd)?)
     }
 
     /// Deregisters a descriptor that is about to be closed, ignoring errors. Closing is not enough, because
     /// Python may hold a duplicate that keeps the descriptor registered.
-    pub fn remove_before_close(&self, fd: &impl AsFd) {
+    pub(crate) fn remove_before_close(&self, fd: &impl AsFd) {
         // An error means that the descriptor was not registered.
         let _ = self.remove(fd);
     }
@@ -156,7 +156,7 @@ impl Poll {
     ///
     /// # Errors
     /// Fails if `epoll_wait` fails. An interruption by a signal is not an error and yields no events.
-    pub fn wait(&self, events: &mut Vec<Event>, blocks: bool) -> io::Result<usize> {
+    pub(super) fn wait(&self, events: &mut Vec<Event>, blocks: bool) -> io::Result<usize> {
         let timeout = (!blocks).then_some(&rustix::event::Timespec { tv_sec: 0, tv_nsec: 0 });
         let mut raw = [const { MaybeUninit::uninit() }; EVENTS_MAX];
         let ready: &[epoll::Event] = match epoll::wait(&self.fd, &mut raw[..], timeout) {

@@ -12,7 +12,7 @@ use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 /// The permissions of the socket file. `None` keeps the default from the process's umask or group.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SocketPermissions {
+pub(crate) struct SocketPermissions {
     pub mode: Option<u32>,
     pub group: Option<u32>,
 }
@@ -27,7 +27,7 @@ pub(super) struct SocketFile {
 
 impl SocketFile {
     /// Binds a socket to `path` without listening yet. A stale socket file left by a dead server is replaced.
-    pub fn bind(path: &Path, access: SocketPermissions) -> io::Result<(OwnedFd, Self)> {
+    pub(super) fn bind(path: &Path, access: SocketPermissions) -> io::Result<(OwnedFd, Self)> {
         remove_stale(path)?;
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;

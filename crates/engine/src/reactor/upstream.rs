@@ -28,7 +28,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the socket cannot be made non-blocking or added to epoll.
-    pub fn attach_primary_link(
+    pub(crate) fn attach_primary_link(
         &mut self,
         core: &mut Core,
         socket: OwnedFd,

@@ -2,22 +2,22 @@
 //! of them run. A test that depends on process-wide state has its own binary in the parent directory.
 
 mod acknowledged {
-    pub mod node;
+    pub(crate) mod node;
 }
 /// Input generators and checks, which the targets in `crates/fuzz` also include.
 mod fuzz {
-    pub mod commands;
-    pub mod node;
-    pub mod rdb;
-    pub mod rdb_builder;
-    pub mod rdb_compressed;
-    pub mod replies;
-    pub mod stream;
+    pub(crate) mod commands;
+    pub(crate) mod node;
+    pub(crate) mod rdb;
+    pub(crate) mod rdb_builder;
+    pub(crate) mod rdb_compressed;
+    pub(crate) mod replies;
+    pub(crate) mod stream;
 }
 mod replication {
-    pub mod dump;
-    pub mod peer;
-    pub mod templates;
+    pub(crate) mod dump;
+    pub(crate) mod peer;
+    pub(crate) mod templates;
 }
 
 mod acknowledged_replies;

@@ -16,7 +16,7 @@ const REGEX_SOURCE_BYTES_MAX: usize = 4 << 10;
 const TERM_COST: usize = 32;
 
 #[derive(Clone, Debug)]
-pub enum Filter {
+pub(super) enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
     Not(Box<Filter>),
@@ -27,7 +27,7 @@ pub enum Filter {
 }
 
 #[derive(Clone, Debug)]
-pub enum Operand {
+pub(super) enum Operand {
     /// Normalised JSON text.
     Literal(Vec<u8>),
     Relative(Vec<Segment>),
@@ -35,7 +35,7 @@ pub enum Operand {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Comparison {
+pub(super) enum Comparison {
     Equal,
     NotEqual,
     Less,
@@ -48,13 +48,13 @@ pub enum Comparison {
 
 /// A compiled regular expression, which matches in linear time.
 #[derive(Clone, Debug)]
-pub struct Pattern {
+pub(super) struct Pattern {
     regex: Box<Regex>,
     bytes_limit: usize,
 }
 
 impl Pattern {
-    pub fn compile(source: &str) -> Option<Self> {
+    pub(super) fn compile(source: &str) -> Option<Self> {
         if source.len() > REGEX_SOURCE_BYTES_MAX {
             return None;
         }
@@ -66,7 +66,7 @@ impl Pattern {
 }
 
 impl<'a> Evaluator<'a, '_> {
-    pub fn test(&mut self, filter: &Filter, current: ValueRef<'a>) -> Result<bool, PathError> {
+    pub(super) fn test(&mut self, filter: &Filter, current: ValueRef<'a>) -> Result<bool, PathError> {
         self.charge(TERM_COST)?;
         match filter {
             Filter::Any(terms) => any(terms, |term| self.test(term, current)),

@@ -19,7 +19,7 @@ const COMPARISONS: [(&str, Comparison); 6] = [
 ];
 
 impl Parser<'_> {
-    pub fn filter(&mut self) -> Parsed<Filter> {
+    pub(super) fn filter(&mut self) -> Parsed<Filter> {
         self.nested(|parser| {
             parser.list("||", Filter::Any, |parser| parser.list("&&", Filter::All, Self::term))
         })

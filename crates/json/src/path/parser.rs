@@ -10,9 +10,9 @@ const NAME_DELIMITERS: &[u8] = b".[]()*,'\"~";
 /// The characters that also end such a name inside a filter.
 const OPERATOR_CHARACTERS: &[u8] = b"=!<>&|+/%";
 
-pub type Parsed<T> = Result<T, PathError>;
+pub(super) type Parsed<T> = Result<T, PathError>;
 
-pub fn parse(text: &str, is_legacy: bool) -> Parsed<Vec<Segment>> {
+pub(super) fn parse(text: &str, is_legacy: bool) -> Parsed<Vec<Segment>> {
     let mut parser = Parser { text, at: usize::from(!is_legacy), nesting: 0, regex_count: 0 };
     if text.len() > PATH_BYTES_MAX {
         return parser.fail("the path is longer than 64 KiB");
@@ -25,7 +25,7 @@ pub fn parse(text: &str, is_legacy: bool) -> Parsed<Vec<Segment>> {
     if parser.at < text.len() { parser.fail("unexpected character") } else { Ok(segments) }
 }
 
-pub struct Parser<'a> {
+pub(super) struct Parser<'a> {
     text: &'a str,
     /// Always at a character boundary.
     pub at: usize,
@@ -36,7 +36,7 @@ pub struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     /// Appends segments to `segments` up to the first character that cannot start one.
-    pub fn segments(&mut self, mut segments: Vec<Segment>) -> Parsed<Vec<Segment>> {
+    pub(super) fn segments(&mut self, mut segments: Vec<Segment>) -> Parsed<Vec<Segment>> {
         while self.rest().starts_with(['.', '[']) {
             let is_recursive = self.accept(".") && self.accept(".");
             let selectors = if self.accept("[") { self.bracketed()? } else { vec![self.dotted_selector()?] };
@@ -106,7 +106,7 @@ impl<'a> Parser<'a> {
 
     /// Parses a string in single or double quotes, if one follows. A backslash that does not start a JSON
     /// escape is kept, so that a regular expression can contain `\d`.
-    pub fn string(&mut self) -> Parsed<Option<String>> {
+    pub(super) fn string(&mut self) -> Parsed<Option<String>> {
         let Some(quote) = self.rest().chars().next().filter(|first| matches!(first, '"' | '\'')) else {
             return Ok(None);
         };
@@ -128,16 +128,16 @@ impl<'a> Parser<'a> {
         Ok(Some(content))
     }
 
-    pub fn rest(&self) -> &'a str {
+    pub(super) fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
 
-    pub fn skip_whitespace(&mut self) {
+    pub(super) fn skip_whitespace(&mut self) {
         self.at = self.text.len() - self.rest().trim_ascii_start().len();
     }
 
     /// Skips whitespace, and then consumes `token` if it follows.
-    pub fn accept_token(&mut self, token: &str) -> bool {
+    pub(super) fn accept_token(&mut self, token: &str) -> bool {
         self.skip_whitespace();
         self.accept(token)
     }
@@ -148,13 +148,13 @@ impl<'a> Parser<'a> {
         is_found
     }
 
-    pub fn fail<T>(&self, reason: &'static str) -> Parsed<T> {
+    pub(super) fn fail<T>(&self, reason: &'static str) -> Parsed<T> {
         Err(PathError::Syntax { reason, offset: self.at })
     }
 }
 
 /// Returns `content` as a normalised JSON string.
-pub fn quoted(content: &str) -> Vec<u8> {
+pub(super) fn quoted(content: &str) -> Vec<u8> {
     let mut text = Vec::with_capacity(content.len() + 2);
     write_quoted(&mut text, content);
     text

@@ -28,7 +28,7 @@ impl Default for PathBudget {
     }
 }
 
-pub struct Evaluator<'a, 'b> {
+pub(super) struct Evaluator<'a, 'b> {
     pub root: ValueRef<'a>,
     budget: &'b mut PathBudget,
     matches_max: usize,
@@ -37,12 +37,16 @@ pub struct Evaluator<'a, 'b> {
 type Outcome = Result<(), PathError>;
 
 impl<'a, 'b> Evaluator<'a, 'b> {
-    pub fn new(root: ValueRef<'a>, budget: &'b mut PathBudget) -> Self {
+    pub(super) fn new(root: ValueRef<'a>, budget: &'b mut PathBudget) -> Self {
         budget.0 = budget.0.saturating_add(root.text.len().saturating_mul(WORK_PER_BYTE));
         Self { root, budget, matches_max: MATCHES_MAX.min(BASE_MATCHES + root.text.len() / 2) }
     }
 
-    pub fn select(&mut self, segments: &[Segment], start: ValueRef<'a>) -> Result<Vec<Match<'a>>, PathError> {
+    pub(super) fn select(
+        &mut self,
+        segments: &[Segment],
+        start: ValueRef<'a>,
+    ) -> Result<Vec<Match<'a>>, PathError> {
         let (mut current, mut next) = (vec![Match { value: start, name_bytes: 0, depth: 0 }], Vec::new());
         for segment in segments {
             for parent in current.drain(..) {
@@ -56,7 +60,7 @@ impl<'a, 'b> Evaluator<'a, 'b> {
         Ok(current)
     }
 
-    pub fn charge(&mut self, work: usize) -> Outcome {
+    pub(super) fn charge(&mut self, work: usize) -> Outcome {
         self.budget.0 = self.budget.0.checked_sub(work).ok_or(PathError::TooExpensive)?;
         Ok(())
     }

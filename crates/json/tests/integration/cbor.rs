@@ -4,7 +4,7 @@ use pycluster_json::Document;
 
 use crate::text_of;
 
-pub const EXAMPLES: [(&str, &str); 16] = [
+pub(crate) const EXAMPLES: [(&str, &str); 16] = [
     ("1bffffffffffffffff", "18446744073709551615"),
     ("3903e7", "-1000"),
     ("f93c00", "1.0"),
@@ -23,7 +23,7 @@ pub const EXAMPLES: [(&str, &str); 16] = [
     ("da0001000044803f20c0", "[1.0,-2.5]"),
 ];
 
-pub fn from_hex(hex: &str) -> Vec<u8> {
+pub(crate) fn from_hex(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 

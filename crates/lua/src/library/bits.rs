@@ -4,7 +4,7 @@ use crate::function::{NativeFunction, NativeResult, RaisedError};
 use crate::stack::Stack;
 
 /// Pushes the `bit` table.
-pub fn push_library(stack: &mut Stack<'_>) {
+pub(crate) fn push_library(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, NativeFunction)] = &[
         ("tobit", |stack| unary_op(stack, |value| value)),
         ("bnot", |stack| unary_op(stack, |value| !value)),

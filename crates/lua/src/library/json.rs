@@ -7,7 +7,7 @@ use crate::stack::{LuaType, Stack};
 
 /// How to encode NaN and infinity, which JSON does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InvalidNumberMode {
+pub(crate) enum InvalidNumberMode {
     Reject,
     Allow,
     Null,
@@ -15,18 +15,18 @@ pub enum InvalidNumberMode {
 
 /// The `cjson` options. They are shared by all scripts and persist until changed.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     /// Whether excessively sparse arrays are encoded as objects instead of being rejected.
-    pub sparse_convert: bool,
+    pub(crate) sparse_convert: bool,
     /// An array is excessively sparse if its highest index exceeds both `sparse_safe` and this multiple of
     /// its element count.
-    pub sparse_ratio: i32,
-    pub sparse_safe: i32,
-    pub encode_depth_max: i32,
-    pub decode_depth_max: i32,
-    pub precision: i32,
-    pub encode_invalid: InvalidNumberMode,
-    pub decode_invalid: bool,
+    pub(crate) sparse_ratio: i32,
+    pub(crate) sparse_safe: i32,
+    pub(crate) encode_depth_max: i32,
+    pub(crate) decode_depth_max: i32,
+    pub(crate) precision: i32,
+    pub(crate) encode_invalid: InvalidNumberMode,
+    pub(crate) decode_invalid: bool,
     /// Accepted for compatibility; has no effect.
     keep_buffer: bool,
 }
@@ -48,7 +48,7 @@ impl Default for Options {
 }
 
 /// Pushes the `cjson` table.
-pub fn push_library(stack: &mut Stack<'_>) {
+pub(crate) fn push_library(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, NativeFunction)] = &[
         ("encode", encode),
         ("decode", decode),

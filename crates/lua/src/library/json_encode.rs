@@ -7,7 +7,7 @@ use crate::function::{NativeResult, RaisedError};
 use crate::stack::{LuaType, Stack};
 
 /// `cjson.encode(encode_value)`
-pub fn encode(stack: &mut Stack<'_>) -> NativeResult {
+pub(super) fn encode(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
         return Err(RaisedError::Argument(1, "expected 1 argument".to_owned()));
     }

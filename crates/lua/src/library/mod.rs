@@ -9,14 +9,14 @@ mod msgpack;
 mod number_format;
 mod structs;
 
-pub use json::Options as JsonOptions;
+pub(crate) use json::Options as JsonOptions;
 
 use super::function::RaisedError;
 use super::interrupt::preemption_point;
 use super::stack::{GLOBALS_INDEX, Stack};
 
 /// Installs all four libraries as globals.
-pub fn install(stack: &mut Stack<'_>) {
+pub(crate) fn install(stack: &mut Stack<'_>) {
     for (name, open) in [
         ("bit", bits::push_library as fn(&mut Stack<'_>)),
         ("cjson", json::push_library),

@@ -9,7 +9,7 @@ use crate::stack::{LuaType, Stack};
 const PACK_DEPTH_MAX: u32 = 16;
 
 /// Pushes the `cmsgpack` table.
-pub fn push_library(stack: &mut Stack<'_>) {
+pub(crate) fn push_library(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, NativeFunction)] =
         &[("pack", pack), ("unpack", unpack), ("unpack_one", unpack_one), ("unpack_limit", unpack_limit)];
     const METADATA: [(&str, &str); 4] = [

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 /// Appends `value` with at most `digits` significant digits, like `%.14g` for `digits == 14`.
-pub fn push_g_format(out: &mut Vec<u8>, value: f64, digits: usize) {
+pub(crate) fn push_g_format(out: &mut Vec<u8>, value: f64, digits: usize) {
     if !value.is_finite() {
         let text: &[u8] = if value.is_nan() {
             b"nan"
@@ -35,7 +35,7 @@ fn trim_trailing_zeros(text: &str) -> &str {
 
 /// Parses the number at the start of `text` like `strtod`: decimal, hexadecimal, infinity or NaN. Returns the
 /// value and the number of bytes consumed.
-pub fn read_number(text: &[u8]) -> Option<(f64, usize)> {
+pub(super) fn read_number(text: &[u8]) -> Option<(f64, usize)> {
     let sign_bytes = usize::from(matches!(text.first(), Some(b'-' | b'+')));
     let sign = if text.first() == Some(&b'-') { -1.0 } else { 1.0 };
     let rest = &text[sign_bytes..];

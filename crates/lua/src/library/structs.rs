@@ -9,7 +9,7 @@ const INTEGER_BYTES_MAX: usize = 32;
 const ALIGN_BYTES_MAX: usize = 8;
 
 /// Pushes the `struct` table.
-pub fn push_library(stack: &mut Stack<'_>) {
+pub(crate) fn push_library(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, NativeFunction)] = &[("pack", pack), ("unpack", unpack), ("size", size)];
     stack.push_table(0, FUNCTIONS.len());
     stack.add_functions(FUNCTIONS);

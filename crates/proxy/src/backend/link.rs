@@ -1,4 +1,7 @@
 //! A connection to a node, with the operations that await its replies.
+//!
+//! Each queued operation names its client by index and generation, so a reply for a closed connection is
+//! dropped.
 
 use std::collections::{HashSet, VecDeque};
 use std::os::fd::OwnedFd;
@@ -27,7 +30,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The kind of link that an operation needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Lane {
+pub(crate) enum Lane {
     /// The link that all clients of a pool share.
     #[default]
     Shared,
@@ -39,15 +42,15 @@ pub enum Lane {
 
 /// An operation that has been written to a link. A default `client` means that nobody awaits the reply.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Pending {
+pub(crate) struct Pending {
     pub client: Key,
     pub operation: u32,
     /// The number of replies that precede the operation's own, such as those to MULTI and queued commands.
-    pub leading_replies: u32,
+    pub(crate) leading_replies: u32,
 }
 
 /// A connection to one incarnation of a node.
-pub struct Link {
+pub(crate) struct Link {
     pub key: Key,
     pub connection: Connection,
     /// The requests to send. Requests are encoded like replies.
@@ -57,25 +60,25 @@ pub struct Link {
     /// The number of operations at the end of `pending` of which no byte has been sent.
     pub unsent: usize,
     /// The first error among the leading replies of the next operation.
-    pub leading_error: Option<Vec<u8>>,
-    pub pool: Rc<Pool>,
-    pub lane: Lane,
+    pub(crate) leading_error: Option<Vec<u8>>,
+    pub(crate) pool: Rc<Pool>,
+    pub(crate) lane: Lane,
     /// The client that owns a link that is not shared.
     pub owner: Key,
     pub node_id: u64,
-    pub awaits_handshake: bool,
+    pub(crate) awaits_handshake: bool,
     /// The scripts that have been loaded through this link.
     pub scripts: HashSet<Digest>,
     /// When the timeout of the pending blocking command ends, or 0.
-    pub blocked_until_us: u64,
+    pub(crate) blocked_until_us: u64,
     /// When the link last made progress.
-    pub active_us: u64,
-    pub is_queued_for_flush: bool,
+    pub(crate) active_us: u64,
+    pub(crate) is_queued_for_flush: bool,
 }
 
 impl Link {
     /// Writes the handshake that `auth_proxy` accepts on the node.
-    pub fn write_handshake(&mut self, node: &NodeRoute, secret: &[u8]) {
+    pub(crate) fn write_handshake(&mut self, node: &NodeRoute, secret: &[u8]) {
         let profile = &self.pool.profile;
         let token = proxy_token(secret, &node.run_id, profile.certificate_users.as_bytes());
         let version = if profile.is_resp3 || self.lane == Lane::Subscription { "resp3" } else { "resp2" };
@@ -89,7 +92,7 @@ impl Link {
     }
 
     /// Writes a command whose reply is discarded.
-    pub fn write_unanswered(&mut self, args: &[&[u8]], now_us: u64) {
+    pub(crate) fn write_unanswered(&mut self, args: &[&[u8]], now_us: u64) {
         self.output.array(args.len());
         args.iter().for_each(|arg| self.output.bulk(arg));
         self.push_pending(Pending::default(), now_us);
@@ -97,7 +100,7 @@ impl Link {
 
     /// Records that an operation has been written to the output.
     #[inline]
-    pub fn push_pending(&mut self, pending: Pending, now_us: u64) {
+    pub(crate) fn push_pending(&mut self, pending: Pending, now_us: u64) {
         if self.pending.is_empty() {
             self.active_us = now_us;
         }
@@ -107,7 +110,7 @@ impl Link {
 }
 
 /// Starts connecting to a node. Requests can be written at once, and are sent when the connection is ready.
-pub fn connect(node: &NodeRoute, settings: &Settings) -> Result<(OwnedFd, Transport), Errno> {
+pub(super) fn connect(node: &NodeRoute, settings: &Settings) -> Result<(OwnedFd, Transport), Errno> {
     let open = |family| {
         net::socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
     };

@@ -5,10 +5,13 @@ mod pool;
 mod scripts;
 mod tokens;
 
-pub use link::{Lane, Link, Pending};
-pub use pool::{Pool, Profile};
-pub use scripts::{Digest, ScriptCache};
-pub use tokens::{Token, TokenSource};
+pub(crate) use link::Lane;
+pub(crate) use link::{Link, Pending};
+pub(crate) use pool::{Pool, Profile};
+pub(crate) use scripts::Digest;
+pub(crate) use scripts::ScriptCache;
+pub(crate) use tokens::Token;
+pub(crate) use tokens::TokenSource;
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -28,27 +31,27 @@ use super::shared::{PortOptions, Settings, Shared, lock};
 use super::table::{Key, Table};
 
 /// Marks the epoll token of a link.
-pub const LINK_TOKEN_BIT: u64 = 1 << 63;
+pub(crate) const LINK_TOKEN_BIT: u64 = 1 << 63;
 
 /// The counters that a worker publishes after each iteration.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     pub requests: u64,
-    pub retries: u64,
-    pub timeouts: u64,
+    pub(crate) retries: u64,
+    pub(crate) timeouts: u64,
 }
 
 /// A client whose operations wait for a round (`worker/rounds.rs`).
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RoundWaiter {
+pub(crate) struct RoundWaiter {
     pub client: Key,
     /// The round applies to the operations before this index, until [`Backend::reroutes`] changes.
-    pub operations_end: usize,
-    pub reroutes: u64,
+    pub(crate) operations_end: usize,
+    pub(crate) reroutes: u64,
 }
 
 /// Everything that a client needs in order to send its operations.
-pub struct Backend {
+pub(crate) struct Backend {
     pub shared: Arc<Shared>,
     pub options: PortOptions,
     pub settings: Arc<Settings>,
@@ -56,21 +59,21 @@ pub struct Backend {
     pub poll: OwnedFd,
     pub links: Table<Link>,
     /// The links that have output to send at the end of the iteration.
-    pub unflushed: Vec<Key>,
-    pub pools: HashMap<Profile, Rc<Pool>>,
+    pub(crate) unflushed: Vec<Key>,
+    pub(crate) pools: HashMap<Profile, Rc<Pool>>,
     /// A token source for each node, so that a hung node does not delay the acknowledgements to the others.
-    pub token_sources: Vec<TokenSource>,
+    pub(crate) token_sources: Vec<TokenSource>,
     /// The IDs of the nodes that have left a link unanswered for a while.
-    pub slow_nodes: Vec<u64>,
+    pub(crate) slow_nodes: Vec<u64>,
     /// The clients that have begun to subscribe, and those that have begun to wait for a round, in this iteration.
     pub subscribers: Vec<Key>,
-    pub round_waiters: Vec<RoundWaiter>,
+    pub(crate) round_waiters: Vec<RoundWaiter>,
     /// The number of times that the subscriptions had to follow new routes.
-    pub reroutes: u64,
+    pub(crate) reroutes: u64,
     /// When the worker began to drain its clients.
-    pub draining_since_us: Option<u64>,
+    pub(crate) draining_since_us: Option<u64>,
     /// How far the nodes' clocks are ahead of this host's.
-    pub clock_offset_ms: i64,
+    pub(crate) clock_offset_ms: i64,
     /// The time at the start of the iteration.
     pub now: Now,
     pub rng: Rng,
@@ -78,7 +81,7 @@ pub struct Backend {
 }
 
 impl Backend {
-    pub fn new(shared: Arc<Shared>) -> io::Result<Self> {
+    pub(crate) fn new(shared: Arc<Shared>) -> io::Result<Self> {
         let (settings, routes) = (Arc::clone(&lock(&shared.settings)), Arc::clone(&lock(&shared.routes)));
         Ok(Self {
             options: shared.options,
@@ -103,19 +106,19 @@ impl Backend {
     }
 
     #[inline]
-    pub fn now_us(&self) -> u64 {
+    pub(crate) fn now_us(&self) -> u64 {
         self.now.monotonic_us
     }
 
     /// Resolves a route. An operation that any node can answer avoids the slow nodes.
     #[inline]
-    pub fn resolve(&self, route: Route) -> Destination {
+    pub(crate) fn resolve(&self, route: Route) -> Destination {
         let responsive = if route == Route::Any { self.responsive_primary() } else { None };
         responsive.map_or_else(|| self.routes.resolve(route, self.now_us()), Destination::Node)
     }
 
     /// Returns the index of the first primary that is available and not slow.
-    pub fn responsive_primary(&self) -> Option<usize> {
+    pub(crate) fn responsive_primary(&self) -> Option<usize> {
         self.routes
             .primaries()
             .iter()
@@ -123,19 +126,19 @@ impl Backend {
     }
 
     /// Returns whether a route currently leads to a node.
-    pub fn is_available(&self, route: Route) -> bool {
+    pub(crate) fn is_available(&self, route: Route) -> bool {
         matches!(self.resolve(route), Destination::Node(_))
     }
 
     /// Returns the pool of a profile, and creates it if necessary.
-    pub fn pool(&mut self, profile: Profile) -> Rc<Pool> {
+    pub(crate) fn pool(&mut self, profile: Profile) -> Rc<Pool> {
         let create = |profile: &Profile| Rc::new(Pool { profile: profile.clone(), ..Pool::default() });
         Rc::clone(self.pools.entry(profile).or_insert_with_key(create))
     }
 
     /// Returns the pool's shared link to a node, and opens it if necessary.
     #[inline]
-    pub fn shared_link(&mut self, pool: &Rc<Pool>, node: usize) -> Result<Key, Errno> {
+    pub(crate) fn shared_link(&mut self, pool: &Rc<Pool>, node: usize) -> Result<Key, Errno> {
         let key = pool.link_to(node);
         if self.links.get(key).is_some() {
             return Ok(key);
@@ -146,7 +149,13 @@ impl Backend {
     }
 
     #[cold]
-    pub fn open_link(&mut self, pool: &Rc<Pool>, node: usize, lane: Lane, owner: Key) -> Result<Key, Errno> {
+    pub(crate) fn open_link(
+        &mut self,
+        pool: &Rc<Pool>,
+        node: usize,
+        lane: Lane,
+        owner: Key,
+    ) -> Result<Key, Errno> {
         let node = &self.routes.nodes[node];
         let (socket, transport) = link::connect(&node.route, &self.settings)?;
         let key = self.links.insert(|key| {
@@ -182,7 +191,7 @@ impl Backend {
 
     /// Returns a link for writing, and schedules its flush.
     #[inline]
-    pub fn link_for_writing(&mut self, key: Key) -> Option<&mut Link> {
+    pub(crate) fn link_for_writing(&mut self, key: Key) -> Option<&mut Link> {
         let link = self.links.get_mut(key)?;
         if !std::mem::replace(&mut link.is_queued_for_flush, true) {
             self.unflushed.push(key);
@@ -192,13 +201,13 @@ impl Backend {
 
     /// Returns the Unix time on the nodes, and the lifetime of their token sessions.
     #[inline]
-    pub fn token_times_ms(&self) -> (i64, i64) {
+    pub(crate) fn token_times_ms(&self) -> (i64, i64) {
         (self.now.unix_ms() + self.clock_offset_ms, self.settings.config.once_limits().ttl_ms)
     }
 
     /// Issues a token for an operation that is first sent to the node with this index.
     #[inline]
-    pub fn issue_token(&mut self, node: usize) -> Token {
+    pub(crate) fn issue_token(&mut self, node: usize) -> Token {
         if self.token_sources.len() <= node {
             self.token_sources.resize_with(node + 1, TokenSource::default);
         }
@@ -207,7 +216,7 @@ impl Backend {
     }
 
     /// Switches to new routes. Returns the links whose node has left, failed or stopped being a primary.
-    pub fn set_routes(&mut self, routes: Arc<Routes>) -> Vec<Key> {
+    pub(crate) fn set_routes(&mut self, routes: Arc<Routes>) -> Vec<Key> {
         let previous = std::mem::replace(&mut self.routes, routes);
         self.links.values_mut().for_each(|link| link.pool.links.borrow_mut().clear());
         self.pools.values().for_each(|pool| pool.links.borrow_mut().clear());

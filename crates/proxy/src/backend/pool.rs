@@ -6,7 +6,7 @@ use crate::table::Key;
 
 /// The state that a link has on its node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Profile {
+pub(crate) struct Profile {
     /// The user name and password with which the clients have logged in.
     pub credentials: Option<(Vec<u8>, Vec<u8>)>,
     /// The user names in the clients' certificate, separated by spaces.
@@ -14,20 +14,20 @@ pub struct Profile {
     pub database: usize,
     pub is_resp3: bool,
     /// The links carry only the logins of clients, so their user changes and is never relied on.
-    pub is_for_logins: bool,
+    pub(crate) is_for_logins: bool,
 }
 
 impl Profile {
     /// Returns whether the clients act as a user that can be revoked.
-    pub fn is_authenticated(&self) -> bool {
+    pub(crate) fn is_authenticated(&self) -> bool {
         self.credentials.is_some() || !self.certificate_users.is_empty()
     }
 }
 
 /// The shared links of one profile on one worker.
 #[derive(Debug, Default)]
-pub struct Pool {
-    pub profile: Profile,
+pub(crate) struct Pool {
+    pub(crate) profile: Profile,
     /// The shared link to each node, by the node's index in the routes.
     pub links: RefCell<Vec<Key>>,
     /// The user that the nodes have assigned to the links.
@@ -35,16 +35,16 @@ pub struct Pool {
     /// Whether the profile needed no login when a node was last queried, and the time of that query.
     pub access: Cell<Option<(bool, u64)>>,
     /// A node has rejected the credentials, so the clients must be disconnected.
-    pub is_revoked: Cell<bool>,
+    pub(crate) is_revoked: Cell<bool>,
 }
 
 impl Pool {
     #[inline]
-    pub fn link_to(&self, node: usize) -> Key {
+    pub(crate) fn link_to(&self, node: usize) -> Key {
         self.links.borrow().get(node).copied().unwrap_or_default()
     }
 
-    pub fn set_link(&self, node: usize, link: Key) {
+    pub(crate) fn set_link(&self, node: usize, link: Key) {
         let mut links = self.links.borrow_mut();
         let length = links.len().max(node + 1);
         links.resize(length, Key::default());

@@ -12,11 +12,11 @@ const ENTRY_BYTES: usize = 200;
 const PUBLISH: &[u8] = b"publish";
 
 /// A script's SHA-1 digest in lowercase hexadecimal.
-pub type Digest = [u8; 40];
+pub(crate) type Digest = [u8; 40];
 
 /// The scripts by digest.
 #[derive(Default)]
-pub struct ScriptCache {
+pub(crate) struct ScriptCache {
     scripts: HashMap<Digest, Script>,
     order: VecDeque<Digest>,
     bytes: usize,
@@ -29,7 +29,7 @@ struct Script {
 
 impl ScriptCache {
     /// Remembers a script, and returns whether it may publish a message.
-    pub fn insert(&mut self, script: &[u8]) -> bool {
+    pub(crate) fn insert(&mut self, script: &[u8]) -> bool {
         if script.len() > CACHE_BYTES_MAX / 16 {
             return true;
         }
@@ -49,12 +49,12 @@ impl ScriptCache {
         mentions_publish
     }
 
-    pub fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+    pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
         self.scripts.get(digest).map(|script| Arc::clone(&script.source))
     }
 
     /// Returns false if the script is known and does not mention PUBLISH or SPUBLISH.
-    pub fn may_publish(&self, digest: &Digest) -> bool {
+    pub(crate) fn may_publish(&self, digest: &Digest) -> bool {
         self.scripts.get(digest).is_none_or(|script| script.mentions_publish)
     }
 }

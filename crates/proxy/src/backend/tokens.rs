@@ -1,4 +1,7 @@
 //! Issues the idempotency tokens that make the retry of a write safe.
+//!
+//! A blocking command uses a session of its own client, because it would hold back the acknowledgements of a
+//! shared session.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -9,10 +12,10 @@ use pycluster_system::clock::random_bytes;
 
 /// Issues the tokens of one session at a time, and starts a new session before the nodes would expire it.
 #[derive(Default)]
-pub struct TokenSource(Option<Rc<Session>>);
+pub(crate) struct TokenSource(Option<Rc<Session>>);
 
 /// A token. Dropping it acknowledges the reply, so that the node can drop its record.
-pub struct Token {
+pub(crate) struct Token {
     session: Rc<Session>,
     sequence: u64,
 }
@@ -34,7 +37,7 @@ struct Window {
 impl TokenSource {
     /// Returns a new token. `now_ms` is the Unix time on the nodes, and `ttl_ms` is their `once-ttl`.
     #[inline]
-    pub fn issue(&mut self, now_ms: i64, ttl_ms: i64) -> Token {
+    pub(crate) fn issue(&mut self, now_ms: i64, ttl_ms: i64) -> Token {
         self.0.take_if(|session| !(0..ttl_ms / 10).contains(&(now_ms - session.created_ms)));
         let session = Rc::clone(self.0.get_or_insert_with(|| Rc::new(Session::new(now_ms))));
         let mut window = session.window.borrow_mut();
@@ -45,7 +48,7 @@ impl TokenSource {
     }
 
     /// Ends the current session if it issued `rejected`.
-    pub fn abandon(&mut self, rejected: &Token) {
+    pub(crate) fn abandon(&mut self, rejected: &Token) {
         self.0.take_if(|session| Rc::ptr_eq(session, &rejected.session));
     }
 }
@@ -65,7 +68,7 @@ impl Session {
 impl Token {
     /// Writes the arguments `ONCE session sequence acknowledged`.
     #[inline]
-    pub fn write(&self, out: &mut Reply) {
+    pub(crate) fn write(&self, out: &mut Reply) {
         out.raw(b"$4\r\nONCE\r\n");
         out.bulk(&self.session.id);
         out.bulk_integer(self.sequence as i64);

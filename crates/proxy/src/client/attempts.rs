@@ -20,7 +20,7 @@ const RECORD_LOST_ERROR: &[u8] =
 impl Client {
     /// Handles the reply to an operation.
     #[inline]
-    pub fn receive_reply(&mut self, backend: &mut Backend, index: usize, reply: &[u8]) {
+    pub(crate) fn receive_reply(&mut self, backend: &mut Backend, index: usize, reply: &[u8]) {
         self.schedule.in_flight -= 1;
         let operation = &self.batch.operations[index];
         if (matches!(reply[0], b'-' | b'?') || operation.details.is_some())
@@ -47,7 +47,7 @@ impl Client {
     }
 
     /// Handles a reply that is too large to copy.
-    pub fn receive_large_reply(&mut self, backend: &Backend, index: usize, reply: Vec<u8>) {
+    pub(crate) fn receive_large_reply(&mut self, backend: &Backend, index: usize, reply: Vec<u8>) {
         debug_assert!(reply.len() > SHARED_BYTES_MAX);
         self.schedule.in_flight -= 1;
         self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
@@ -56,7 +56,7 @@ impl Client {
     }
 
     /// Handles a rejection after which the node has closed the link.
-    pub fn receive_rejection(&mut self, backend: &mut Backend, index: usize, error: &[u8]) {
+    pub(crate) fn receive_rejection(&mut self, backend: &mut Backend, index: usize, error: &[u8]) {
         self.schedule.in_flight -= 1;
         let code = error_code(error);
         let text = String::from_utf8_lossy(error);
@@ -91,7 +91,7 @@ impl Client {
     }
 
     /// Handles the loss of the link that carried an operation. `is_final` means that the time is up.
-    pub fn lose_link(
+    pub(crate) fn lose_link(
         &mut self,
         backend: &mut Backend,
         index: usize,

@@ -23,14 +23,14 @@ const RETAINED_BYTES_MAX: usize = 64 << 10;
 const BUFFERED_REPLY_BYTES_MAX: usize = 2 << 10;
 
 /// Consecutive operations that answer one request.
-pub struct Group {
+pub(crate) struct Group {
     pub operations: Range<usize>,
-    pub completion: Completion,
+    pub(crate) completion: Completion,
 }
 
 /// A client's unanswered operations.
 #[derive(Default)]
-pub struct Batch {
+pub(crate) struct Batch {
     pub operations: Vec<Operation>,
     pub groups: VecDeque<Group>,
     /// The index of the first operation whose reply has not been passed on.
@@ -44,46 +44,46 @@ pub struct Batch {
     large_args: Vec<(usize, Arc<Vec<u8>>)>,
     replies: Vec<u8>,
     /// The size of the replies that have not been copied into `replies`.
-    pub large_reply_bytes: usize,
+    pub(crate) large_reply_bytes: usize,
 }
 
 impl Batch {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.operations.is_empty() && self.groups.is_empty()
     }
 
     #[inline]
-    pub fn accepts_requests(&self) -> bool {
+    pub(crate) fn accepts_requests(&self) -> bool {
         !self.is_closed && self.operations.len() < OPERATIONS_MAX && self.requests.len() < SHARED_BYTES_MAX
     }
 
     /// Returns the size of the stored requests and replies.
     #[inline]
-    pub fn len_bytes(&self) -> usize {
+    pub(crate) fn len_bytes(&self) -> usize {
         let large_arg_bytes: usize = self.large_args.iter().map(|(_, large)| large.len()).sum();
         self.requests.len() + large_arg_bytes + self.reply_bytes()
     }
 
     /// Returns the size of the stored replies.
     #[inline]
-    pub fn reply_bytes(&self) -> usize {
+    pub(crate) fn reply_bytes(&self) -> usize {
         self.replies.len() + self.large_reply_bytes
     }
 
     /// Returns the offset at which the next argument is written.
     #[inline]
-    pub fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         self.requests.len()
     }
 
     /// Writes the array header of a command in a prefix.
-    pub fn write_array(&mut self, count: usize) {
+    pub(crate) fn write_array(&mut self, count: usize) {
         self.write_header(b'*', count);
     }
 
     #[inline]
-    pub fn write_arg(&mut self, arg: &[u8]) {
+    pub(crate) fn write_arg(&mut self, arg: &[u8]) {
         self.write_header(b'$', arg.len());
         self.requests.extend_from_slice(arg);
         self.requests.extend_from_slice(b"\r\n");
@@ -91,7 +91,7 @@ impl Batch {
 
     /// Writes argument `index` of a client's request.
     #[inline]
-    pub fn copy_arg(&mut self, args: Args<'_>, index: usize) {
+    pub(crate) fn copy_arg(&mut self, args: Args<'_>, index: usize) {
         match args.large_arg(index).filter(|large| large.len() > SHARED_BYTES_MAX) {
             None => self.write_arg(args.get(index)),
             Some(large) => {
@@ -104,20 +104,20 @@ impl Batch {
 
     /// Writes all arguments of a client's request.
     #[inline]
-    pub fn copy_args(&mut self, args: Args<'_>) {
+    pub(crate) fn copy_args(&mut self, args: Args<'_>) {
         (0..args.len()).for_each(|index| self.copy_arg(args, index));
     }
 
     /// Adds an operation whose main command is a client's request.
     #[inline]
-    pub fn push_request(&mut self, operation: Operation, args: Args<'_>) {
+    pub(crate) fn push_request(&mut self, operation: Operation, args: Args<'_>) {
         let start = self.position();
         self.copy_args(args);
         self.push(operation, start, args.len());
     }
 
     /// Adds an operation whose main command is `args`.
-    pub fn push_command(&mut self, operation: Operation, args: &[&[u8]]) {
+    pub(crate) fn push_command(&mut self, operation: Operation, args: &[&[u8]]) {
         let start = self.position();
         args.iter().for_each(|arg| self.write_arg(arg));
         self.push(operation, start, args.len());
@@ -125,7 +125,7 @@ impl Batch {
 
     /// Adds an operation whose main command is the `arg_count` arguments that were written since `start`.
     #[inline]
-    pub fn push(&mut self, mut operation: Operation, start: usize, arg_count: usize) {
+    pub(crate) fn push(&mut self, mut operation: Operation, start: usize, arg_count: usize) {
         (operation.body, operation.arg_count) = (start..self.position(), arg_count);
         let first = if operation.prefix.is_empty() { start } else { operation.prefix.start };
         // Only a large request that has been split can take the buffer beyond twice the limit.
@@ -139,12 +139,12 @@ impl Batch {
     }
 
     /// Makes the operations from index `first` a group.
-    pub fn group_from(&mut self, first: usize, completion: Completion) {
+    pub(crate) fn group_from(&mut self, first: usize, completion: Completion) {
         self.groups.push_back(Group { operations: first..self.operations.len(), completion });
     }
 
     /// Like [`Self::group_from`], for a request that runs after all earlier requests and before all later ones.
-    pub fn barrier_from(&mut self, first: usize, completion: Completion) {
+    pub(crate) fn barrier_from(&mut self, first: usize, completion: Completion) {
         if let Some(operation) = self.operations.get_mut(first) {
             operation.is_barrier = true;
         }
@@ -154,7 +154,7 @@ impl Batch {
 
     /// Copies a range of the request buffer to a link's output.
     #[inline]
-    pub fn copy_request(&self, range: Range<usize>, out: &mut Reply) {
+    pub(crate) fn copy_request(&self, range: Range<usize>, out: &mut Reply) {
         let mut from = range.start;
         for (at, large) in self.large_args.iter().filter(|(at, _)| range.contains(at)) {
             out.raw(&self.requests[from..*at]);
@@ -166,7 +166,7 @@ impl Batch {
 
     /// Completes an operation with a copy of `reply`.
     #[inline]
-    pub fn complete(&mut self, index: usize, reply: &[u8]) {
+    pub(crate) fn complete(&mut self, index: usize, reply: &[u8]) {
         if reply.len() > BUFFERED_REPLY_BYTES_MAX {
             return self.store(index, StoredReply::Large(Arc::new(reply.to_vec())));
         }
@@ -176,7 +176,7 @@ impl Batch {
     }
 
     #[inline]
-    pub fn store(&mut self, index: usize, reply: StoredReply) {
+    pub(crate) fn store(&mut self, index: usize, reply: StoredReply) {
         self.release_replies(index..index + 1);
         if let StoredReply::Large(large) = &reply {
             self.large_reply_bytes += large.len();
@@ -187,7 +187,7 @@ impl Batch {
 
     /// Frees the large replies of operations that no longer need them.
     #[inline]
-    pub fn release_replies(&mut self, operations: Range<usize>) {
+    pub(crate) fn release_replies(&mut self, operations: Range<usize>) {
         for operation in &mut self.operations[operations] {
             if let StoredReply::Large(large) = &operation.reply {
                 self.large_reply_bytes -= large.len();
@@ -197,7 +197,7 @@ impl Batch {
     }
 
     #[inline]
-    pub fn reply(&self, index: usize) -> &[u8] {
+    pub(crate) fn reply(&self, index: usize) -> &[u8] {
         match &self.operations[index].reply {
             StoredReply::Buffered(range) => &self.replies[range.clone()],
             StoredReply::Large(bytes) => bytes,
@@ -206,7 +206,7 @@ impl Batch {
 
     /// Returns whether all operations before index `end` have their replies.
     #[inline]
-    pub fn is_done_until(&mut self, end: usize) -> bool {
+    pub(crate) fn is_done_until(&mut self, end: usize) -> bool {
         while self.done_until < end && self.operations[self.done_until].state == State::Done {
             self.done_until += 1;
         }
@@ -214,7 +214,7 @@ impl Batch {
     }
 
     #[inline]
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.operations.clear();
         self.requests.clear();
         self.large_args.clear();

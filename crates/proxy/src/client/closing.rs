@@ -22,7 +22,7 @@ const LINGER_US_MAX: u64 = 10_000_000;
 impl Client {
     /// Stops parsing the client's requests at the next good opportunity. The drain began at `since_us`.
     #[cold]
-    pub fn drain(&mut self, backend: &mut Backend, since_us: u64) {
+    pub(crate) fn drain(&mut self, backend: &mut Backend, since_us: u64) {
         let now_us = backend.now_us();
         self.cancel_blocked(backend, now_us + DRAIN_BLOCK_US);
         let is_in_transaction =
@@ -38,13 +38,13 @@ impl Client {
 
     /// Takes the next step of closing the connection, if it is closing. Returns true once it can be dropped.
     #[inline]
-    pub fn poll_close(&mut self, backend: &mut Backend) -> bool {
+    pub(crate) fn poll_close(&mut self, backend: &mut Backend) -> bool {
         (self.is_aborted || self.is_closing || self.is_input_closed || self.is_output_closed)
             && self.continue_closing(backend)
     }
 
     /// Returns whether the connection is half-closed and waits for the client.
-    pub fn is_lingering(&self) -> bool {
+    pub(crate) fn is_lingering(&self) -> bool {
         self.half_closed_us.is_some()
     }
 

@@ -15,7 +15,7 @@ use crate::backend::Backend;
 use crate::{memcached, redis};
 
 /// What to do with the replies of a group of operations.
-pub enum Completion {
+pub(crate) enum Completion {
     /// The reply shows whether the client must log in.
     AccessProbe,
     FanOut(Box<FanOut>),
@@ -124,7 +124,7 @@ impl Client {
 
 /// Writes the memcached response that `reply` wraps, or translates its RESP error.
 #[inline]
-pub fn write_memcached(output: &mut Reply, reply: &[u8]) {
+pub(crate) fn write_memcached(output: &mut Reply, reply: &[u8]) {
     match error_text(reply) {
         Some(error) => output.error_bytes(error),
         None => output.raw(string(reply).unwrap_or_default()),

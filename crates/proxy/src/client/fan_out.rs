@@ -22,7 +22,7 @@ const UNSETTLED_ERROR: &[u8] =
      Repeat it after the migration (see `pycluster status`)";
 
 /// A command for all shards that is safe to repeat.
-pub struct FanOut {
+pub(crate) struct FanOut {
     /// The command's arguments in the batch's request buffer, and their number.
     body: Range<usize>,
     arg_count: usize,
@@ -39,7 +39,7 @@ pub struct FanOut {
 
 impl Client {
     /// Sends the `arg_count` arguments that were written since `start` to all shards, as a barrier.
-    pub fn push_fan_out(
+    pub(crate) fn push_fan_out(
         &mut self,
         backend: &Backend,
         (start, arg_count): (usize, usize),

@@ -18,7 +18,7 @@ const FIRST_WRITE_REPLY_BYTES: usize = 32 << 10;
 
 impl Client {
     #[inline]
-    pub fn is_output_blocked(&self) -> bool {
+    pub(crate) fn is_output_blocked(&self) -> bool {
         self.output.queue.len() > OUTPUT_PAUSE_BYTES
     }
 

@@ -11,11 +11,12 @@ mod schedule;
 mod state;
 mod streaming;
 
-pub use batch::Batch;
-pub use completion::{Completion, write_memcached};
-pub use operation::{Blocking, Encoding, Kind, Operation, Scope};
-pub use schedule::NOT_EXECUTED;
-pub use state::ClientState;
+pub(crate) use batch::Batch;
+pub(crate) use completion::{Completion, write_memcached};
+pub(crate) use operation::{Blocking, Scope};
+pub(crate) use operation::{Encoding, Kind, Operation};
+pub(crate) use schedule::NOT_EXECUTED;
+pub(crate) use state::ClientState;
 
 use std::os::fd::AsFd;
 use std::rc::Rc;
@@ -40,7 +41,7 @@ const ACCESS_CACHE_US: u64 = 100_000;
 
 /// Whether a client may send commands other than a login. The nodes still check each command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub(crate) enum Access {
     Unknown,
     Granted,
     Denied,
@@ -48,14 +49,14 @@ pub enum Access {
 
 /// What a protocol's front end has done with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Handled {
+pub(crate) enum Handled {
     Consumed,
     /// The request is parsed again once the batch has been answered.
     Postponed,
 }
 
 /// A client of the proxy.
-pub struct Client {
+pub(crate) struct Client {
     pub key: Key,
     pub id: u64,
     pub connection: Connection,
@@ -65,18 +66,18 @@ pub struct Client {
     needs_input: bool,
     parser: Parser,
     pub output: Reply,
-    pub pool: Rc<Pool>,
+    pub(crate) pool: Rc<Pool>,
     pub access: Access,
     pub batch: Batch,
     pub schedule: Schedule,
     pub state: Option<Box<ClientState>>,
     /// The routing epoch of the first write since the last WAIT.
-    pub first_write_epoch: Option<u64>,
+    pub(crate) first_write_epoch: Option<u64>,
     pub is_before_first_request: bool,
     /// A node has recognised the first memcached request as a login.
-    pub is_logging_in: bool,
+    pub(crate) is_logging_in: bool,
     /// No further request is parsed, and the connection closes after the last response.
-    pub is_closing: bool,
+    pub(crate) is_closing: bool,
     /// The client has closed its sending side. Its received requests are still executed.
     is_input_closed: bool,
     /// The socket has failed, so responses are discarded.
@@ -85,17 +86,17 @@ pub struct Client {
     half_closed_us: Option<u64>,
     /// The connection closes at once.
     pub is_aborted: bool,
-    pub created_us: u64,
-    pub active_us: u64,
-    pub is_queued: bool,
+    pub(crate) created_us: u64,
+    pub(crate) active_us: u64,
+    pub(crate) is_queued: bool,
     /// The worker is waiting for the end of the schedule's pause.
-    pub has_timer: bool,
+    pub(crate) has_timer: bool,
     /// The worker checks the client against the memory limits.
-    pub has_large_buffers: bool,
+    pub(crate) has_large_buffers: bool,
 }
 
 impl Client {
-    pub fn new(backend: &mut Backend, key: Key, id: u64, connection: Connection) -> Self {
+    pub(crate) fn new(backend: &mut Backend, key: Key, id: u64, connection: Connection) -> Self {
         Self {
             key,
             id,
@@ -131,7 +132,7 @@ impl Client {
 
     /// Reads from the socket once.
     #[inline]
-    pub fn receive(&mut self, backend: &mut Backend, spare: &mut Vec<u8>) {
+    pub(crate) fn receive(&mut self, backend: &mut Backend, spare: &mut Vec<u8>) {
         if self.is_input_closed {
             return;
         }
@@ -158,7 +159,7 @@ impl Client {
 
     /// Makes all progress that needs no further event: writes responses, parses requests and sends operations.
     #[inline]
-    pub fn advance(&mut self, backend: &mut Backend) {
+    pub(crate) fn advance(&mut self, backend: &mut Backend) {
         while !self.is_aborted {
             if !self.batch.is_empty() {
                 self.write_responses(backend);
@@ -180,7 +181,7 @@ impl Client {
 
     /// Sends the output, and selects the socket's events. Returns true if sending has lifted backpressure.
     #[inline]
-    pub fn flush(&mut self, backend: &Backend) -> bool {
+    pub(crate) fn flush(&mut self, backend: &Backend) -> bool {
         let was_blocked = self.is_output_blocked();
         if !self.is_output_closed {
             match self.connection.send(&mut self.output.queue) {
@@ -213,22 +214,22 @@ impl Client {
 
     /// Returns the size of all requests and replies that the proxy holds for the client.
     #[inline]
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.request_bytes() + self.batch.len_bytes() + self.output.queue.len()
     }
 
     /// Returns whether the client is waiting for a blocking command.
-    pub fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.batch.operations.get(self.batch.head).is_some_and(|operation| operation.blocking().is_some())
     }
 
     /// Returns whether all received requests have been answered.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.batch.is_empty() && self.connection.input.is_empty()
     }
 
     /// Frees the buffers of an idle client.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         if self.is_idle() {
             (self.batch, self.parser) = Default::default();
             self.output.queue.take_buffer();
@@ -237,7 +238,7 @@ impl Client {
 
     /// Responds without a node, after the responses to all earlier requests.
     #[inline]
-    pub fn respond(&mut self, write: impl FnOnce(&mut Reply)) {
+    pub(crate) fn respond(&mut self, write: impl FnOnce(&mut Reply)) {
         if self.batch.is_empty() {
             return write(&mut self.output);
         }
@@ -248,14 +249,14 @@ impl Client {
     }
 
     /// Writes an error while no earlier response is outstanding, and closes the connection after it.
-    pub fn reject(&mut self, error: &[u8]) {
+    pub(crate) fn reject(&mut self, error: &[u8]) {
         self.output.error_bytes(error);
         self.is_closing = true;
     }
 
     /// Closes the connection at once, and logs the reason.
     #[cold]
-    pub fn abort(&mut self, reason: &str) {
+    pub(crate) fn abort(&mut self, reason: &str) {
         if !std::mem::replace(&mut self.is_aborted, true) {
             log_lines::add(&format!("closing client {}: {reason}", self.peer_address()));
         }

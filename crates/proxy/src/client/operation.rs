@@ -13,7 +13,7 @@ use crate::table::Key;
 
 /// How an operation is retried when its reply is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// It is repeated. A later write to its keys waits for its reply, so that a retry cannot see that write.
     Read,
     /// It is repeated with the same idempotency token.
@@ -26,14 +26,14 @@ pub enum Kind {
 
 /// The keys that an operation may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(crate) enum Scope {
     None,
     Slot(SlotIndex),
     All,
 }
 
 impl Scope {
-    pub fn overlaps(self, other: Self) -> bool {
+    pub(crate) fn overlaps(self, other: Self) -> bool {
         self != Self::None
             && other != Self::None
             && (self == other || self == Self::All || other == Self::All)
@@ -41,7 +41,7 @@ impl Scope {
 
     /// Returns a bit mask that intersects the mask of every overlapping scope.
     #[inline]
-    pub fn mask(self) -> u64 {
+    pub(crate) fn mask(self) -> u64 {
         match self {
             Self::None => 0,
             Self::Slot(slot) => 1 << (slot.get() % 64),
@@ -51,7 +51,7 @@ impl Scope {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     Waiting,
     Sent,
     Done,
@@ -59,7 +59,7 @@ pub enum State {
 
 /// How a node's reply becomes the client's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     /// The reply is passed on unchanged.
     Verbatim,
     /// The reply wraps a memcached response to this request, or is a RESP error.
@@ -70,7 +70,7 @@ pub enum Encoding {
 
 /// The bytes of a reply.
 #[derive(Debug)]
-pub enum StoredReply {
+pub(crate) enum StoredReply {
     /// A range of the batch's reply buffer.
     Buffered(Range<usize>),
     /// A reply that is freed as soon as it has been passed on.
@@ -79,50 +79,50 @@ pub enum StoredReply {
 
 /// The arguments of a blocking command, whose timeout is computed for each attempt.
 #[derive(Clone, Debug)]
-pub struct Blocking {
+pub(crate) struct Blocking {
     pub args: Vec<Vec<u8>>,
-    pub timeout_index: usize,
-    pub is_in_seconds: bool,
+    pub(crate) timeout_index: usize,
+    pub(crate) is_in_seconds: bool,
     /// When the client's timeout ends, if it has one.
     pub deadline_us: Option<u64>,
-    pub sent_us: u64,
+    pub(crate) sent_us: u64,
     /// The latest attempt waits for less than the remaining timeout.
-    pub is_shortened: bool,
+    pub(crate) is_shortened: bool,
 }
 
 /// The properties that few operations have.
 #[derive(Debug, Default)]
-pub struct Details {
+pub(crate) struct Details {
     /// The pool whose link carries the operation, if it is not the client's.
-    pub pool: Option<Rc<Pool>>,
+    pub(crate) pool: Option<Rc<Pool>>,
     pub blocking: Option<Blocking>,
     /// The link on which a transaction's keys are watched.
-    pub watch_link: Option<Key>,
+    pub(crate) watch_link: Option<Key>,
     /// The scripts that must be loaded before the operation runs.
     pub scripts: Vec<Digest>,
     /// The destination of an ASK redirect, which applies to one attempt.
-    pub ask: Option<Route>,
+    pub(crate) ask: Option<Route>,
     /// The reason why the latest attempt failed.
     pub failure: String,
 }
 
 /// One request to one node.
-pub struct Operation {
+pub(crate) struct Operation {
     /// The complete commands that precede the main command, as a range of the batch's request buffer.
     pub prefix: Range<usize>,
     /// The number of replies to the prefix.
-    pub prefix_replies: u32,
+    pub(crate) prefix_replies: u32,
     /// The main command's arguments without the array header, so that a token can be put before them.
     pub body: Range<usize>,
-    pub arg_count: usize,
+    pub(crate) arg_count: usize,
     pub route: Route,
     pub kind: Kind,
     pub scope: Scope,
-    pub lane: Lane,
+    pub(crate) lane: Lane,
     /// The operation is sent only when all earlier operations of the client have their replies.
-    pub is_barrier: bool,
+    pub(crate) is_barrier: bool,
     /// The operation must not overtake the earlier requests of other clients (`worker/rounds.rs`).
-    pub needs_round: bool,
+    pub(crate) needs_round: bool,
     pub encoding: Encoding,
     pub state: State,
     pub reply: StoredReply,
@@ -132,14 +132,14 @@ pub struct Operation {
     /// An attempt has failed at or after the deadline.
     pub is_expired: bool,
     /// An attempt has reached a node and has not been answered.
-    pub may_have_run: bool,
+    pub(crate) may_have_run: bool,
     pub details: Option<Box<Details>>,
 }
 
 impl Operation {
     /// Creates an operation without a request.
     #[inline]
-    pub fn new(route: Route, kind: Kind) -> Self {
+    pub(crate) fn new(route: Route, kind: Kind) -> Self {
         Self {
             prefix: 0..0,
             prefix_replies: 0,
@@ -163,17 +163,17 @@ impl Operation {
     }
 
     /// Makes the operation use the shared link of another pool than its client's.
-    pub fn in_pool(mut self, pool: Rc<Pool>) -> Self {
+    pub(crate) fn in_pool(mut self, pool: Rc<Pool>) -> Self {
         self.details_mut().pool = Some(pool);
         self
     }
 
-    pub fn details_mut(&mut self) -> &mut Details {
+    pub(crate) fn details_mut(&mut self) -> &mut Details {
         self.details.get_or_insert_default()
     }
 
     #[inline]
-    pub fn blocking(&self) -> Option<&Blocking> {
+    pub(crate) fn blocking(&self) -> Option<&Blocking> {
         self.details.as_ref()?.blocking.as_ref()
     }
 }

@@ -31,14 +31,14 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 const LINK_SCRIPTS_MAX: usize = 4_096;
 
 /// The end of the error for a write that has timed out without reaching a node.
-pub const NOT_EXECUTED: &str = "; the command was not executed";
+pub(crate) const NOT_EXECUTED: &str = "; the command was not executed";
 
 /// The progress of sending a batch.
 #[derive(Debug, Default)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     /// The index of the next operation to consider.
     next: usize,
-    pub in_flight: usize,
+    pub(crate) in_flight: usize,
     /// The routing epoch and the lane of the operations in flight.
     epoch: u64,
     lane: Lane,
@@ -46,27 +46,27 @@ pub struct Schedule {
     read_mask: u64,
     /// All operations in flight are PUBLISH commands.
     is_only_publishing: bool,
-    pub has_failures: bool,
+    pub(crate) has_failures: bool,
     /// The number of times that the batch has been retried.
     retries: u32,
     /// Nothing is sent before this time, unless the routes change.
-    pub paused_until_us: u64,
+    pub(crate) paused_until_us: u64,
     /// Until this time, the client sends one operation at a time on private links, because its replies are large.
-    pub isolated_until_us: u64,
+    pub(crate) isolated_until_us: u64,
     /// The estimated size of a reply (`flow.rs`).
     pub reply_bytes: Option<usize>,
-    pub awaits_round: bool,
+    pub(crate) awaits_round: bool,
     /// The latest round that has been completed for this batch.
     round: RoundWaiter,
 }
 
 impl Schedule {
     #[inline]
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         (self.next, self.retries, self.paused_until_us, self.round.operations_end) = (0, 0, 0, 0);
     }
 
-    pub fn complete_round(&mut self, round: RoundWaiter) {
+    pub(crate) fn complete_round(&mut self, round: RoundWaiter) {
         (self.round, self.awaits_round) = (round, false);
     }
 }

@@ -12,39 +12,39 @@ use crate::table::Key;
 
 /// The state that is allocated on first use, so that an ordinary connection stays small.
 #[derive(Default)]
-pub struct ClientState {
+pub(crate) struct ClientState {
     pub name: Vec<u8>,
     pub library_name: Vec<u8>,
-    pub library_version: Vec<u8>,
+    pub(crate) library_version: Vec<u8>,
     pub transaction: Option<Box<Transaction>>,
     pub watch: Option<Watch>,
     pub subscriptions: Option<Box<Subscriptions>>,
-    pub blocking_tokens: TokenSource,
+    pub(crate) blocking_tokens: TokenSource,
     /// The client's private and subscription links. Some may have been closed.
     pub links: Vec<Key>,
     /// The link that carried the latest operation that was not on a shared link.
-    pub latest_link: Key,
+    pub(crate) latest_link: Key,
 }
 
 impl ClientState {
     /// Returns the size of the queued commands.
-    pub fn transaction_bytes(&self) -> usize {
+    pub(crate) fn transaction_bytes(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.len_bytes())
     }
 }
 
 impl Client {
-    pub fn state_mut(&mut self) -> &mut ClientState {
+    pub(crate) fn state_mut(&mut self) -> &mut ClientState {
         self.state.get_or_insert_default()
     }
 
-    pub fn peer_address(&self) -> String {
+    pub(crate) fn peer_address(&self) -> String {
         let peer = rustix::net::getpeername(&self.connection.socket).ok().flatten();
         peer.map_or_else(unknown_address, format_address)
     }
 
     /// Changes the client's user, database or protocol version. No operation may be in flight.
-    pub fn set_profile(&mut self, backend: &mut Backend, profile: Profile) {
+    pub(crate) fn set_profile(&mut self, backend: &mut Backend, profile: Profile) {
         if profile == self.pool.profile {
             return;
         }
@@ -57,12 +57,12 @@ impl Client {
         self.pool = backend.pool(profile);
     }
 
-    pub fn subscriptions_mut(&mut self) -> Option<&mut Subscriptions> {
+    pub(crate) fn subscriptions_mut(&mut self) -> Option<&mut Subscriptions> {
         self.state.as_mut()?.subscriptions.as_deref_mut()
     }
 
     /// Closes the client's links in the selected lanes. Their operations get no reply.
-    pub fn close_links(&mut self, backend: &mut Backend, is_selected: impl Fn(Lane) -> bool) {
+    pub(crate) fn close_links(&mut self, backend: &mut Backend, is_selected: impl Fn(Lane) -> bool) {
         for key in self.state.iter().flat_map(|state| &state.links) {
             if backend.links.get(*key).is_some_and(|link| is_selected(link.lane)) {
                 backend.links.remove(*key);

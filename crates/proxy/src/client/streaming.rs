@@ -10,7 +10,7 @@ use crate::memcached;
 use crate::redis::{self, Merge};
 
 /// An array whose header has been written. Its elements come from the arrays that several operations return.
-pub struct StreamedArray {
+pub(crate) struct StreamedArray {
     /// The operation, counted from the group's first, that returns each remaining element.
     parts: std::vec::IntoIter<u16>,
     /// The offset of the next element in each operation's reply, or 0 before its first element.

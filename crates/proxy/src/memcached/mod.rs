@@ -1,4 +1,4 @@
-//! The memcached front end. The proxy parses each request, and a node runs it (`dispatch/proxy_link.rs`).
+//! The memcached front end. The proxy parses each request, and a node runs it.
 
 mod stats;
 
@@ -29,7 +29,7 @@ const LOGIN_BYTES_MAX: usize = 1 << 10;
 const END: &[u8] = b"END\r\n";
 
 /// What to do with the replies to a request.
-pub enum Completion {
+pub(crate) enum Completion {
     /// Each reply holds the value of one key, if it exists.
     Values,
     /// All shards have run the request. The first failure or else the first reply is the response.
@@ -48,7 +48,12 @@ impl From<Completion> for client::Completion {
 
 /// Handles one request. `is_oversized` means that the parser has discarded its value.
 #[inline]
-pub fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>, is_oversized: bool) -> Handled {
+pub(crate) fn handle(
+    client: &mut Client,
+    backend: &mut Backend,
+    args: Args<'_>,
+    is_oversized: bool,
+) -> Handled {
     if client.output.protocol == Protocol::MemcachedBinary {
         handle_binary(client, backend, args, is_oversized);
     } else if client.access != Access::Granted {
@@ -70,7 +75,7 @@ pub fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>, is_ove
 }
 
 /// Writes the response to a request whose operations all have their replies.
-pub fn complete(
+pub(crate) fn complete(
     client: &mut Client,
     backend: &mut Backend,
     operations: Range<usize>,
@@ -315,7 +320,7 @@ fn push_credentials(
 }
 
 /// Returns the values in a successful response to a retrieval command.
-pub fn values_of(reply: &[u8]) -> Option<&[u8]> {
+pub(crate) fn values_of(reply: &[u8]) -> Option<&[u8]> {
     string(reply)?.strip_suffix(END).filter(|values| values.is_empty() || values.starts_with(b"VALUE "))
 }
 

@@ -13,7 +13,7 @@ use crate::client::{Blocking, Client, Kind, Operation};
 use crate::routes::Route;
 
 /// A blocking XREAD that waits for the last entries of its streams.
-pub struct StreamRead {
+pub(crate) struct StreamRead {
     operation: Operation,
     /// The argument index of each `$`.
     id_indexes: Vec<usize>,

@@ -19,7 +19,7 @@ const FILTER_ERROR: CommandError = CommandError::from_static(
 );
 
 /// The clients that CLIENT LIST selects.
-pub enum Filter {
+pub(crate) enum Filter {
     All,
     Subscribed(bool),
     Ids(Vec<i64>),
@@ -65,7 +65,7 @@ pub(super) fn complete(client: &mut Client, backend: &Backend, index: usize, num
 }
 
 /// Returns a client's line, with the fields that the proxy knows.
-pub fn describe(client: &Client, backend: &Backend) -> ClientLine {
+pub(crate) fn describe(client: &Client, backend: &Backend) -> ClientLine {
     describe_with_command(client, backend, "NULL")
 }
 

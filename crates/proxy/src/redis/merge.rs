@@ -12,7 +12,7 @@ use crate::client::{Client, NOT_EXECUTED};
 
 /// How replies are combined. An error in any of them is the result, unless stated otherwise.
 #[derive(Debug)]
-pub enum Merge {
+pub(crate) enum Merge {
     /// The first reply.
     AllSucceeded,
     /// The first reply that is not an error.

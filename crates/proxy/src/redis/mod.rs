@@ -11,11 +11,12 @@ mod search;
 mod session;
 mod transaction;
 
-pub use client_list::describe;
-pub use merge::Merge;
-pub use pubsub::{Subscriptions, deliver_message, is_subscribing, restore_subscriptions};
-pub use session::{Credentials, log_in, push_login};
-pub use transaction::{Transaction, Watch};
+pub(crate) use client_list::describe;
+pub(crate) use merge::Merge;
+pub(crate) use pubsub::{Subscriptions, deliver_message, is_subscribing, restore_subscriptions};
+pub(crate) use session::push_login;
+pub(crate) use session::{Credentials, log_in};
+pub(crate) use transaction::{Transaction, Watch};
 
 use std::ops::Range;
 
@@ -27,7 +28,7 @@ use super::backend::Backend;
 use super::client::{self, Client, Handled};
 
 /// What to do with the replies to a request.
-pub enum Completion {
+pub(crate) enum Completion {
     Merge(Merge),
     /// Clear the script cache if all nodes have flushed theirs.
     ScriptsFlushed,
@@ -54,7 +55,7 @@ impl From<Completion> for client::Completion {
 
 /// Handles one request.
 #[inline]
-pub fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>) -> Handled {
+pub(crate) fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>) -> Handled {
     if !args.is_empty() {
         let found = backend.options.commands.registry.find(args.get(0));
         if let Err(error) =
@@ -67,7 +68,7 @@ pub fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>) -> Han
 }
 
 /// Writes the response to a request whose operations all have their replies.
-pub fn complete(
+pub(crate) fn complete(
     client: &mut Client,
     backend: &mut Backend,
     operations: Range<usize>,

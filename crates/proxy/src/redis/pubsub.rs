@@ -26,10 +26,10 @@ const EVENT_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
 
 /// A client's confirmed subscriptions.
 #[derive(Default)]
-pub struct Subscriptions {
+pub(crate) struct Subscriptions {
     names: [IndexSet<Vec<u8>>; 3],
     /// A link has closed or the routes have changed since the subscriptions were made.
-    pub needs_restore: bool,
+    pub(crate) needs_restore: bool,
     /// While a subscription awaits its confirmation, the messages that must follow it.
     early: Option<EarlyMessages>,
 }
@@ -88,7 +88,7 @@ pub(super) fn push(
 }
 
 /// Returns whether a client is changing its subscriptions, and a round can wait for the change without a deadlock.
-pub fn is_subscribing(client: &Client) -> bool {
+pub(crate) fn is_subscribing(client: &Client) -> bool {
     let operations = &client.batch.operations[client.batch.head..];
     operations.last().is_some_and(|operation| operation.lane == Lane::Subscription)
         && !operations.iter().any(|operation| operation.needs_round)
@@ -161,7 +161,7 @@ pub(super) fn complete_unsubscribe(
 /// Repeats a client's subscriptions if necessary, and closes the links that no longer carry any. The batch must be
 /// empty.
 #[inline]
-pub fn restore_subscriptions(client: &mut Client, backend: &mut Backend) {
+pub(crate) fn restore_subscriptions(client: &mut Client, backend: &mut Backend) {
     let Some(state) = client.state.as_mut().filter(|_| !client.is_closing) else { return };
     let Some(subscriptions) =
         state.subscriptions.as_mut().filter(|subscriptions| subscriptions.needs_restore)
@@ -204,7 +204,7 @@ pub(super) fn complete_restore(client: &mut Client, operations: Range<usize>) {
 }
 
 /// Passes a push from a subscription link on to the client, if it is a message that the client should get.
-pub fn deliver_message(client: &mut Client, backend: &Backend, frame: &[u8], is_from_home: bool) {
+pub(crate) fn deliver_message(client: &mut Client, backend: &Backend, frame: &[u8], is_from_home: bool) {
     let mut fields = elements(frame).map(|field| string(field).unwrap_or_default());
     let (Some(message_type), Some(name), Some(subscriptions)) =
         (fields.next(), fields.next(), client.subscriptions_mut())

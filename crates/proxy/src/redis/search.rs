@@ -1,4 +1,7 @@
 //! Routes the search commands. One primary coordinates them, so that it also has the clients' cursors.
+//!
+//! A search command uses a private link, because it blocks that link. It is sent after the client's earlier
+//! commands have been answered, and before its later ones.
 
 use pycluster_protocol::{Category, CommandSpec, Flags};
 use pycluster_resp::Args;

@@ -13,13 +13,13 @@ use crate::client::{Access, Client, Kind, Operation};
 use crate::routes::Route;
 
 /// A user name and a password.
-pub type Credentials = (Vec<u8>, Vec<u8>);
+pub(crate) type Credentials = (Vec<u8>, Vec<u8>);
 
 /// The number of databases that a standalone server has by default.
 const USUAL_DATABASES: usize = 16;
 
 /// A change that takes effect if the node accepts the command.
-pub enum Change {
+pub(crate) enum Change {
     Auth(Credentials),
     Hello { is_resp3: bool, credentials: Option<Credentials>, name: Option<Vec<u8>> },
     Select(usize),
@@ -63,13 +63,13 @@ pub(super) fn push(
 }
 
 /// Adds an operation that has a node verify a password. A shared link proves only that an earlier client knew it.
-pub fn push_login(client: &mut Client, backend: &mut Backend, command: &[&[u8]]) {
+pub(crate) fn push_login(client: &mut Client, backend: &mut Backend, command: &[&[u8]]) {
     let pool = backend.pool(Profile { is_for_logins: true, ..Profile::default() });
     client.batch.push_command(Operation::new(Route::Any, Kind::Idempotent).in_pool(pool), command);
 }
 
 /// Makes a client act as the user whose credentials a node has accepted.
-pub fn log_in(client: &mut Client, backend: &mut Backend, credentials: Credentials) {
+pub(crate) fn log_in(client: &mut Client, backend: &mut Backend, credentials: Credentials) {
     client.set_profile(backend, Profile { credentials: Some(credentials), ..client.pool.profile.clone() });
     client.access = Access::Granted;
 }

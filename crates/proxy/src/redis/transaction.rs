@@ -27,21 +27,21 @@ const CROSS_SLOT_TRANSACTION_ERROR: &str = "CROSSSLOT Keys in the transaction do
 
 /// The commands that a client has queued.
 #[derive(Default)]
-pub struct Transaction {
+pub(crate) struct Transaction {
     store: ArgStore,
     commands: Vec<(&'static CommandSpec, StoredArgs, Placement)>,
     pub is_aborted: bool,
 }
 
 impl Transaction {
-    pub fn len_bytes(&self) -> usize {
+    pub(crate) fn len_bytes(&self) -> usize {
         self.store.len_bytes() + size_of_val(self.commands.as_slice())
     }
 }
 
 /// The keys that a client watches.
 #[derive(Clone, Copy, Debug)]
-pub struct Watch {
+pub(crate) struct Watch {
     /// The slot of the keys, if they have one in common.
     slot: Option<SlotIndex>,
     /// The link that watches all of the keys. If it is closed, EXEC fails.
@@ -49,7 +49,7 @@ pub struct Watch {
 }
 
 /// A command of a transaction that runs as several transactions.
-pub struct SplitCommand {
+pub(crate) struct SplitCommand {
     /// The transaction that runs each part of the command. Within a transaction, the parts are in order.
     transactions: Vec<u16>,
     merge: Merge,

@@ -35,7 +35,7 @@ const LARGE_BUFFERS_BYTES: usize = 1 << 20;
 const WAKER_TOKEN: u64 = u64::MAX;
 
 /// The state of a worker thread.
-pub struct Worker {
+pub(crate) struct Worker {
     index: usize,
     backend: Backend,
     clients: Table<Client>,
@@ -56,7 +56,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    pub fn new(shared: Arc<Shared>, index: usize) -> io::Result<Self> {
+    pub(crate) fn new(shared: Arc<Shared>, index: usize) -> io::Result<Self> {
         let backend = Backend::new(shared)?;
         let waker = &backend.shared.workers[index].waker;
         epoll::add(&backend.poll, waker, EventData::new_u64(WAKER_TOKEN), EventFlags::IN)?;
@@ -77,7 +77,7 @@ impl Worker {
     }
 
     /// Serves clients until they have been drained.
-    pub fn run(&mut self) -> io::Result<()> {
+    pub(crate) fn run(&mut self) -> io::Result<()> {
         let mut events = [const { MaybeUninit::uninit() }; EVENTS_MAX];
         let mut serving = Vec::new();
         while !self.is_drained() {

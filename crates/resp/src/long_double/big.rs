@@ -11,14 +11,14 @@ const DECIMAL_CHUNK_BASE: u32 = 1_000_000_000;
 const CHUNK_DIGITS: usize = 9;
 
 impl BigUint {
-    pub fn from_u64(value: u64) -> Self {
+    pub(super) fn from_u64(value: u64) -> Self {
         let mut big = Self(vec![value as u32, (value >> 32) as u32]);
         big.trim_leading_zeros();
         big
     }
 
     /// Parses decimal digits.
-    pub fn from_digits(digits: &[u8]) -> Self {
+    pub(crate) fn from_digits(digits: &[u8]) -> Self {
         let mut big = Self(Vec::new());
         for chunk in digits.chunks(CHUNK_DIGITS) {
             let value = chunk.iter().fold(0, |value, digit| value * 10 + u32::from(digit - b'0'));
@@ -28,7 +28,7 @@ impl BigUint {
     }
 
     /// Multiplies by `10^power`.
-    pub fn multiply_by_pow10(&mut self, power: u32) {
+    pub(crate) fn multiply_by_pow10(&mut self, power: u32) {
         for _ in 0..power / CHUNK_DIGITS as u32 {
             self.multiply_add(DECIMAL_CHUNK_BASE, 0);
         }
@@ -47,11 +47,11 @@ impl BigUint {
         }
     }
 
-    pub fn bit_length(&self) -> u32 {
+    pub(crate) fn bit_length(&self) -> u32 {
         self.0.last().map_or(0, |last| self.0.len() as u32 * 32 - last.leading_zeros())
     }
 
-    pub fn shift_left(&mut self, bits: u32) {
+    pub(crate) fn shift_left(&mut self, bits: u32) {
         if self.0.is_empty() {
             return;
         }
@@ -68,7 +68,7 @@ impl BigUint {
     }
 
     /// Returns the 128 bits starting at bit `from`, and whether any lower bit is set.
-    pub fn bits_from(&self, from: u32) -> (u128, bool) {
+    pub(crate) fn bits_from(&self, from: u32) -> (u128, bool) {
         let (word, bit) = (from as usize / 32, from % 32);
         let digit = |index: usize| u128::from(self.0.get(index).copied().unwrap_or(0));
         let low = digit(word) | digit(word + 1) << 32 | digit(word + 2) << 64 | digit(word + 3) << 96;
@@ -79,7 +79,7 @@ impl BigUint {
 
     /// Returns the quotient, which must have fewer than 128 bits, and whether there is a remainder. Clobbers
     /// `self`.
-    pub fn divide(&mut self, divisor: &Self) -> (u128, bool) {
+    pub(crate) fn divide(&mut self, divisor: &Self) -> (u128, bool) {
         let steps = (self.bit_length() + 1).saturating_sub(divisor.bit_length());
         let mut divisor = divisor.clone();
         divisor.shift_left(steps);
@@ -118,7 +118,7 @@ impl BigUint {
     }
 
     /// Appends the decimal representation to `out`.
-    pub fn write_decimal(mut self, out: &mut Vec<u8>) {
+    pub(super) fn write_decimal(mut self, out: &mut Vec<u8>) {
         let mut chunks = Vec::new();
         while !self.0.is_empty() {
             let mut rest = 0u64;

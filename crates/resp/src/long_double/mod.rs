@@ -143,7 +143,7 @@ impl LongDouble {
 
     /// Returns the magnitude as `(significand, exponent)`, meaning `significand * 2^exponent`, with the
     /// significand's top bit set. Returns `None` for zero and infinity.
-    pub fn significand_and_exponent(self) -> Option<(u64, i32)> {
+    pub(crate) fn significand_and_exponent(self) -> Option<(u64, i32)> {
         match self.magnitude {
             Magnitude::Finite { significand, exponent } => Some((significand, exponent)),
             Magnitude::Zero | Magnitude::Infinite => None,

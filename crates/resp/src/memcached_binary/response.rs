@@ -1,4 +1,7 @@
 //! Response frames, and the statuses that represent the engine's errors.
+//!
+//! The reply holds the opcode and opaque field of the current request, and a deferred reply keeps a copy, so
+//! any error can be sent as a valid frame.
 
 use super::HEADER_BYTES;
 use crate::Reply;

@@ -6,7 +6,7 @@ impl Parser {
     /// Returns the request's command line, or `None` if it is incomplete. Call this only before reading of
     /// the data block starts.
     #[inline]
-    pub fn take_line<'b>(&mut self, bytes: &'b [u8]) -> Option<&'b [u8]> {
+    pub(crate) fn take_line<'b>(&mut self, bytes: &'b [u8]) -> Option<&'b [u8]> {
         let Some(length) = memchr::memchr(b'\n', &bytes[self.cursor..]) else {
             // Do not scan these bytes again.
             self.cursor = bytes.len();

@@ -12,10 +12,10 @@ use crate::pipeline::{Meter, Value};
 use crate::{Error, Result};
 
 /// The arguments of a function that evaluates all of them. The parser has checked their number.
-pub type Operands<'a> = [Cow<'a, Value>];
+pub(super) type Operands<'a> = [Cow<'a, Value>];
 
 #[derive(Clone, Copy, Debug)]
-pub enum Function {
+pub(crate) enum Function {
     Case,
     Format,
     Split,
@@ -27,7 +27,7 @@ pub enum Function {
 }
 
 impl Function {
-    pub fn find(name: &[u8], arg_count: usize) -> Result<Self> {
+    pub(crate) fn find(name: &[u8], arg_count: usize) -> Result<Self> {
         let Some((function, arity)) = Self::lookup(&name.to_ascii_lowercase()) else {
             return Err(Error::invalid(format!("Unknown or unsupported function `{}`", excerpt(name))));
         };
@@ -78,7 +78,7 @@ impl Function {
         })
     }
 
-    pub fn call<'a>(
+    pub(crate) fn call<'a>(
         self,
         args: &'a [Expression],
         row: &'a [Value],

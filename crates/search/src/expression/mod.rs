@@ -15,7 +15,7 @@ use crate::pipeline::{Meter, Value};
 use functions::Function;
 
 #[derive(Debug)]
-pub enum Expression {
+pub(crate) enum Expression {
     Literal(Value),
     Column(usize),
     Not(Box<Expression>),
@@ -26,7 +26,7 @@ pub enum Expression {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operator {
+pub(crate) enum Operator {
     Or,
     And,
     Equal,
@@ -45,12 +45,12 @@ pub enum Operator {
 
 impl Expression {
     /// Parses an expression. `resolve` returns the column of a property.
-    pub fn parse(text: &[u8], resolve: &mut dyn FnMut(&[u8]) -> Result<usize>) -> Result<Self> {
+    pub(crate) fn parse(text: &[u8], resolve: &mut dyn FnMut(&[u8]) -> Result<usize>) -> Result<Self> {
         parser::parse(text, resolve)
     }
 
     /// Evaluates the expression for a row. An operand of the wrong type makes the result null.
-    pub fn evaluate<'a>(&'a self, row: &'a [Value], meter: &mut Meter) -> Result<Cow<'a, Value>> {
+    pub(crate) fn evaluate<'a>(&'a self, row: &'a [Value], meter: &mut Meter) -> Result<Cow<'a, Value>> {
         let value = match self {
             Self::Literal(value) => Cow::Borrowed(value),
             Self::Column(column) => Cow::Borrowed(&row[*column]),

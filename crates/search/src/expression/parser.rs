@@ -26,7 +26,7 @@ const LEVELS: [&[(&str, Operator)]; 5] = [
     &[("*", Operator::Multiply), ("/", Operator::Divide), ("%", Operator::Remainder)],
 ];
 
-pub fn parse(text: &[u8], resolve: &mut dyn FnMut(&[u8]) -> Result<usize>) -> Result<Expression> {
+pub(super) fn parse(text: &[u8], resolve: &mut dyn FnMut(&[u8]) -> Result<usize>) -> Result<Expression> {
     let mut parser = Parser { text, rest: text, depth: 0, resolve };
     let expression = parser.binary(0)?;
     if !parser.rest.trim_ascii_start().is_empty() {

@@ -10,11 +10,11 @@ const STRING_BYTES_MAX: usize = 1 << 20;
 /// The most elements in a result of `split`.
 const LIST_LENGTH_MAX: usize = 65_536;
 
-pub fn upper(args: &Operands) -> Option<Value> {
+pub(super) fn upper(args: &Operands) -> Option<Value> {
     Some(convert_case(&args[0].as_text()?, str::to_uppercase, <[u8]>::to_ascii_uppercase))
 }
 
-pub fn lower(args: &Operands) -> Option<Value> {
+pub(super) fn lower(args: &Operands) -> Option<Value> {
     Some(convert_case(&args[0].as_text()?, str::to_lowercase, <[u8]>::to_ascii_lowercase))
 }
 
@@ -22,17 +22,17 @@ fn convert_case(text: &[u8], unicode: fn(&str) -> String, ascii: fn(&[u8]) -> Ve
     Value::Text(str::from_utf8(text).map_or_else(|_| ascii(text), |text| unicode(text).into_bytes()))
 }
 
-pub fn starts_with(args: &Operands) -> Option<Value> {
+pub(super) fn starts_with(args: &Operands) -> Option<Value> {
     Some(Value::boolean(args[0].as_text()?.starts_with(&args[1].as_text()?)))
 }
 
 /// Counts the occurrences that do not overlap.
-pub fn contains(args: &Operands) -> Option<Value> {
+pub(super) fn contains(args: &Operands) -> Option<Value> {
     Some(Value::count(memchr::memmem::find_iter(&args[0].as_text()?, &args[1].as_text()?).count()))
 }
 
 /// A negative offset counts from the end. A count of -1 extends to the end, -2 to the byte before it, and so on.
-pub fn substring(args: &Operands) -> Option<Value> {
+pub(super) fn substring(args: &Operands) -> Option<Value> {
     let (text, offset, count) =
         (args[0].as_text()?, args[1].as_number()? as isize, args[2].as_number()? as isize);
     let start = usize::try_from(offset).unwrap_or_else(|_| text.len().saturating_add_signed(offset));
@@ -41,7 +41,7 @@ pub fn substring(args: &Operands) -> Option<Value> {
     Some(Value::Text(rest[..length.min(rest.len())].to_vec()))
 }
 
-pub fn split(args: &Operands) -> Result<Option<Value>> {
+pub(super) fn split(args: &Operands) -> Result<Option<Value>> {
     let byte_set = |index: usize, default: &'static [u8]| {
         let mut set = [false; 256];
         let bytes = args.get(index).map_or(Some(default.into()), |arg| arg.as_text())?;
@@ -67,7 +67,7 @@ pub fn split(args: &Operands) -> Result<Option<Value>> {
     Ok(Some(Value::List(elements)))
 }
 
-pub fn format(args: &[Expression], row: &[Value], meter: &mut Meter) -> Result<Option<Value>> {
+pub(super) fn format(args: &[Expression], row: &[Value], meter: &mut Meter) -> Result<Option<Value>> {
     let template = args[0].evaluate(row, meter)?;
     let Some(template) = template.as_text() else { return Ok(None) };
     let too_long =

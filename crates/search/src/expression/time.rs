@@ -6,30 +6,30 @@ use chrono::{DateTime, Datelike, NaiveDateTime};
 use super::functions::Operands;
 use crate::pipeline::Value;
 
-pub const DAY_SECONDS: i64 = 86_400;
+pub(super) const DAY_SECONDS: i64 = 86_400;
 const DEFAULT_FORMAT: &str = "%FT%TZ";
 const FORMAT_BYTES_MAX: usize = 256;
 
-pub fn date_time(timestamp: &Value) -> Option<NaiveDateTime> {
+pub(super) fn date_time(timestamp: &Value) -> Option<NaiveDateTime> {
     let seconds = timestamp.as_number().filter(|seconds| seconds.is_finite())?;
     Some(DateTime::from_timestamp(seconds.floor() as i64, 0)?.naive_utc())
 }
 
-pub fn round_down(at: NaiveDateTime, unit_seconds: i64) -> i64 {
+pub(super) fn round_down(at: NaiveDateTime, unit_seconds: i64) -> i64 {
     at.and_utc().timestamp().div_euclid(unit_seconds) * unit_seconds
 }
 
-pub fn start_of_month(at: NaiveDateTime) -> i64 {
+pub(super) fn start_of_month(at: NaiveDateTime) -> i64 {
     round_down(at, DAY_SECONDS) - i64::from(at.day0()) * DAY_SECONDS
 }
 
-pub fn format(args: &Operands) -> Option<Value> {
+pub(super) fn format(args: &Operands) -> Option<Value> {
     let mut text = String::new();
     date_time(&args[0])?.and_utc().format(format_argument(args)?).write_to(&mut text).ok()?;
     Some(Value::Text(text.into_bytes()))
 }
 
-pub fn parse(args: &Operands) -> Option<Value> {
+pub(super) fn parse(args: &Operands) -> Option<Value> {
     let mut parsed = Parsed::new();
     let items = StrftimeItems::new(format_argument(args)?);
     chrono::format::parse(&mut parsed, str::from_utf8(&args[0].as_text()?).ok()?, items).ok()?;

@@ -8,14 +8,14 @@ use super::slab::Slab;
 use super::sorted_set::SortedSet;
 use super::{DocId, allocation_bytes};
 
-pub type TermId = u32;
+pub(crate) type TermId = u32;
 
 /// The mean cost of an entry of `Dictionary::ids`, whose nodes are a little more than half full.
 const ID_ENTRY_BYTES: usize = 38;
 
 /// The words of all TEXT fields, or the values of one TAG field. A term exists while a document contains it.
 #[derive(Default)]
-pub struct Dictionary {
+pub(crate) struct Dictionary {
     ids: BTreeMap<Arc<[u8]>, TermId>,
     terms: Slab<Term>,
     term_bytes: usize,
@@ -29,30 +29,30 @@ struct Term {
 }
 
 impl Dictionary {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.terms.len()
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.term_bytes + self.terms.heap_bytes()
     }
 
-    pub fn find(&self, text: &[u8]) -> Option<TermId> {
+    pub(crate) fn find(&self, text: &[u8]) -> Option<TermId> {
         self.ids.get(text).copied()
     }
 
-    pub fn postings(&self, id: TermId) -> &SortedSet<DocId> {
+    pub(crate) fn postings(&self, id: TermId) -> &SortedSet<DocId> {
         self.terms.get(id).map_or(&SortedSet::Empty, |term| &term.postings)
     }
 
     /// The terms that start with `prefix`, in ascending order.
-    pub fn with_prefix<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a [u8], TermId)> {
+    pub(crate) fn with_prefix<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a [u8], TermId)> {
         let terms = self.ids.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         terms.map(|(text, &id)| (&**text, id)).take_while(move |(text, _)| text.starts_with(prefix))
     }
 
     /// Finds or creates a term. The caller must then add a document to it.
-    pub fn intern(&mut self, text: &[u8]) -> TermId {
+    pub(crate) fn intern(&mut self, text: &[u8]) -> TermId {
         self.find(text).unwrap_or_else(|| {
             let text = Arc::<[u8]>::from(text);
             self.term_bytes += text_bytes(&text);
@@ -62,14 +62,14 @@ impl Dictionary {
         })
     }
 
-    pub fn add(&mut self, id: TermId, doc: DocId) {
+    pub(crate) fn add(&mut self, id: TermId, doc: DocId) {
         let Some(term) = self.terms.get_mut(id) else { return };
         self.term_bytes -= term.postings.heap_bytes();
         term.postings.insert(doc);
         self.term_bytes += term.postings.heap_bytes();
     }
 
-    pub fn remove(&mut self, id: TermId, doc: DocId) {
+    pub(crate) fn remove(&mut self, id: TermId, doc: DocId) {
         let Some(term) = self.terms.get_mut(id) else { return };
         self.term_bytes -= term.postings.heap_bytes();
         term.postings.remove(doc);
@@ -82,7 +82,7 @@ impl Dictionary {
     }
 
     /// Frees about `budget` allocations. Returns true if the rest is cheap to drop.
-    pub fn free_step(&mut self, mut budget: usize) -> bool {
+    pub(crate) fn free_step(&mut self, mut budget: usize) -> bool {
         while budget > 0 {
             budget -= self.draining.free_blocks(budget - 1) + 1;
             if budget > 0 && self.ids.pop_last().is_none() {

@@ -20,12 +20,12 @@ const POSITION_GAP: u32 = 100;
 type Outcome<T = ()> = Result<T, String>;
 
 /// The reason why a document cannot be indexed.
-pub struct Failure {
+pub(super) struct Failure {
     pub field: usize,
     pub message: String,
 }
 
-pub struct Word {
+pub(super) struct Word {
     pub text: std::ops::Range<usize>,
     pub position: u32,
     pub text_field: u8,
@@ -33,7 +33,7 @@ pub struct Word {
 
 /// The indexed values of one document.
 #[derive(Default)]
-pub struct Extracted {
+pub(super) struct Extracted {
     /// The bytes of all words and tags.
     pub strings: Vec<u8>,
     pub words: Vec<Word>,
@@ -54,7 +54,7 @@ enum Value<'a> {
     Json(ValueRef<'a>),
 }
 
-pub fn extract(definition: &Definition, document: Document<'_>) -> Result<Extracted, Failure> {
+pub(super) fn extract(definition: &Definition, document: Document<'_>) -> Result<Extracted, Failure> {
     // One budget for all paths bounds the time of a write, however many fields the schema has.
     let budget = &mut PathBudget::default();
     let mut first =

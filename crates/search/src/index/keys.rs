@@ -10,26 +10,26 @@ const STRIP_SHIFT: u32 = 20;
 const WITHIN_STRIP: u64 = (1 << STRIP_SHIFT) - 1;
 
 /// Maps a number other than NaN to an integer with the same order. Both zeros have the same key.
-pub fn number_key(number: f64) -> u64 {
+pub(crate) fn number_key(number: f64) -> u64 {
     let bits = (number + 0.0).to_bits();
     if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }
 }
 
 /// Parses a decimal number or an infinity, but not NaN.
-pub fn parse_number(text: &[u8]) -> Option<f64> {
+pub(crate) fn parse_number(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
 /// A position, rounded to about 1 cm.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Point {
+pub(crate) struct Point {
     longitude: u32,
     latitude: u32,
 }
 
 impl Point {
     /// Returns `None` outside the range of Redis's GEO commands. The arguments are in degrees.
-    pub fn new(longitude: f64, latitude: f64) -> Option<Self> {
+    pub(crate) fn new(longitude: f64, latitude: f64) -> Option<Self> {
         (longitude.abs() <= 180.0 && latitude.abs() <= LATITUDE_MAX).then(|| Self {
             longitude: quantize(longitude.to_radians(), PI),
             latitude: quantize(latitude.to_radians(), FRAC_PI_2),
@@ -37,39 +37,39 @@ impl Point {
     }
 
     /// Parses a longitude and a latitude that are separated by a comma or a space.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(text).ok()?.trim();
         let (longitude, latitude) = text.split_once(',').or_else(|| text.split_once(' '))?;
         Self::new(longitude.trim().parse().ok()?, latitude.trim().parse().ok()?)
     }
 
     /// Orders points by latitude strip, then by longitude, so that a circle covers one range per strip.
-    pub fn key(self) -> u64 {
+    pub(crate) fn key(self) -> u64 {
         let latitude = u64::from(self.latitude);
         (latitude >> STRIP_SHIFT << 32 | u64::from(self.longitude)) << STRIP_SHIFT | latitude & WITHIN_STRIP
     }
 
-    pub fn from_key(key: u64) -> Self {
+    pub(crate) fn from_key(key: u64) -> Self {
         let latitude = key >> (32 + STRIP_SHIFT) << STRIP_SHIFT | key & WITHIN_STRIP;
         Self { longitude: (key >> STRIP_SHIFT) as u32, latitude: latitude as u32 }
     }
 
     /// The longitude and the latitude in radians.
-    pub fn radians(self) -> (f64, f64) {
+    pub(crate) fn radians(self) -> (f64, f64) {
         let angle = |value: u32, max: f64| (f64::from(value) / f64::from(u32::MAX) * 2.0 - 1.0) * max;
         (angle(self.longitude, PI), angle(self.latitude, FRAC_PI_2))
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Circle {
+pub(crate) struct Circle {
     pub center: Point,
     pub radius_m: f64,
 }
 
 impl Circle {
     /// Compares the haversine distance with the radius.
-    pub fn contains(&self, point: Point) -> bool {
+    pub(crate) fn contains(&self, point: Point) -> bool {
         let ((x1, y1), (x2, y2)) = (self.center.radians(), point.radians());
         let haversine = |angle: f64| (angle / 2.0).sin().powi(2);
         let chord = (haversine(y2 - y1) + y1.cos() * y2.cos() * haversine(x2 - x1)).sqrt();
@@ -77,7 +77,7 @@ impl Circle {
     }
 
     /// Disjoint, inclusive ranges of keys that cover the circle.
-    pub fn key_ranges(&self) -> impl Iterator<Item = (u64, u64)> + use<> {
+    pub(crate) fn key_ranges(&self) -> impl Iterator<Item = (u64, u64)> + use<> {
         let (x, y) = self.center.radians();
         // The margin exceeds the rounding error of a point.
         let angle = self.radius_m / EARTH_RADIUS_M + 1e-8;

@@ -7,7 +7,7 @@ use super::allocation_bytes;
 use super::dictionary::TermId;
 
 /// The positions of a document's words must be below this number.
-pub const POSITION_LIMIT: u32 = 1 << 24;
+pub(super) const POSITION_LIMIT: u32 = 1 << 24;
 
 /// The value of a SORTABLE field. Text is in lower case unless the field is `UNF`.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,40 +19,40 @@ pub enum SortValue {
 /// A value of a field: a tag's term ID, or the key of a number or a point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(2))]
-pub struct Entry {
+pub(crate) struct Entry {
     pub field: u16,
     pub value: u64,
 }
 
 impl Entry {
     /// The pseudo-field whose values are the positions of the `INDEXMISSING` fields that a document lacks.
-    pub const MISSING: u16 = u16::MAX;
+    pub(crate) const MISSING: u16 = u16::MAX;
 }
 
 /// A word or a stem at a position in a TEXT field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Occurrence {
+pub(crate) struct Occurrence {
     pub term: TermId,
     position_and_field: u32,
 }
 
 impl Occurrence {
-    pub fn new(term: TermId, position: u32, text_field: u8) -> Self {
+    pub(crate) fn new(term: TermId, position: u32, text_field: u8) -> Self {
         Self { term, position_and_field: position << 8 | u32::from(text_field) }
     }
 
-    pub fn position(self) -> u32 {
+    pub(crate) fn position(self) -> u32 {
         self.position_and_field >> 8
     }
 
     /// The ordinal among the TEXT fields.
-    pub fn text_field(self) -> u8 {
+    pub(crate) fn text_field(self) -> u8 {
         self.position_and_field as u8
     }
 }
 
 #[derive(Default)]
-pub struct Record {
+pub(crate) struct Record {
     pub key: Box<[u8]>,
     /// Sorted, without duplicates.
     pub entries: Box<[Entry]>,
@@ -68,22 +68,22 @@ pub struct Record {
 }
 
 impl Record {
-    pub fn values(&self, field: u16) -> impl Iterator<Item = u64> {
+    pub(crate) fn values(&self, field: u16) -> impl Iterator<Item = u64> {
         let start = self.entries.partition_point(|entry| entry.field < field);
         self.entries[start..].iter().take_while(move |entry| entry.field == field).map(|entry| entry.value)
     }
 
-    pub fn occurrences_of(&self, term: TermId) -> &[Occurrence] {
+    pub(crate) fn occurrences_of(&self, term: TermId) -> &[Occurrence] {
         let rest = &self.occurrences[self.occurrences.partition_point(|other| other.term < term)..];
         &rest[..rest.partition_point(|other| other.term == term)]
     }
 
     /// The occurrences, grouped by term.
-    pub fn terms(&self) -> impl Iterator<Item = &[Occurrence]> {
+    pub(crate) fn terms(&self) -> impl Iterator<Item = &[Occurrence]> {
         self.occurrences.chunk_by(|left, right| left.term == right.term)
     }
 
-    pub fn sort_value_bytes(&self) -> usize {
+    pub(crate) fn sort_value_bytes(&self) -> usize {
         let text_bytes = |(_, value): &(u16, SortValue)| match value {
             SortValue::Number(_) => 0,
             SortValue::Text(text) => allocation_bytes(text.len()),

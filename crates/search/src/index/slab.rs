@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 const CHUNK_LEN: usize = 256;
 
 /// A table that allocates the lowest free ID. It grows by chunks, and frees a chunk when it becomes empty.
-pub struct Slab<T> {
+pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
     /// The positions of the chunks that have a free ID.
     open_chunks: BTreeSet<u32>,
@@ -27,29 +27,29 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// All IDs are below this number.
-    pub fn id_limit(&self) -> usize {
+    pub(crate) fn id_limit(&self) -> usize {
         self.chunks.len() * CHUNK_LEN
     }
 
     /// The memory of the table, without what the values own.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.capacity * size_of::<Option<T>>() + self.chunks.capacity() * size_of::<Chunk<T>>()
     }
 
-    pub fn get(&self, id: u32) -> Option<&T> {
+    pub(crate) fn get(&self, id: u32) -> Option<&T> {
         self.chunks.get(id as usize / CHUNK_LEN)?.values.get(id as usize % CHUNK_LEN)?.as_ref()
     }
 
-    pub fn get_mut(&mut self, id: u32) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, id: u32) -> Option<&mut T> {
         self.chunks.get_mut(id as usize / CHUNK_LEN)?.values.get_mut(id as usize % CHUNK_LEN)?.as_mut()
     }
 
-    pub fn insert(&mut self, value: T) -> u32 {
+    pub(crate) fn insert(&mut self, value: T) -> u32 {
         let chunk_index = self.open_chunks.first().copied().unwrap_or(self.chunks.len() as u32);
         if chunk_index as usize == self.chunks.len() {
             self.chunks.push(Chunk { values: Vec::new(), len: 0, first_free: 0 });
@@ -74,7 +74,7 @@ impl<T> Slab<T> {
         chunk_index * CHUNK_LEN as u32 + position as u32
     }
 
-    pub fn remove(&mut self, id: u32) -> Option<T> {
+    pub(crate) fn remove(&mut self, id: u32) -> Option<T> {
         let (chunk_index, position) = (id as usize / CHUNK_LEN, id as usize % CHUNK_LEN);
         let chunk = self.chunks.get_mut(chunk_index)?;
         let value = chunk.values.get_mut(position)?.take()?;
@@ -95,14 +95,14 @@ impl<T> Slab<T> {
     }
 
     /// The entries in ascending order of ID.
-    pub fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         self.chunks.iter().zip((0..).step_by(CHUNK_LEN)).flat_map(|(chunk, first_id)| {
             chunk.values.iter().zip(first_id..).filter_map(|(value, id)| Some((id, value.as_ref()?)))
         })
     }
 
     /// Removes any value. After this call, the table may only be drained further or dropped.
-    pub fn drain_one(&mut self) -> Option<T> {
+    pub(crate) fn drain_one(&mut self) -> Option<T> {
         loop {
             match self.chunks.last_mut()?.values.pop() {
                 Some(Some(value)) => return Some(value),

@@ -13,7 +13,7 @@ const BLOCK_OVERHEAD_BYTES: usize = 72;
 /// An ordered set whose updates take logarithmic time, and whose memory shrinks with its length.
 /// `T::default()` must be the smallest value.
 #[derive(Debug, Default)]
-pub enum SortedSet<T> {
+pub(crate) enum SortedSet<T> {
     #[default]
     Empty,
     /// Most posting lists have one element, which needs no allocation.
@@ -23,7 +23,7 @@ pub enum SortedSet<T> {
 }
 
 #[derive(Debug)]
-pub struct Blocks<T> {
+pub(crate) struct Blocks<T> {
     /// Each key is a lower bound of its block, and the first key is `T::default()`.
     blocks: BTreeMap<T, Vec<T>>,
     len: usize,
@@ -31,18 +31,18 @@ pub struct Blocks<T> {
 }
 
 impl<T: Copy + Ord + Default> SortedSet<T> {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Large(large) => large.len,
             _ => self.inline().len(),
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Self::Empty | Self::One(_) => 0,
             Self::Small(block) => allocation_bytes(block.capacity() * size_of::<T>()),
@@ -50,7 +50,7 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
         }
     }
 
-    pub fn insert(&mut self, value: T) {
+    pub(crate) fn insert(&mut self, value: T) {
         match self {
             Self::Empty => *self = Self::One(value),
             Self::One(only) if *only == value => {}
@@ -66,7 +66,7 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
         }
     }
 
-    pub fn remove(&mut self, value: T) {
+    pub(crate) fn remove(&mut self, value: T) {
         match self {
             Self::One(only) if *only == value => *self = Self::Empty,
             Self::Empty | Self::One(_) => {}
@@ -86,12 +86,12 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
     }
 
     /// The elements in ascending order, as slices.
-    pub fn blocks(&self) -> impl Iterator<Item = &[T]> {
+    pub(crate) fn blocks(&self) -> impl Iterator<Item = &[T]> {
         self.blocks_from(T::default())
     }
 
     /// The elements from `min` to `max`, both included, in ascending order and as slices.
-    pub fn range(&self, min: T, max: T) -> impl Iterator<Item = &[T]> {
+    pub(crate) fn range(&self, min: T, max: T) -> impl Iterator<Item = &[T]> {
         let blocks = self.blocks_from(min).take_while(move |block| block[0] <= max);
         blocks.map(move |block| {
             let block = if block[0] < min { &block[block.partition_point(|&v| v < min)..] } else { block };
@@ -100,7 +100,7 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
     }
 
     /// Frees up to `budget` blocks, and returns the number freed. The set may then only be dropped.
-    pub fn free_blocks(&mut self, budget: usize) -> usize {
+    pub(crate) fn free_blocks(&mut self, budget: usize) -> usize {
         let Self::Large(large) = self else { return 0 };
         (0..budget).map_while(|_| large.blocks.pop_last()).count()
     }

@@ -24,7 +24,7 @@ pub struct IndexStats {
 
 /// The number of documents that could not be indexed, and the most recent case.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Failures {
+pub(crate) struct Failures {
     pub count: u64,
     pub last_error: String,
     pub last_key: String,

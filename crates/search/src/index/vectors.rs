@@ -12,7 +12,7 @@ use crate::{Budget, Error, Result};
 const LABEL_LIST_BYTES: usize = 80;
 
 /// The distance to a document is the distance to its nearest vector.
-pub struct Vectors {
+pub(crate) struct Vectors {
     params: VectorParams,
     /// The first vector of each document, labelled with the document's ID.
     first: VectorIndex,
@@ -28,20 +28,20 @@ struct Surplus {
 }
 
 impl Vectors {
-    pub fn new(params: VectorParams) -> Self {
+    pub(crate) fn new(params: VectorParams) -> Self {
         Self { params, first: VectorIndex::new(params), surplus: None }
     }
 
     /// The number of documents that have a vector.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.first.len()
     }
 
-    pub fn params(&self) -> &VectorParams {
+    pub(crate) fn params(&self) -> &VectorParams {
         &self.params
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         let surplus_bytes = |surplus: &Surplus| {
             surplus.index.memory_bytes() + surplus.docs.heap_bytes() + surplus.labels.len() * LABEL_LIST_BYTES
         };
@@ -49,7 +49,7 @@ impl Vectors {
     }
 
     /// Replaces the vectors of `doc`. A vector that is unchanged keeps its label and its place in the graph.
-    pub fn set(&mut self, doc: DocId, mut vectors: impl Iterator<Item = Vector>) {
+    pub(crate) fn set(&mut self, doc: DocId, mut vectors: impl Iterator<Item = Vector>) {
         match vectors.next() {
             Some(vector) => self.first.insert(doc, vector),
             None => self.first.remove(doc),
@@ -64,7 +64,7 @@ impl Vectors {
         }
     }
 
-    pub fn distance(&self, doc: DocId, query: &Vector, budget: &mut Budget) -> Result<Option<f64>> {
+    pub(crate) fn distance(&self, doc: DocId, query: &Vector, budget: &mut Budget) -> Result<Option<f64>> {
         let mut nearest = self.first.distance(doc, query);
         budget.charge(self.distance_cost())?;
         if let Some(surplus) = &self.surplus {
@@ -77,7 +77,7 @@ impl Vectors {
     }
 
     /// The `k` nearest documents, nearest first. `among` must be sorted.
-    pub fn knn(
+    pub(crate) fn knn(
         &self,
         query: &Vector,
         k: usize,
@@ -109,7 +109,7 @@ impl Vectors {
     }
 
     /// The documents within `radius`, in any order and possibly repeated.
-    pub fn range(
+    pub(crate) fn range(
         &self,
         query: &Vector,
         radius: f64,
@@ -127,7 +127,7 @@ impl Vectors {
     }
 
     /// Frees about `budget` allocations. Returns true if the rest is cheap to drop.
-    pub fn free_step(&mut self, budget: usize) -> bool {
+    pub(crate) fn free_step(&mut self, budget: usize) -> bool {
         self.first.free_step(budget)
             && self.surplus.as_mut().is_none_or(|surplus| {
                 surplus.index.free_step(budget) && (0..budget).any(|_| surplus.labels.pop_last().is_none())

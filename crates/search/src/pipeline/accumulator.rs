@@ -12,10 +12,10 @@ use super::{Position, Value};
 use crate::Result;
 
 /// The number of values in the state of a reducer.
-pub const STATE_WIDTH: usize = 4;
+pub(super) const STATE_WIDTH: usize = 4;
 
 #[derive(Debug)]
-pub enum Accumulator {
+pub(super) enum Accumulator {
     Count(f64),
     /// A compensated sum: `error` collects what rounding removed from `sum`.
     Sum {
@@ -38,7 +38,7 @@ pub enum Accumulator {
 }
 
 #[derive(Debug)]
-pub struct First {
+pub(super) struct First {
     by: Value,
     rank: f64,
     key: Vec<u8>,
@@ -53,7 +53,7 @@ struct FirstCandidate<'a> {
 }
 
 impl Accumulator {
-    pub fn new(reducer: Reducer) -> Self {
+    pub(super) fn new(reducer: Reducer) -> Self {
         match reducer {
             Reducer::Count => Self::Count(0.0),
             Reducer::Sum(_) | Reducer::Average(_) => Self::Sum { count: 0.0, sum: 0.0, error: 0.0 },
@@ -67,7 +67,7 @@ impl Accumulator {
     }
 
     /// Adds a row.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         reducer: Reducer,
         row: &[Value],
@@ -107,7 +107,7 @@ impl Accumulator {
     }
 
     /// Returns the state in the form that [`Self::merge`] accepts.
-    pub fn into_state(self) -> [Value; STATE_WIDTH] {
+    pub(super) fn into_state(self) -> [Value; STATE_WIDTH] {
         let numbers = |count, first, second| [count, first, second, 0.0].map(Value::number);
         let single = |value| [value, Value::Null, Value::Null, Value::Null];
         match self {
@@ -129,7 +129,12 @@ impl Accumulator {
     }
 
     /// Adds the state of another shard.
-    pub fn merge(&mut self, reducer: Reducer, state: &[Value; STATE_WIDTH], meter: &mut Meter) -> Result<()> {
+    pub(super) fn merge(
+        &mut self,
+        reducer: Reducer,
+        state: &[Value; STATE_WIDTH],
+        meter: &mut Meter,
+    ) -> Result<()> {
         match (reducer, state) {
             (
                 Reducer::Count | Reducer::Sum(_) | Reducer::Average(_) | Reducer::StandardDeviation(_),
@@ -153,7 +158,7 @@ impl Accumulator {
         Ok(())
     }
 
-    pub fn finish(self, reducer: Reducer) -> Value {
+    pub(super) fn finish(self, reducer: Reducer) -> Value {
         match (self, reducer) {
             (Self::Count(count), _) => Value::number(count),
             (Self::Sum { count, sum, error }, Reducer::Average(_)) => Value::number((sum + error) / count),

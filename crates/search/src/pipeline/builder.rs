@@ -8,13 +8,13 @@ use crate::expression::Expression;
 use crate::{Arguments, Error, Result};
 
 /// The most properties that a request may name in one list or row.
-pub const PROPERTIES_MAX: usize = 1_024;
+pub(crate) const PROPERTIES_MAX: usize = 1_024;
 const STEPS_MAX: usize = 1_024;
 /// The longest total text of the expressions in a request.
 const EXPRESSION_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Default)]
-pub struct Builder {
+pub(crate) struct Builder {
     columns: Vec<Column>,
     loads_all: bool,
     has_load: bool,
@@ -29,7 +29,7 @@ pub struct Builder {
 
 impl Builder {
     /// Consumes a step if one is next.
-    pub fn eat_step(&mut self, args: &mut Arguments) -> Result<bool> {
+    pub(crate) fn eat_step(&mut self, args: &mut Arguments) -> Result<bool> {
         if args.eat("LOAD") {
             self.load(args)?;
         } else if args.eat("APPLY") {
@@ -53,12 +53,12 @@ impl Builder {
         Ok(true)
     }
 
-    pub fn has_load(&self) -> bool {
+    pub(crate) fn has_load(&self) -> bool {
         self.has_load
     }
 
     /// Adds a column to the rows of documents, or sets the source of the column with that name.
-    pub fn define(&mut self, name: &[u8], source: Source) -> Result<usize> {
+    pub(crate) fn define(&mut self, name: &[u8], source: Source) -> Result<usize> {
         if let Some(index) = self.columns.iter().position(|column| column.name == name) {
             self.columns[index].source = source;
             return Ok(index);
@@ -68,7 +68,7 @@ impl Builder {
         Ok(self.columns.len() - 1)
     }
 
-    pub fn limit(&mut self, offset: usize, count: usize) -> Result<()> {
+    pub(crate) fn limit(&mut self, offset: usize, count: usize) -> Result<()> {
         let limit_end = offset.saturating_add(count);
         // The preceding sort need not order the rows that this step drops.
         let mut earlier = self.steps.iter_mut().rev().skip_while(|step| matches!(step, Step::Apply { .. }));
@@ -78,7 +78,7 @@ impl Builder {
         self.push(Step::Sort { keys: Vec::new(), start: offset, end: limit_end })
     }
 
-    pub fn finish(self) -> Pipeline {
+    pub(crate) fn finish(self) -> Pipeline {
         let names = || self.columns.iter().map(|column| column.name.clone()).collect();
         let output_names = self.group_names.unwrap_or_else(names);
         Pipeline { columns: self.columns, loads_all: self.loads_all, steps: self.steps, output_names }
@@ -225,7 +225,7 @@ impl Builder {
 }
 
 /// Consumes the offset and the count of `LIMIT`.
-pub fn parse_limit(args: &mut Arguments) -> Result<(usize, usize)> {
+pub(crate) fn parse_limit(args: &mut Arguments) -> Result<(usize, usize)> {
     match (args.parse("LIMIT")?, args.parse("LIMIT")?) {
         (1.., 0) => Err(Error::invalid("The offset of LIMIT must be 0 when its count is 0")),
         limit => Ok(limit),

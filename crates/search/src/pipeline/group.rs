@@ -9,7 +9,7 @@ use super::{Meter, Position, Row, Value};
 use crate::Result;
 
 #[derive(Debug)]
-pub struct Grouping {
+pub(crate) struct Grouping {
     /// The columns whose values identify a group.
     pub keys: Vec<usize>,
     pub reducers: Vec<Reducer>,
@@ -19,13 +19,13 @@ pub struct Grouping {
 
 impl Grouping {
     /// Returns the number of values in a row of [`Groups::into_states`].
-    pub fn state_width(&self) -> usize {
+    pub(crate) fn state_width(&self) -> usize {
         self.keys.len() + STATE_WIDTH * self.reducers.len()
     }
 }
 
 /// The groups found so far, in the order of their keys.
-pub struct Groups<'a> {
+pub(crate) struct Groups<'a> {
     grouping: &'a Grouping,
     /// Maps a group's key to its index in `accumulators`.
     indexes: BTreeMap<Vec<Value>, usize>,
@@ -33,12 +33,12 @@ pub struct Groups<'a> {
 }
 
 impl<'a> Groups<'a> {
-    pub fn new(grouping: &'a Grouping) -> Self {
+    pub(crate) fn new(grouping: &'a Grouping) -> Self {
         Self { grouping, indexes: BTreeMap::new(), accumulators: Vec::new() }
     }
 
     /// Adds a row to its group. If keys are lists, the row joins one group per combination of their elements.
-    pub fn add(&mut self, row: &[Value], position: Position, meter: &mut Meter) -> Result<()> {
+    pub(crate) fn add(&mut self, row: &[Value], position: Position, meter: &mut Meter) -> Result<()> {
         let Grouping { keys, reducers, .. } = self.grouping;
         let mut choices = vec![0; keys.len()];
         loop {
@@ -57,7 +57,7 @@ impl<'a> Groups<'a> {
     }
 
     /// Adds a row of another shard's [`Self::into_states`], which must have [`Grouping::state_width`] values.
-    pub fn merge(&mut self, mut row: Vec<Value>, meter: &mut Meter) -> Result<()> {
+    pub(crate) fn merge(&mut self, mut row: Vec<Value>, meter: &mut Meter) -> Result<()> {
         let Grouping { keys, reducers, .. } = self.grouping;
         let key = row.drain(..keys.len()).collect();
         let accumulators = self.find(key, meter)?;
@@ -68,13 +68,13 @@ impl<'a> Groups<'a> {
     }
 
     /// Returns each group's key followed by the states of its reducers.
-    pub fn into_states(self, meter: &mut Meter) -> Result<Vec<Row>> {
+    pub(crate) fn into_states(self, meter: &mut Meter) -> Result<Vec<Row>> {
         let width = self.grouping.state_width();
         self.into_rows(width, meter, |values, accumulator, _| values.extend(accumulator.into_state()))
     }
 
     /// Returns each group's key followed by the results of its reducers.
-    pub fn finish(self, meter: &mut Meter) -> Result<Vec<Row>> {
+    pub(crate) fn finish(self, meter: &mut Meter) -> Result<Vec<Row>> {
         let width = self.grouping.width;
         self.into_rows(width, meter, |values, accumulator, reducer| values.push(accumulator.finish(reducer)))
     }

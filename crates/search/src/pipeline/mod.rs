@@ -4,23 +4,23 @@ mod accumulator;
 mod builder;
 mod group;
 mod meter;
-pub mod order;
+pub(crate) mod order;
 mod reducer;
 mod row;
-pub mod value;
+pub(crate) mod value;
 
-pub use builder::{Builder, PROPERTIES_MAX, parse_limit};
-pub use group::{Grouping, Groups};
-pub use meter::{Meter, NameCount};
-pub use row::{Position, Row, property_bytes};
-pub use value::Value;
+pub(crate) use builder::{Builder, PROPERTIES_MAX, parse_limit};
+pub(crate) use group::{Grouping, Groups};
+pub(crate) use meter::{Meter, NameCount};
+pub(crate) use row::{Position, Row, property_bytes};
+pub(crate) use value::Value;
 
 use crate::Result;
 use crate::expression::Expression;
 use order::SortKey;
 
 #[derive(Debug)]
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     /// The columns of a document's row, which exist up to the first `GROUPBY`.
     pub columns: Vec<Column>,
     /// True for `LOAD *`.
@@ -31,7 +31,7 @@ pub struct Pipeline {
 }
 
 #[derive(Debug)]
-pub struct Column {
+pub(crate) struct Column {
     pub name: Vec<u8>,
     pub source: Source,
     /// True if a step that can run on a shard uses the column. Other columns are loaded for the selected rows only.
@@ -40,7 +40,7 @@ pub struct Column {
 
 /// The origin of a column's initial value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// An `APPLY` step sets the value.
     Computed,
     Key,
@@ -57,7 +57,7 @@ pub enum Source {
 }
 
 #[derive(Debug)]
-pub enum Step {
+pub(crate) enum Step {
     Apply {
         expression: Expression,
         column: usize,
@@ -74,14 +74,14 @@ pub enum Step {
 
 /// Rows, and their number before `LIMIT` and `MAX`.
 #[derive(Debug, Default)]
-pub struct Table {
+pub(crate) struct Table {
     pub total: usize,
     pub rows: Vec<Row>,
 }
 
 impl Pipeline {
     /// Splits the steps into the leading ones that handle each row separately, and the rest.
-    pub fn split(&self) -> (&[Step], &[Step]) {
+    pub(crate) fn split(&self) -> (&[Step], &[Step]) {
         self.steps.split_at(self.steps.iter().take_while(|step| step.is_row_wise()).count())
     }
 }
@@ -93,7 +93,7 @@ impl Step {
 }
 
 /// Runs `APPLY` and `FILTER` steps on one row. Returns false if a filter rejects the row.
-pub fn process_row(steps: &[Step], row: &mut [Value], meter: &mut Meter) -> Result<bool> {
+pub(crate) fn process_row(steps: &[Step], row: &mut [Value], meter: &mut Meter) -> Result<bool> {
     for step in steps {
         match step {
             Step::Apply { expression, column } => {
@@ -110,7 +110,7 @@ pub fn process_row(steps: &[Step], row: &mut [Value], meter: &mut Meter) -> Resu
 
 impl Table {
     /// Runs `steps`, and leaves the rows in their final order.
-    pub fn process(&mut self, steps: &[Step], meter: &mut Meter) -> Result<()> {
+    pub(crate) fn process(&mut self, steps: &[Step], meter: &mut Meter) -> Result<()> {
         for step in steps {
             match step {
                 Step::Apply { .. } | Step::Filter(_) => self.process_rows(step, meter)?,
@@ -133,7 +133,7 @@ impl Table {
     }
 
     /// Keeps the first `count` rows in the order of `keys`. Later steps retain this order for ties.
-    pub fn sort(&mut self, keys: &[SortKey], count: usize, meter: &mut Meter) -> Result<()> {
+    pub(crate) fn sort(&mut self, keys: &[SortKey], count: usize, meter: &mut Meter) -> Result<()> {
         // The sort charges per row, but a comparison takes time in proportion to the size of the values.
         for row in &self.rows {
             keys.iter().try_for_each(|key| meter.charge_value(&row.values[key.column]))?;

@@ -9,18 +9,18 @@ use crate::{Budget, Result};
 const SORT_RUN_MAX: usize = 4_096;
 
 #[derive(Clone, Copy, Debug)]
-pub struct SortKey {
+pub(crate) struct SortKey {
     pub column: usize,
     pub is_descending: bool,
 }
 
-pub fn compare_columns(keys: &[SortKey], left: &[Value], right: &[Value]) -> Ordering {
+pub(crate) fn compare_columns(keys: &[SortKey], left: &[Value], right: &[Value]) -> Ordering {
     let mut orders = keys.iter().map(|key| compare(&left[key.column], &right[key.column], key.is_descending));
     orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 /// Compares two sort values. In both directions, NaN follows all other values, and absent values follow NaN.
-pub fn compare(left: &Value, right: &Value, is_descending: bool) -> Ordering {
+pub(crate) fn compare(left: &Value, right: &Value, is_descending: bool) -> Ordering {
     let class = |value: &Value| match value.operand() {
         Value::Missing | Value::Null => 2,
         Value::Number(number) if number.is_nan() => 1,
@@ -34,7 +34,7 @@ pub fn compare(left: &Value, right: &Value, is_descending: bool) -> Ordering {
 }
 
 /// Keeps the `count` smallest items, in order.
-pub fn sort_and_truncate<T>(
+pub(crate) fn sort_and_truncate<T>(
     items: &mut Vec<T>,
     count: usize,
     compare: impl Fn(&T, &T) -> Ordering,
@@ -65,7 +65,7 @@ fn sort<T>(items: &mut [T], compare: &impl Fn(&T, &T) -> Ordering, budget: &mut 
 }
 
 /// Selects the `count` smallest items of a stream in linear time, and holds about twice as many.
-pub struct Top<T, F> {
+pub(crate) struct Top<T, F> {
     items: Vec<T>,
     count: usize,
     compare: F,
@@ -74,12 +74,12 @@ pub struct Top<T, F> {
 }
 
 impl<T, F: Fn(&T, &T) -> Ordering> Top<T, F> {
-    pub fn new(count: usize, compare: F) -> Self {
+    pub(crate) fn new(count: usize, compare: F) -> Self {
         Self { items: Vec::new(), count, compare, has_threshold: false }
     }
 
     /// Adds an item, and passes the items that can no longer be in the result to `discard`.
-    pub fn push(&mut self, item: T, mut discard: impl FnMut(T)) {
+    pub(crate) fn push(&mut self, item: T, mut discard: impl FnMut(T)) {
         const SLACK: usize = 16;
         if self.has_threshold && (self.compare)(&item, &self.items[self.count]).is_ge() {
             return discard(item);
@@ -92,7 +92,7 @@ impl<T, F: Fn(&T, &T) -> Ordering> Top<T, F> {
         }
     }
 
-    pub fn into_sorted(mut self, budget: &mut Budget) -> Result<Vec<T>> {
+    pub(crate) fn into_sorted(mut self, budget: &mut Budget) -> Result<Vec<T>> {
         sort_and_truncate(&mut self.items, self.count, self.compare, budget)?;
         Ok(self.items)
     }

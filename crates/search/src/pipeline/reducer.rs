@@ -10,7 +10,7 @@ const SAMPLE_SIZE_MAX: usize = 1_000;
 
 /// A reducer and the columns that it reads.
 #[derive(Clone, Copy, Debug)]
-pub enum Reducer {
+pub(crate) enum Reducer {
     Count,
     CountDistinct(usize),
     ToList(usize),
@@ -26,7 +26,7 @@ pub enum Reducer {
 
 impl Reducer {
     /// Parses the name and the arguments of a `REDUCE` clause. `resolve` returns the column of a property.
-    pub fn parse(
+    pub(crate) fn parse(
         name: &[u8],
         args: &[&[u8]],
         mut resolve: impl FnMut(&[u8]) -> Result<usize>,
@@ -88,7 +88,7 @@ impl Reducer {
 }
 
 /// Returns the name that Redis gives to the result of a reducer without `AS`.
-pub fn generated_alias(name: &[u8], args: &[&[u8]]) -> Vec<u8> {
+pub(super) fn generated_alias(name: &[u8], args: &[&[u8]]) -> Vec<u8> {
     let args: Vec<_> = args.iter().map(|arg| arg.strip_prefix(b"@").unwrap_or(arg)).collect();
     [b"__generated_alias", name, &args.join(&b',')].concat().to_ascii_lowercase()
 }

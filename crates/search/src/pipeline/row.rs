@@ -6,7 +6,7 @@ use super::value::{self, ALLOCATION_BYTES, Value};
 
 /// A document or a group.
 #[derive(Clone, Debug, Default)]
-pub struct Row {
+pub(crate) struct Row {
     /// The key of the document; empty for a group.
     pub key: Vec<u8>,
     /// The text score.
@@ -20,31 +20,31 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn position(&self) -> Position<'_> {
+    pub(crate) fn position(&self) -> Position<'_> {
         Position { rank: self.rank, key: &self.key }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let named: usize = self.named.iter().map(|(name, value)| property_bytes(name, value)).sum();
         size_of::<Self>() + 2 * ALLOCATION_BYTES + self.key.len() + value::memory_bytes(&self.values) + named
     }
 }
 
 /// Returns the memory that a property takes together with its name.
-pub fn property_bytes(name: &[u8], value: &Value) -> usize {
+pub(crate) fn property_bytes(name: &[u8], value: &Value) -> usize {
     size_of::<Vec<u8>>() + ALLOCATION_BYTES + name.len() + value.memory_bytes()
 }
 
 /// The order of rows that no sort key distinguishes. It does not depend on the shard that holds a key.
 #[derive(Clone, Copy, Debug)]
-pub struct Position<'a> {
+pub(crate) struct Position<'a> {
     pub rank: f64,
     pub key: &'a [u8],
 }
 
 impl Position<'_> {
     /// Shorter keys come first, so that numbered keys (`doc:9`, `doc:10`) are in numeric order.
-    pub fn compare(self, other: Position<'_>) -> Ordering {
+    pub(crate) fn compare(self, other: Position<'_>) -> Ordering {
         let by_key = || (self.key.len(), self.key).cmp(&(other.key.len(), other.key));
         self.rank.total_cmp(&other.rank).then_with(by_key)
     }

@@ -6,11 +6,11 @@ use std::cmp::Ordering;
 use crate::Reply;
 
 /// The estimated overhead of one heap allocation.
-pub const ALLOCATION_BYTES: usize = 16;
+pub(crate) const ALLOCATION_BYTES: usize = 16;
 
 /// A property of a row. The order is total: numbers, strings, lists, null, missing.
 #[derive(Clone, Debug, Default)]
-pub enum Value {
+pub(crate) enum Value {
     /// The document has no such field. Replies omit the property.
     #[default]
     Missing,
@@ -26,38 +26,38 @@ pub enum Value {
 
 /// Replies contain `array`, while expressions, sorting and grouping use `first`.
 #[derive(Clone, Debug)]
-pub struct JsonMatches {
+pub(crate) struct JsonMatches {
     pub first: Value,
     pub array: Vec<u8>,
 }
 
 impl Value {
     /// Returns a number with a single representation of zero and of NaN, so that equal numbers form one group.
-    pub fn number(number: f64) -> Self {
+    pub(crate) fn number(number: f64) -> Self {
         Self::Number(if number.is_nan() { f64::NAN } else { number + 0.0 })
     }
 
-    pub fn count(count: usize) -> Self {
+    pub(crate) fn count(count: usize) -> Self {
         Self::Number(count as f64)
     }
 
-    pub fn boolean(is_true: bool) -> Self {
+    pub(crate) fn boolean(is_true: bool) -> Self {
         Self::count(usize::from(is_true))
     }
 
     /// Returns the value that takes part in computations.
-    pub fn operand(&self) -> &Self {
+    pub(crate) fn operand(&self) -> &Self {
         match self {
             Self::Json(matches) => &matches.first,
             other => other,
         }
     }
 
-    pub fn is_absent(&self) -> bool {
+    pub(crate) fn is_absent(&self) -> bool {
         matches!(self.operand(), Self::Missing | Self::Null)
     }
 
-    pub fn is_true(&self) -> bool {
+    pub(crate) fn is_true(&self) -> bool {
         match self.operand() {
             Self::Number(number) => *number != 0.0,
             Self::Text(text) => !text.is_empty(),
@@ -67,7 +67,7 @@ impl Value {
     }
 
     /// Returns a number, or the number that a string spells.
-    pub fn as_number(&self) -> Option<f64> {
+    pub(crate) fn as_number(&self) -> Option<f64> {
         match self.operand() {
             Self::Number(number) => Some(*number),
             Self::Text(text) => parse_number(text),
@@ -76,7 +76,7 @@ impl Value {
     }
 
     /// Returns a string, or a formatted number.
-    pub fn as_text(&self) -> Option<Cow<'_, [u8]>> {
+    pub(crate) fn as_text(&self) -> Option<Cow<'_, [u8]>> {
         match self.operand() {
             Self::Number(number) => Some(Cow::Owned(format_number(*number).into_bytes())),
             Self::Text(text) => Some(Cow::Borrowed(text)),
@@ -85,7 +85,7 @@ impl Value {
     }
 
     /// Returns the elements of a list, nothing for an absent value, and otherwise the value itself.
-    pub fn elements(&self) -> &[Self] {
+    pub(crate) fn elements(&self) -> &[Self] {
         match self.operand() {
             Self::List(elements) => elements,
             Self::Missing | Self::Null => &[],
@@ -93,7 +93,7 @@ impl Value {
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + match self {
                 Self::Missing | Self::Null | Self::Number(_) => 0,
@@ -103,7 +103,7 @@ impl Value {
             }
     }
 
-    pub fn into_reply(self) -> Reply {
+    pub(crate) fn into_reply(self) -> Reply {
         match self {
             Self::Missing | Self::Null => Reply::Null,
             Self::Number(number) => Reply::Bulk(format_number(number).into_bytes()),
@@ -149,16 +149,16 @@ impl PartialEq for Value {
 
 impl Eq for Value {}
 
-pub fn memory_bytes(values: &[Value]) -> usize {
+pub(crate) fn memory_bytes(values: &[Value]) -> usize {
     values.iter().map(Value::memory_bytes).sum()
 }
 
-pub fn parse_number(text: &[u8]) -> Option<f64> {
+pub(crate) fn parse_number(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.trim_ascii().parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
 /// Formats a number as Redis does in a row: all digits of a 64-bit integer, and otherwise 12 significant digits.
-pub fn format_number(number: f64) -> String {
+pub(crate) fn format_number(number: f64) -> String {
     if number.fract() == 0.0 && number.abs() < i64::MAX as f64 {
         return (number as i64).to_string();
     }
@@ -166,7 +166,7 @@ pub fn format_number(number: f64) -> String {
 }
 
 /// Formats a number like `%.{digits}g` in C.
-pub fn format_significant(number: f64, digits: usize) -> String {
+pub(crate) fn format_significant(number: f64, digits: usize) -> String {
     let scientific = format!("{:.*e}", digits - 1, number.abs());
     let sign = if number < 0.0 { "-" } else { "" };
     let Some((mantissa, Ok(exponent))) = scientific.split_once('e').map(|(m, e)| (m, e.parse::<i32>()))

@@ -14,7 +14,7 @@ const RECORD_TEST_COST: usize = 16;
 
 impl Evaluator<'_> {
     /// The matching documents in ascending order.
-    pub fn find(&mut self, node: &Node) -> Result<Vec<DocId>> {
+    pub(super) fn find(&mut self, node: &Node) -> Result<Vec<DocId>> {
         let mut found =
             DocSet { ids: Vec::new(), bitmap: Vec::new(), id_limit: self.index.records.id_limit() };
         self.collect(node, &mut found)?;
@@ -23,7 +23,7 @@ impl Evaluator<'_> {
     }
 
     /// All documents in ascending order.
-    pub fn all(&mut self) -> Result<Vec<DocId>> {
+    pub(super) fn all(&mut self) -> Result<Vec<DocId>> {
         let mut docs = Vec::with_capacity(self.index.len());
         for (doc, _) in self.index.records.iter() {
             self.budget.charge(1)?;
@@ -33,7 +33,7 @@ impl Evaluator<'_> {
     }
 
     /// Retains the documents that `accept` accepts.
-    pub fn filter(
+    pub(super) fn filter(
         &mut self,
         docs: Vec<DocId>,
         mut accept: impl FnMut(&mut Self, DocId, &Record) -> Result<bool>,

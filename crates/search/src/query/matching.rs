@@ -8,13 +8,13 @@ use crate::{Budget, Error, Result};
 const POSITIONS_MAX: usize = 1 << 22;
 
 /// The state of one evaluation.
-pub struct Evaluator<'a> {
+pub(super) struct Evaluator<'a> {
     pub index: &'a Index,
     pub budget: &'a mut Budget,
 }
 
 impl Evaluator<'_> {
-    pub fn matches(&mut self, node: &Node, doc: DocId, record: &Record) -> Result<bool> {
+    pub(super) fn matches(&mut self, node: &Node, doc: DocId, record: &Record) -> Result<bool> {
         self.budget.charge(1)?;
         Ok(match node {
             Node::All | Node::Optional(_) => true,
@@ -55,7 +55,7 @@ impl Evaluator<'_> {
         })
     }
 
-    pub fn matches_each<'n>(
+    pub(super) fn matches_each<'n>(
         &mut self,
         nodes: impl IntoIterator<Item = &'n Node>,
         doc: DocId,
@@ -70,7 +70,7 @@ impl Evaluator<'_> {
     }
 
     /// Tests the proximity of `children`, which all match. Those that match no word are ignored.
-    pub fn is_near(
+    pub(super) fn is_near(
         &mut self,
         children: &[Node],
         proximity: Proximity,
@@ -102,7 +102,7 @@ impl Evaluator<'_> {
     }
 
     /// The ascending positions of the words that each node matches. Empty lists are omitted.
-    pub fn position_lists<'n>(
+    pub(super) fn position_lists<'n>(
         &mut self,
         nodes: impl Iterator<Item = &'n Node>,
         doc: DocId,
@@ -119,7 +119,7 @@ impl Evaluator<'_> {
     }
 
     /// Visits the occurrences of the sorted `terms` in `fields`, grouped by term.
-    pub fn for_each_occurrence(
+    pub(super) fn for_each_occurrence(
         &mut self,
         record: &Record,
         fields: TextFields,
@@ -144,7 +144,7 @@ impl Evaluator<'_> {
         self.budget.charge(steps / 16)
     }
 
-    pub fn distance(&mut self, clause: &VectorClause, doc: DocId) -> Result<Option<f64>> {
+    pub(super) fn distance(&mut self, clause: &VectorClause, doc: DocId) -> Result<Option<f64>> {
         let Some(vectors) = self.index.vectors(clause.field) else { return Ok(None) };
         vectors.distance(doc, &clause.vector, self.budget)
     }
@@ -193,6 +193,6 @@ impl Evaluator<'_> {
 }
 
 /// The first of the ascending `positions` that is at least `min`.
-pub fn first_from(positions: &[u32], min: u32) -> Option<u32> {
+pub(super) fn first_from(positions: &[u32], min: u32) -> Option<u32> {
     positions.get(positions.partition_point(|&position| position < min)).copied()
 }

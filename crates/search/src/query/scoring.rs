@@ -74,7 +74,7 @@ impl Scorer {
 
 impl Evaluator<'_> {
     /// The score of a document that `root` matches. It is always finite.
-    pub fn score(&mut self, scorer: Scorer, root: &Node, doc: DocId) -> Result<f64> {
+    pub(super) fn score(&mut self, scorer: Scorer, root: &Node, doc: DocId) -> Result<f64> {
         let Some(record) = self.index.records.get(doc) else { return Ok(0.0) };
         let sum = if scorer == Scorer::DocScore { 1.0 } else { self.node_score(scorer, root, doc, record)? };
         let score = match scorer {

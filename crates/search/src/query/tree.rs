@@ -8,14 +8,14 @@ use crate::index::{Circle, TermId, number_key};
 use crate::text::Pattern;
 
 /// A set of TEXT fields, with one bit per ordinal.
-pub type TextFields = u128;
+pub(super) type TextFields = u128;
 
-pub struct Query {
+pub(super) struct Query {
     pub filter: Node,
     pub knn: Option<(usize, VectorClause)>,
 }
 
-pub enum Node {
+pub(super) enum Node {
     All,
     Nothing,
     /// `is_expansion` marks a form that was derived from a term of the query: a stem, or the unsplit term.
@@ -55,7 +55,7 @@ pub enum Node {
 }
 
 /// Alternative patterns, and the terms of a dictionary that they select.
-pub struct Terms {
+pub(super) struct Terms {
     pub patterns: Vec<Pattern>,
     /// Sorted. Empty until the query is bound to an index.
     pub ids: Vec<TermId>,
@@ -63,18 +63,18 @@ pub struct Terms {
 
 /// Constraints on the positions of the words that the children of an intersection match.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub struct Proximity {
+pub(super) struct Proximity {
     pub slop: Option<u32>,
     pub in_order: bool,
 }
 
-pub struct NumberRange {
+pub(super) struct NumberRange {
     pub min: Bound<f64>,
     pub max: Bound<f64>,
 }
 
 /// What KNN and `VECTOR_RANGE` have in common.
-pub struct VectorClause {
+pub(super) struct VectorClause {
     pub field: u16,
     pub vector: Vector,
     pub distance_name: Option<Vec<u8>>,
@@ -83,7 +83,7 @@ pub struct VectorClause {
 }
 
 impl Node {
-    pub fn children(&self) -> &[Node] {
+    pub(super) fn children(&self) -> &[Node] {
         match self {
             Self::And { children, .. } | Self::Or(children) => children,
             Self::Not(child) | Self::Optional(child) | Self::Weighted(_, child) => {
@@ -93,7 +93,7 @@ impl Node {
         }
     }
 
-    pub fn children_mut(&mut self) -> &mut [Node] {
+    pub(super) fn children_mut(&mut self) -> &mut [Node] {
         match self {
             Self::And { children, .. } | Self::Or(children) => children,
             Self::Not(child) | Self::Optional(child) | Self::Weighted(_, child) => {
@@ -104,7 +104,7 @@ impl Node {
     }
 
     /// The proximity of an intersection, including the one of the words of a parameter.
-    pub fn proximity_mut(&mut self) -> Option<&mut Proximity> {
+    pub(super) fn proximity_mut(&mut self) -> Option<&mut Proximity> {
         match self {
             Self::And { proximity, .. } => Some(proximity),
             Self::Or(children) => match &mut children[..] {
@@ -116,7 +116,7 @@ impl Node {
     }
 
     /// True if the node's form guarantees that it matches every document.
-    pub fn matches_all(&self) -> bool {
+    pub(super) fn matches_all(&self) -> bool {
         match self {
             Self::All | Self::Optional(_) => true,
             Self::Weighted(_, child) => child.matches_all(),
@@ -129,14 +129,14 @@ impl Node {
 }
 
 impl Terms {
-    pub fn new(patterns: Vec<Pattern>) -> Self {
+    pub(super) fn new(patterns: Vec<Pattern>) -> Self {
         Self { patterns, ids: Vec::new() }
     }
 }
 
 impl NumberRange {
     /// The smallest and the largest key in the range.
-    pub fn keys(&self) -> (u64, u64) {
+    pub(super) fn keys(&self) -> (u64, u64) {
         let key = |bound, step: i64, unbounded| match bound {
             Bound::Included(number) => number_key(number),
             Bound::Excluded(number) => number_key(number).saturating_add_signed(step),

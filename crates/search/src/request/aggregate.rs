@@ -12,7 +12,7 @@ use crate::pipeline::order::{self, SortKey, Top};
 use crate::pipeline::{self, Builder, Groups, Meter, Pipeline, Row, Source, Step, Table, Value, value};
 use crate::{Arguments, CursorOptions, CursorRows, Protocol, Result};
 
-pub struct Aggregate {
+pub(super) struct Aggregate {
     pipeline: Pipeline,
     /// True if the steps that a shard would run depend on the normalised score.
     needs_merged_scores: bool,
@@ -20,7 +20,7 @@ pub struct Aggregate {
 }
 
 impl Aggregate {
-    pub fn parse(args: &mut Arguments, query: &mut Query) -> Result<Self> {
+    pub(super) fn parse(args: &mut Arguments, query: &mut Query) -> Result<Self> {
         let (mut builder, mut cursor) = (Builder::default(), None);
         while !args.is_empty() {
             if args.eat("WITHCURSOR") {
@@ -40,7 +40,7 @@ impl Aggregate {
         Ok(Self { pipeline, needs_merged_scores, cursor })
     }
 
-    pub fn run(&self, query: &Query, shard: Shard, meter: &mut Meter) -> Result<Partial> {
+    pub(super) fn run(&self, query: &Query, shard: Shard, meter: &mut Meter) -> Result<Partial> {
         let loader = Loader::evaluate(shard, &query.text, &query.options, meter)?;
         let mut late = loader.selection(&self.pipeline, meter)?;
         let is_early = |(column, _): &mut (usize, _)| self.pipeline.columns[*column].is_needed_early;
@@ -65,7 +65,7 @@ impl Aggregate {
         Ok(Partial { total, rows, ..loader.partial() })
     }
 
-    pub fn merge(
+    pub(super) fn merge(
         &self,
         partials: Vec<Partial>,
         score_divisor: f64,

@@ -11,7 +11,7 @@ const TEXT: u8 = 3;
 const LIST: u8 = 4;
 const JSON: u8 = 5;
 
-pub fn write_row(out: &mut Vec<u8>, row: &Row) {
+pub(crate) fn write_row(out: &mut Vec<u8>, row: &Row) {
     write_bytes(out, &row.key);
     out.extend(row.score.to_le_bytes());
     out.extend(row.rank.to_le_bytes());
@@ -24,7 +24,7 @@ pub fn write_row(out: &mut Vec<u8>, row: &Row) {
 }
 
 /// Writes a number in LEB128.
-pub fn write_count(out: &mut Vec<u8>, mut count: usize) {
+pub(crate) fn write_count(out: &mut Vec<u8>, mut count: usize) {
     while count >= 0x80 {
         out.push(count as u8 | 0x80);
         count >>= 7;
@@ -66,18 +66,18 @@ fn write_value(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
-pub fn malformed() -> Error {
+pub(crate) fn malformed() -> Error {
     Error::invalid("A shard sent a malformed search result: check that all nodes run the same version")
 }
 
 /// Reads untrusted bytes. The meter bounds the memory of the decoded rows.
-pub struct Reader<'a, 'b> {
+pub(crate) struct Reader<'a, 'b> {
     pub rest: &'a [u8],
     pub meter: Meter<'b>,
 }
 
 impl Reader<'_, '_> {
-    pub fn row(&mut self) -> Result<Row> {
+    pub(crate) fn row(&mut self) -> Result<Row> {
         self.meter.allocate(size_of::<Row>())?;
         Ok(Row {
             key: self.bytes()?,
@@ -88,7 +88,7 @@ impl Reader<'_, '_> {
         })
     }
 
-    pub fn count(&mut self) -> Result<usize> {
+    pub(crate) fn count(&mut self) -> Result<usize> {
         let mut count = 0;
         for shift in (0..usize::BITS).step_by(7) {
             let [byte] = self.array()?;
@@ -141,7 +141,7 @@ impl Reader<'_, '_> {
         Ok(bytes.to_vec())
     }
 
-    pub fn float(&mut self) -> Result<f64> {
+    pub(crate) fn float(&mut self) -> Result<f64> {
         self.array().map(f64::from_le_bytes)
     }
 

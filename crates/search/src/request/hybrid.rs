@@ -17,9 +17,9 @@ use crate::pipeline::{Meter, Pipeline, Position, Row, Source, Value};
 use crate::{Error, Reply, Result};
 
 /// The name under which the vector query yields its distances.
-pub const DISTANCE_NAME: &str = "__vsim_distance";
+pub(super) const DISTANCE_NAME: &str = "__vsim_distance";
 
-pub struct Hybrid {
+pub(super) struct Hybrid {
     pub vector_field: Vec<u8>,
     pub vector_query: Vec<u8>,
     pub text_window: usize,
@@ -30,7 +30,7 @@ pub struct Hybrid {
 }
 
 #[derive(Clone, Copy)]
-pub enum Fusion {
+pub(super) enum Fusion {
     ReciprocalRank { constant: f64 },
     Linear { alpha: f64, beta: f64 },
 }
@@ -44,7 +44,7 @@ struct Ranked {
 }
 
 impl Hybrid {
-    pub fn run(&self, query: &Query, shard: Shard, meter: &mut Meter) -> Result<Partial> {
+    pub(super) fn run(&self, query: &Query, shard: Shard, meter: &mut Meter) -> Result<Partial> {
         let text = Loader::evaluate(shard, &query.text, &query.options, meter)?;
         if text.distances().next().is_some() {
             return Err(Error::invalid(
@@ -82,7 +82,12 @@ impl Hybrid {
         Ok(Partial { total: rows.len(), rows: rows.into_values().collect(), ..text.partial() })
     }
 
-    pub fn merge(&self, partials: Vec<Partial>, score_divisor: f64, meter: &mut Meter) -> Result<Reply> {
+    pub(super) fn merge(
+        &self,
+        partials: Vec<Partial>,
+        score_divisor: f64,
+        meter: &mut Meter,
+    ) -> Result<Reply> {
         let mut table = Partial::combine(partials, self.pipeline.columns.len(), meter)?;
         let mut text = ranks(&table.rows, self.text_window, |row| row.score, meter)?;
         text.iter_mut().flatten().for_each(|ranked| ranked.score /= score_divisor);

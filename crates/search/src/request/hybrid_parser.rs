@@ -35,7 +35,7 @@ struct CombineClause<'a> {
 }
 
 /// Parses the arguments after the query of the `SEARCH` clause.
-pub fn parse(args: &mut Arguments, query: &mut Query) -> Result<Hybrid> {
+pub(super) fn parse(args: &mut Arguments, query: &mut Query) -> Result<Hybrid> {
     let started_at = Instant::now();
     query.options.dialect = 2;
     query.options.needs_scores = true;
@@ -91,7 +91,7 @@ pub fn parse(args: &mut Arguments, query: &mut Query) -> Result<Hybrid> {
     })
 }
 
-pub fn expect(args: &mut Arguments, keyword: &str) -> Result<()> {
+pub(super) fn expect(args: &mut Arguments, keyword: &str) -> Result<()> {
     match args.eat(keyword) {
         true => Ok(()),
         false if args.is_empty() => Err(Error::invalid(format!("FT.HYBRID needs a {keyword} clause"))),

@@ -14,13 +14,13 @@ use crate::{
 };
 
 #[derive(Clone, Copy)]
-pub struct Shard<'a> {
+pub(super) struct Shard<'a> {
     pub index: &'a Index,
     pub documents: &'a dyn Documents,
 }
 
 impl Shard<'_> {
-    pub fn vector_metric(&self, name: &[u8]) -> Option<Metric> {
+    pub(super) fn vector_metric(&self, name: &[u8]) -> Option<Metric> {
         match &self.index.definition().field(name)?.1.kind {
             FieldKind::Vector(vector) => Some(vector.params.metric),
             _ => None,
@@ -29,7 +29,7 @@ impl Shard<'_> {
 }
 
 /// The origin of a value, resolved against the schema and the query.
-pub enum Field<'a> {
+pub(super) enum Field<'a> {
     Absent,
     Key,
     Score,
@@ -50,7 +50,7 @@ impl Field<'_> {
 
 /// The values to load into a row.
 #[derive(Default)]
-pub struct Selection<'a> {
+pub(super) struct Selection<'a> {
     pub columns: Vec<(usize, Field<'a>)>,
     pub named: Vec<(&'a [u8], Field<'a>)>,
     /// Also load every field of a hash, or the entire JSON document as `$`.
@@ -60,14 +60,14 @@ pub struct Selection<'a> {
 }
 
 /// The matches of a query. A `hit` is an index into them.
-pub struct Loader<'a> {
+pub(super) struct Loader<'a> {
     shard: Shard<'a>,
     matches: Matches,
     returns_arrays: bool,
 }
 
 impl<'a> Loader<'a> {
-    pub fn evaluate(
+    pub(super) fn evaluate(
         shard: Shard<'a>,
         query: &[u8],
         options: &QueryOptions,
@@ -77,49 +77,49 @@ impl<'a> Loader<'a> {
         Ok(Self { shard, matches, returns_arrays: options.dialect >= 3 })
     }
 
-    pub fn hit_count(&self) -> usize {
+    pub(super) fn hit_count(&self) -> usize {
         self.matches.hits.len()
     }
 
     /// Returns the `k` of a KNN query.
-    pub fn nearest(&self) -> Option<usize> {
+    pub(super) fn nearest(&self) -> Option<usize> {
         self.matches.knn.as_ref().map(|knn| knn.k)
     }
 
-    pub fn key(&self, hit: usize) -> &'a [u8] {
+    pub(super) fn key(&self, hit: usize) -> &'a [u8] {
         self.shard.index.key(self.matches.hits[hit].doc)
     }
 
-    pub fn score(&self, hit: usize) -> f64 {
+    pub(super) fn score(&self, hit: usize) -> f64 {
         self.matches.hits[hit].score
     }
 
     /// Returns a result without rows that describes all matches.
-    pub fn partial(&self) -> Partial {
+    pub(super) fn partial(&self) -> Partial {
         let score_max = self.matches.hits.iter().map(|hit| hit.score).fold(0.0, f64::max);
         Partial { total: self.hit_count(), nearest: self.nearest(), score_max, rows: Vec::new() }
     }
 
     /// Returns NaN if the hit has no such distance.
-    pub fn distance(&self, hit: usize, column: usize) -> f64 {
+    pub(super) fn distance(&self, hit: usize, column: usize) -> f64 {
         self.matches.distance(hit, column).unwrap_or(f64::NAN)
     }
 
-    pub fn position(&self, hit: usize) -> Position<'a> {
+    pub(super) fn position(&self, hit: usize) -> Position<'a> {
         let rank = self.matches.knn.as_ref().map_or(0.0, |knn| self.distance(hit, knn.column) + 0.0);
         Position { rank, key: self.key(hit) }
     }
 
-    pub fn distance_index(&self, name: &[u8]) -> Option<usize> {
+    pub(super) fn distance_index(&self, name: &[u8]) -> Option<usize> {
         self.matches.distance_names.iter().position(|known| known == name)
     }
 
-    pub fn is_knn_distance(&self, field: &Field) -> bool {
+    pub(super) fn is_knn_distance(&self, field: &Field) -> bool {
         matches!((field, &self.matches.knn), (Field::Distance(column), Some(knn)) if *column == knn.column)
     }
 
     /// Returns the distances that the query yields.
-    pub fn distances(&self) -> impl Iterator<Item = (&[u8], Field<'_>)> {
+    pub(super) fn distances(&self) -> impl Iterator<Item = (&[u8], Field<'_>)> {
         self.matches
             .distance_names
             .iter()
@@ -128,13 +128,13 @@ impl<'a> Loader<'a> {
     }
 
     /// Resolves a distance or an attribute. `is_sort_key` permits the index's lower-case copy of a text.
-    pub fn property(&self, name: &[u8], is_sort_key: bool) -> Result<Field<'a>> {
+    pub(super) fn property(&self, name: &[u8], is_sort_key: bool) -> Result<Field<'a>> {
         self.find_property(name, true, is_sort_key)
             .ok_or_else(|| Error::invalid(format!("Property `{}` not loaded nor in schema", excerpt(name))))
     }
 
     /// Resolves a distance, an attribute, a hash field or a JSON path.
-    pub fn field(&self, name: &'a [u8], parses_numbers: bool, meter: &mut Meter) -> Result<Field<'a>> {
+    pub(super) fn field(&self, name: &'a [u8], parses_numbers: bool, meter: &mut Meter) -> Result<Field<'a>> {
         if let Some(field) = self.find_property(name, parses_numbers, false) {
             return Ok(field);
         }
@@ -169,7 +169,11 @@ impl<'a> Loader<'a> {
     }
 
     /// Resolves all that a pipeline reads from a document.
-    pub fn selection<'b>(&'b self, pipeline: &'b Pipeline, meter: &mut Meter) -> Result<Selection<'b>> {
+    pub(super) fn selection<'b>(
+        &'b self,
+        pipeline: &'b Pipeline,
+        meter: &mut Meter,
+    ) -> Result<Selection<'b>> {
         let known = &pipeline.columns[..];
         let mut columns = Vec::new();
         for (index, Column { name, source, .. }) in known.iter().enumerate() {
@@ -188,13 +192,13 @@ impl<'a> Loader<'a> {
         Ok(Selection { columns, named, loads_all: pipeline.loads_all, known })
     }
 
-    pub fn empty_values(width: usize, meter: &mut Meter) -> Result<Vec<Value>> {
+    pub(super) fn empty_values(width: usize, meter: &mut Meter) -> Result<Vec<Value>> {
         meter.allocate(width * size_of::<Value>())?;
         Ok(vec![Value::Missing; width])
     }
 
     /// Completes `values` with `selection`, and returns them as the row of a hit.
-    pub fn row(
+    pub(super) fn row(
         &self,
         hit: usize,
         mut values: Vec<Value>,
@@ -208,7 +212,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Loads a selection, with at most one lookup in the keyspace.
-    pub fn load(
+    pub(super) fn load(
         &self,
         hit: usize,
         selection: &Selection,
@@ -234,7 +238,7 @@ impl<'a> Loader<'a> {
         })
     }
 
-    pub fn value(&self, hit: usize, field: &Field, meter: &mut Meter) -> Result<Value> {
+    pub(super) fn value(&self, hit: usize, field: &Field, meter: &mut Meter) -> Result<Value> {
         self.with_document(hit, field.needs_document(), |document| self.read(hit, field, document, meter))
     }
 

@@ -13,7 +13,7 @@ const FILTERS_MAX: usize = 256;
 const UNSUPPORTED: [&str; 8] =
     ["EXPANDER", "EXPLAINSCORE", "FORMAT", "HIGHLIGHT", "PAYLOAD", "SUMMARIZE", "WITHPAYLOADS", "WITHSCHEMA"];
 
-pub struct Query {
+pub(super) struct Query {
     pub text: Vec<u8>,
     pub options: QueryOptions,
     pub timeout: Option<Duration>,
@@ -22,12 +22,12 @@ pub struct Query {
 }
 
 impl Query {
-    pub fn new(text: &[u8]) -> Self {
+    pub(super) fn new(text: &[u8]) -> Self {
         Self { text: text.to_vec(), options: QueryOptions::default(), timeout: None, tanh_factor: None }
     }
 
     /// Consumes a shared option if one is next.
-    pub fn eat_option(&mut self, args: &mut Arguments) -> Result<bool> {
+    pub(super) fn eat_option(&mut self, args: &mut Arguments) -> Result<bool> {
         if args.eat("PARAMS") {
             let (pairs, []) = args.counted("PARAMS")?.as_chunks() else {
                 return Err(Error::invalid("PARAMS needs pairs of a name and a value"));
@@ -60,7 +60,7 @@ impl Query {
         Ok(true)
     }
 
-    pub fn eat_scorer(&mut self, args: &mut Arguments) -> Result<bool> {
+    pub(super) fn eat_scorer(&mut self, args: &mut Arguments) -> Result<bool> {
         if args.eat("SCORER") {
             self.options.scorer = Scorer::parse(args.bytes("SCORER")?)?;
         } else if args.eat("BM25STD_TANH_FACTOR") {
@@ -77,7 +77,7 @@ impl Query {
     }
 
     /// Consumes one of the options with which `FT.SEARCH` restricts the matches, if one is next.
-    pub fn eat_search_filter(&mut self, args: &mut Arguments) -> Result<bool> {
+    pub(super) fn eat_search_filter(&mut self, args: &mut Arguments) -> Result<bool> {
         let to_list =
             |items: &[&[u8]]| (!items.is_empty()).then(|| items.iter().map(|item| item.to_vec()).collect());
         if args.eat("INKEYS") {
@@ -100,15 +100,15 @@ impl Query {
     }
 
     /// True if the merge must divide the scores by [`Partial::score_divisor`](super::Partial::score_divisor).
-    pub fn normalizes_scores(&self) -> bool {
+    pub(super) fn normalizes_scores(&self) -> bool {
         self.options.needs_scores && self.options.scorer == Scorer::Bm25StdNorm
     }
 
-    pub fn has_parameter(&self, name: &[u8]) -> bool {
+    pub(super) fn has_parameter(&self, name: &[u8]) -> bool {
         self.options.params.contains_key(name)
     }
 
-    pub fn add_parameter(&mut self, name: &[u8], value: &[u8]) -> Result<()> {
+    pub(super) fn add_parameter(&mut self, name: &[u8], value: &[u8]) -> Result<()> {
         match self.options.params.insert(name.to_vec(), value.to_vec()) {
             Some(_) => Err(Error::invalid(format!("Duplicate parameter `{}`", excerpt(name)))),
             None => Ok(()),
@@ -125,7 +125,7 @@ impl Query {
 }
 
 /// Returns `@name` in the query language.
-pub fn field_reference(name: &[u8]) -> Vec<u8> {
+pub(super) fn field_reference(name: &[u8]) -> Vec<u8> {
     let mut reference = vec![b'@'];
     for &byte in name {
         if byte.is_ascii() && !byte.is_ascii_alphanumeric() && byte != b'_' {

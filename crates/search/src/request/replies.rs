@@ -3,12 +3,12 @@
 use crate::pipeline::{Meter, Row, Value, property_bytes};
 use crate::{Protocol, Reply, Result};
 
-pub fn count(count: usize) -> Reply {
+pub(crate) fn count(count: usize) -> Reply {
     Reply::Integer(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
 /// Returns the reply of `FT.SEARCH` or `FT.AGGREGATE` around its `results`.
-pub fn envelope(total: usize, mut results: Vec<Reply>, protocol: Protocol) -> Reply {
+pub(crate) fn envelope(total: usize, mut results: Vec<Reply>, protocol: Protocol) -> Reply {
     match protocol {
         Protocol::Resp2 => {
             results.insert(0, count(total));
@@ -25,7 +25,7 @@ pub fn envelope(total: usize, mut results: Vec<Reply>, protocol: Protocol) -> Re
 }
 
 /// Returns the reply of `FT.AGGREGATE`, or one batch of a cursor.
-pub fn aggregate(total: usize, names: &[Vec<u8>], rows: Vec<Row>, protocol: Protocol) -> Reply {
+pub(crate) fn aggregate(total: usize, names: &[Vec<u8>], rows: Vec<Row>, protocol: Protocol) -> Reply {
     let result = |row| match protocol {
         Protocol::Resp2 => properties(names, row),
         Protocol::Resp3 => Reply::Map(vec![
@@ -37,7 +37,7 @@ pub fn aggregate(total: usize, names: &[Vec<u8>], rows: Vec<Row>, protocol: Prot
 }
 
 /// Returns the properties of a row as a map. `names` are the names of its columns.
-pub fn properties(names: &[Vec<u8>], row: Row) -> Reply {
+pub(crate) fn properties(names: &[Vec<u8>], row: Row) -> Reply {
     let is_present = |value: &Value| !matches!(value, Value::Missing);
     let named = row.named.into_iter().filter(|(_, value)| is_present(value));
     let columns = names.iter().zip(row.values).filter(|(_, value)| is_present(value));
@@ -46,10 +46,10 @@ pub fn properties(names: &[Vec<u8>], row: Row) -> Reply {
 }
 
 /// Accounts for the column names, which a reply repeats in each of its rows.
-pub fn allocate_names(names: &[Vec<u8>], row_count: usize, meter: &mut Meter) -> Result<()> {
+pub(crate) fn allocate_names(names: &[Vec<u8>], row_count: usize, meter: &mut Meter) -> Result<()> {
     meter.allocate(names_bytes(names).saturating_mul(row_count))
 }
 
-pub fn names_bytes(names: &[Vec<u8>]) -> usize {
+pub(crate) fn names_bytes(names: &[Vec<u8>]) -> usize {
     names.iter().map(|name| property_bytes(name, &Value::Missing)).sum()
 }

@@ -14,7 +14,7 @@ const LIMIT_MAX: usize = 1_000_000;
 
 /// A row holds the fields of `RETURN`, followed by the value that it is sorted by.
 #[derive(Default)]
-pub struct Search {
+pub(super) struct Search {
     has_no_content: bool,
     with_scores: bool,
     with_sort_keys: bool,
@@ -30,7 +30,7 @@ pub struct Search {
 }
 
 impl Search {
-    pub fn parse(args: &mut Arguments, query: &mut Query) -> Result<Self> {
+    pub(super) fn parse(args: &mut Arguments, query: &mut Query) -> Result<Self> {
         let mut search = Self { count: 10, is_descending: true, ..Self::default() };
         while !args.is_empty() {
             if args.eat("LIMIT") {
@@ -89,7 +89,7 @@ impl Search {
         Err(Error::invalid(format!("RETURN may have at most {PROPERTIES_MAX} fields")))
     }
 
-    pub fn run(&self, query: &Query, shard: Shard, meter: &mut Meter) -> Result<Partial> {
+    pub(super) fn run(&self, query: &Query, shard: Shard, meter: &mut Meter) -> Result<Partial> {
         let loader = Loader::evaluate(shard, &query.text, &query.options, meter)?;
         let sort_field = self.sort_field(&loader)?;
         let content = self.content(&loader, meter)?;
@@ -149,7 +149,7 @@ impl Search {
         Ok(selection)
     }
 
-    pub fn merge(
+    pub(super) fn merge(
         &self,
         partials: Vec<Partial>,
         score_divisor: f64,

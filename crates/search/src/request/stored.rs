@@ -12,20 +12,25 @@ use crate::{Document, Error, Result};
 const JSON_BYTES_PER_UNIT: usize = 256;
 
 /// A location in a document, and the conversion of its value.
-pub struct Stored<'a> {
+pub(super) struct Stored<'a> {
     pub location: Location<'a>,
     /// If false, a number keeps the text with which it is stored.
     pub parses_numbers: bool,
 }
 
-pub enum Location<'a> {
+pub(super) enum Location<'a> {
     Hash(&'a [u8]),
     Json(Cow<'a, Path>),
 }
 
 impl Stored<'_> {
     /// With `returns_arrays` (dialects 3 and 4), a JSON value is the array of all matches of its path.
-    pub fn read(&self, document: Document<'_>, returns_arrays: bool, meter: &mut Meter) -> Result<Value> {
+    pub(super) fn read(
+        &self,
+        document: Document<'_>,
+        returns_arrays: bool,
+        meter: &mut Meter,
+    ) -> Result<Value> {
         match (&self.location, document) {
             (Location::Hash(name), Document::Hash(hash)) => {
                 let Some(text) = hash.get(name) else { return Ok(Value::Missing) };
@@ -43,7 +48,7 @@ impl Stored<'_> {
 }
 
 /// Returns the first value other than null that an index would read at `path`, as `SORTABLE` stores it.
-pub fn first_json_value(path: &Path, root: ValueRef, meter: &mut Meter) -> Result<Value> {
+pub(super) fn first_json_value(path: &Path, root: ValueRef, meter: &mut Meter) -> Result<Value> {
     let is_value = |value: &ValueRef| value.kind() != Kind::Null;
     let first = select(path, root, meter)?.into_iter().find_map(|value| match value.kind() {
         Kind::Array => value.elements().find(is_value),
@@ -61,7 +66,7 @@ fn select<'a>(path: &Path, root: ValueRef<'a>, meter: &mut Meter) -> Result<Vec<
     path.select(root).map_err(|error| Error::invalid(error.to_string()))
 }
 
-pub fn json_value(
+pub(super) fn json_value(
     matches: &[ValueRef],
     parses_numbers: bool,
     returns_arrays: bool,

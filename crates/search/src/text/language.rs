@@ -62,6 +62,6 @@ impl Language {
 }
 
 /// True if a term of the text dictionary is a stem and not a word.
-pub fn is_stem(term: &[u8]) -> bool {
+pub(crate) fn is_stem(term: &[u8]) -> bool {
     term.first() == Some(&STEM_MARKER)
 }

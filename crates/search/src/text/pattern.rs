@@ -6,14 +6,14 @@ use memchr::memmem;
 
 /// An element of a wildcard pattern.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Glob {
+pub(crate) enum Glob {
     Literal(char),
     AnyChar,
     AnyRun,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Pattern {
+pub(crate) enum Pattern {
     Exact(Vec<u8>),
     Prefix(Vec<u8>),
     Suffix(Vec<u8>),
@@ -28,7 +28,7 @@ pub enum Pattern {
 
 impl Pattern {
     /// The pattern for `text` with an optional `*` before and after it.
-    pub fn affix(text: Vec<u8>, has_leading_star: bool, has_trailing_star: bool) -> Self {
+    pub(crate) fn affix(text: Vec<u8>, has_leading_star: bool, has_trailing_star: bool) -> Self {
         match (has_leading_star, has_trailing_star) {
             (false, false) => Self::Exact(text),
             (false, true) => Self::Prefix(text),
@@ -38,7 +38,7 @@ impl Pattern {
     }
 
     /// Parses `*`, `?` and backslash escapes.
-    pub fn wildcard(text: &[u8]) -> Self {
+    pub(crate) fn wildcard(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
         let mut chars = text.chars();
         let next = || {
@@ -53,7 +53,7 @@ impl Pattern {
     }
 
     /// The bytes with which every matching term starts.
-    pub fn fixed_prefix(&self) -> Vec<u8> {
+    pub(crate) fn fixed_prefix(&self) -> Vec<u8> {
         match self {
             Self::Exact(text) | Self::Prefix(text) => text.clone(),
             Self::Wildcard(globs) => {
@@ -66,7 +66,7 @@ impl Pattern {
     }
 
     /// An upper bound on the cost of [`Self::matches`], in units of the query budget.
-    pub fn cost(&self, term: &[u8]) -> usize {
+    pub(crate) fn cost(&self, term: &[u8]) -> usize {
         let steps_per_byte = match self {
             Self::Wildcard(globs) => globs.len(),
             Self::Fuzzy { word, .. } => word.len(),
@@ -75,7 +75,7 @@ impl Pattern {
         1 + term.len().saturating_mul(steps_per_byte) / 64
     }
 
-    pub fn matches(&self, term: &[u8]) -> bool {
+    pub(crate) fn matches(&self, term: &[u8]) -> bool {
         match self {
             Self::Exact(text) => term == text,
             Self::Prefix(text) => term.starts_with(text),

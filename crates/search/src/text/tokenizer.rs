@@ -3,19 +3,19 @@
 use std::borrow::Cow;
 
 /// Sorted, for binary search.
-pub const DEFAULT_STOPWORDS: [&str; 33] = [
+pub(crate) const DEFAULT_STOPWORDS: [&str; 33] = [
     "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it", "no",
     "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these", "they", "this", "to",
     "was", "will", "with",
 ];
 
 /// True for the bytes that are part of a word without an escape.
-pub fn is_word_byte(byte: u8) -> bool {
+pub(crate) fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
 /// Returns the words of `text`, unescaped and in lower case.
-pub fn words(mut text: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
+pub(crate) fn words(mut text: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
     std::iter::from_fn(move || {
         while !text.is_empty() {
             let word = read_word(text);
@@ -32,7 +32,7 @@ pub fn words(mut text: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
 }
 
 /// Returns the word at the start of `text`, with its escapes. It is empty if `text` starts with a separator.
-pub fn read_word(text: &[u8]) -> &[u8] {
+pub(crate) fn read_word(text: &[u8]) -> &[u8] {
     let mut end = 0;
     loop {
         match text[end..] {
@@ -44,7 +44,7 @@ pub fn read_word(text: &[u8]) -> &[u8] {
 }
 
 /// Replaces each backslash and the byte after it with that byte.
-pub fn unescape(text: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn unescape(text: &[u8]) -> Cow<'_, [u8]> {
     if !text.contains(&b'\\') {
         return Cow::Borrowed(text);
     }
@@ -54,7 +54,7 @@ pub fn unescape(text: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Converts UTF-8 text to lower case, and copies invalid bytes unchanged.
-pub fn lowercase(text: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn lowercase(text: &[u8]) -> Cow<'_, [u8]> {
     if text.is_ascii() {
         let has_upper_case = text.iter().any(u8::is_ascii_uppercase);
         return if has_upper_case { Cow::Owned(text.to_ascii_lowercase()) } else { Cow::Borrowed(text) };

@@ -5,7 +5,7 @@ use pycluster_search::{Definition, FieldKind, KeyType};
 use crate::support::{define, reparse, split};
 
 /// Together these use every option.
-pub const EXAMPLES: [&str; 5] = [
+pub(crate) const EXAMPLES: [&str; 5] = [
     "ON HASH PREFIX 1 p SCORE 1.0 SCHEMA u TAG SEPARATOR , t TEXT WEIGHT 1 n NUMERIC g GEO v VECTOR HNSW 14 \
      TYPE FLOAT32 DIM 4 DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION 200 EF_RUNTIME 10 EPSILON 0.01",
     "on json prefix 2 a: b: schema $.name as name tag separator | casesensitive sortable $..age as age numeric \

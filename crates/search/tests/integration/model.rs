@@ -22,7 +22,7 @@ const NUMBERS: [f64; 8] = [-1e300, -2.5, -0.0, 0.0, 1e-300, 1.0, 7.0, 1e18];
 const TEXT_FIELDS: [&str; 2] = ["title", "body"];
 
 #[derive(Clone, Debug)]
-pub struct Model {
+pub(crate) struct Model {
     /// The title, which is stemmed, and the body, which is not.
     texts: [Vec<&'static str>; 2],
     tags: Vec<&'static str>,
@@ -32,7 +32,7 @@ pub struct Model {
 }
 
 impl Model {
-    pub fn schema(is_json: bool) -> String {
+    pub(crate) fn schema(is_json: bool) -> String {
         let fields = [
             ("title", "TEXT"),
             ("body", "TEXT NOSTEM"),
@@ -48,7 +48,7 @@ impl Model {
     }
 
     /// Only JSON documents have several numbers, points and vectors.
-    pub fn random(random: &mut Random, is_json: bool) -> Self {
+    pub(crate) fn random(random: &mut Random, is_json: bool) -> Self {
         let count_max = if is_json { 3 } else { 1 };
         Self {
             texts: [(); 2].map(|()| some(random, 5, word)),
@@ -59,7 +59,7 @@ impl Model {
         }
     }
 
-    pub fn store(&self, fixture: &mut Fixture, key: &str, is_json: bool) {
+    pub(crate) fn store(&self, fixture: &mut Fixture, key: &str, is_json: bool) {
         let [title, body] = self.texts.each_ref().map(|words| words.join(", the ").to_uppercase());
         let points: Vec<_> = self.points.iter().map(|(x, y)| format!("{x},{y}")).collect();
         let Self { tags, numbers, vectors, .. } = self;
@@ -75,16 +75,16 @@ impl Model {
         fixture.set_hash(key, &fields);
     }
 
-    pub fn tags(&self) -> &[&'static str] {
+    pub(crate) fn tags(&self) -> &[&'static str] {
         &self.tags
     }
 
-    pub fn first_number(&self) -> Option<f64> {
+    pub(crate) fn first_number(&self) -> Option<f64> {
         self.numbers.first().copied()
     }
 
     /// The squared distance from `to` to the nearest vector.
-    pub fn distance(&self, to: [f32; 2]) -> Option<f64> {
+    pub(crate) fn distance(&self, to: [f32; 2]) -> Option<f64> {
         self.vectors
             .iter()
             .map(|[x, y]| f64::from((x - to[0]).powi(2) + (y - to[1]).powi(2)))
@@ -93,7 +93,7 @@ impl Model {
 }
 
 #[derive(Debug)]
-pub enum Query {
+pub(crate) enum Query {
     /// The position of a TEXT field, or `None` for both.
     Text(Option<usize>, Text),
     Tags(Vec<&'static str>),
@@ -110,7 +110,7 @@ pub enum Query {
 }
 
 #[derive(Debug)]
-pub enum Text {
+pub(crate) enum Text {
     Word(&'static str),
     Prefix(&'static str),
     Suffix(&'static str),
@@ -120,7 +120,7 @@ pub enum Text {
 }
 
 impl Query {
-    pub fn random(random: &mut Random, depth: usize) -> Self {
+    pub(crate) fn random(random: &mut Random, depth: usize) -> Self {
         let children =
             |random: &mut Random| (0..2 + random.below(2)).map(|_| Self::random(random, depth - 1)).collect();
         match random.below(if depth == 0 { 10 } else { 22 }) {
@@ -139,7 +139,7 @@ impl Query {
     }
 
     /// `origin` is the value of the parameter `$vector`.
-    pub fn matches(&self, model: &Model, origin: [f32; 2]) -> bool {
+    pub(crate) fn matches(&self, model: &Model, origin: [f32; 2]) -> bool {
         match self {
             Self::Text(field, text) => (0..2)
                 .filter(|&position| field.is_none_or(|field| field == position))
@@ -239,7 +239,7 @@ impl fmt::Display for Text {
 }
 
 /// Small integers, so that distances are exact.
-pub fn vector(random: &mut Random) -> [f32; 2] {
+pub(crate) fn vector(random: &mut Random) -> [f32; 2] {
     [(); 2].map(|()| random.below(30) as f32)
 }
 

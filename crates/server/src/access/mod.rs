@@ -1,4 +1,7 @@
 //! Access control: authenticates clients, applies ACL changes to their sessions and records denials.
+//!
+//! Each session references an immutable user. Modifying a user creates a new one and replaces it in all
+//! sessions.
 
 use std::sync::Arc;
 
@@ -65,7 +68,13 @@ impl AccessControl {
     }
 
     /// Records a denial in the ACL log.
-    pub fn log_denial(&mut self, denial: DenialRecord, line: &ClientInfo<'_>, now: Now, config: &Config) {
+    pub(crate) fn log_denial(
+        &mut self,
+        denial: DenialRecord,
+        line: &ClientInfo<'_>,
+        now: Now,
+        config: &Config,
+    ) {
         let mut client = Vec::new();
         line.write(now, &mut client);
         let client = String::from_utf8_lossy(client.trim_ascii_end()).into_owned();

@@ -37,7 +37,7 @@ impl Denial {
     }
 
     /// Returns the name of the denied key, channel, database or command.
-    pub fn object_name<'a>(self, spec: &CommandSpec, args: Args<'a>) -> &'a [u8] {
+    pub(crate) fn object_name<'a>(self, spec: &CommandSpec, args: Args<'a>) -> &'a [u8] {
         match self {
             Self::Command | Self::Database(0) => spec.name.as_bytes(),
             Self::Database(_) | Self::Key(_) | Self::Channel(_) => args.get(self.arg_index()),
@@ -78,7 +78,7 @@ impl Denial {
     }
 
     /// Returns the reason that EXEC reports for a command that was allowed when queued but is now denied.
-    pub fn exec_message(self) -> &'static str {
+    pub(crate) fn exec_message(self) -> &'static str {
         match self {
             Self::Database(_) => "no permission",
             Self::Command => "no permission to execute the command or subcommand",

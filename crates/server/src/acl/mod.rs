@@ -6,25 +6,23 @@
 
 mod commands;
 mod databases;
-pub mod denial;
+mod denial;
 mod error;
 pub mod file;
 mod ignored_rules;
 mod log;
 mod password;
 mod pattern;
-pub mod request;
-pub mod rules;
+mod request;
+mod rules;
 mod selector;
-pub mod user;
-pub mod users;
+mod user;
+mod users;
 
 pub use commands::find_category;
 pub use denial::Denial;
-pub use error::RuleError;
 pub use file::format_user;
-pub use ignored_rules::IgnoredRules;
-pub use log::{AclLog, DenialRecord, LogEntry};
+pub(crate) use log::{AclLog, DenialRecord};
 pub use pattern::Access;
 pub use request::Request;
 pub use rules::RuleContext;

@@ -17,7 +17,7 @@ impl Access {
     /// Returns the access required for a key with these flags. It is empty if the command only learns whether
     /// the key exists.
     #[inline]
-    pub fn required_by(flags: KeyFlags) -> Self {
+    pub(crate) fn required_by(flags: KeyFlags) -> Self {
         let mut access = Self::empty();
         access.set(Self::READ, flags.contains(KeyFlags::ACCESS));
         access.set(

@@ -141,7 +141,7 @@ impl User {
     }
 
     /// Returns whether the user may subscribe to a channel or channel pattern.
-    pub fn may_subscribe(&self, channel: &[u8], is_pattern: bool) -> bool {
+    pub(crate) fn may_subscribe(&self, channel: &[u8], is_pattern: bool) -> bool {
         let allows = |selector: &Selector| {
             selector.has_all_channels() || matches_channel(selector.channel_patterns(), channel, is_pattern)
         };
@@ -197,7 +197,7 @@ impl User {
     }
 
     /// Replaces all passwords with `password`, or sets `nopass` if it is empty.
-    pub fn set_password(&mut self, password: &[u8]) {
+    pub(crate) fn set_password(&mut self, password: &[u8]) {
         self.needs_no_password = password.is_empty();
         self.passwords = if password.is_empty() { Vec::new() } else { vec![PasswordHash::of(password)] };
     }

@@ -61,7 +61,7 @@ impl Users {
     }
 
     /// Returns whether the ACL file or configuration defined the default user explicitly.
-    pub fn has_explicit_default(&self) -> bool {
+    pub(crate) fn has_explicit_default(&self) -> bool {
         self.has_explicit_default
     }
 

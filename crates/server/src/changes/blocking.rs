@@ -1,11 +1,11 @@
 //! Clients blocked on keys, and the order in which they are served.
 //!
-//! A blocking command that finds no data ends with `Call::block_on_keys` (`commands/blocking`), and its
-//! request stays in the client's input buffer. When one of its keys changes (the handler calls
-//! `call.changed`, as for every change), the blocked command is re-executed from the start. This happens
-//! right after the command or transaction that made the change, and before any other command. If the command
-//! blocks again, it keeps its queue position and its deadline. Clients blocked on a key are therefore served
-//! in FIFO order.
+//! A blocking command that finds no data ends with `Call::block_on_keys`
+//! (`crates/commands/src/shared/blocking/`), and its request stays in the client's input buffer. When one of
+//! its keys changes (the handler calls `call.record_change`, as for every change), the blocked command is
+//! re-executed from the start. This happens right after the command or transaction that made the change, and
+//! before any other command. If the command blocks again, it keeps its queue position and its deadline.
+//! Clients blocked on a key are therefore served in FIFO order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -80,7 +80,7 @@ impl BlockedClients {
     }
 
     /// Returns the number of blocked clients that have a timeout.
-    pub fn clients_with_timeout_len(&self) -> usize {
+    pub(crate) fn clients_with_timeout_len(&self) -> usize {
         self.deadlines.len()
     }
 
@@ -139,7 +139,7 @@ impl BlockedClients {
     }
 
     /// Schedules a client to be unblocked by the reactor after the running command.
-    pub fn schedule_unblock(&mut self, client: ClientKey, release: UnblockReason) {
+    pub(crate) fn schedule_unblock(&mut self, client: ClientKey, release: UnblockReason) {
         self.released.push((client, release));
     }
 
@@ -160,7 +160,7 @@ impl BlockedClients {
     }
 
     /// In one database, marks as ready all keys that have blocked clients.
-    pub fn signal_all_keys_ready(&mut self, db: usize) {
+    pub(crate) fn signal_all_keys_ready(&mut self, db: usize) {
         for (name, queue) in self.keys.iter_mut().filter(|(name, queue)| name.db == db && !queue.ready) {
             queue.ready = true;
             self.ready.push(name.clone());

@@ -3,8 +3,9 @@
 mod blocking;
 mod watches;
 
-pub use blocking::{BlockedClients, UNBLOCKED_ERROR, UnblockReason, Wait};
-pub use watches::Watches;
+pub(crate) use blocking::BlockedClients;
+pub use blocking::{UNBLOCKED_ERROR, UnblockReason, Wait};
+pub(crate) use watches::Watches;
 
 use pycluster_config::EventClass;
 use pycluster_store::keyspace::{Effect, HashedKey};
@@ -77,7 +78,7 @@ impl Changes {
     }
 
     /// Records side effects, which precede the next recorded event.
-    pub fn record_effects(&mut self, effects: Vec<Effect>) {
+    pub(crate) fn record_effects(&mut self, effects: Vec<Effect>) {
         self.list.extend(effects.into_iter().map(Change::Effect));
     }
 
@@ -89,31 +90,31 @@ impl Changes {
 
     /// Returns whether events of this class are published for all keys.
     #[inline]
-    pub fn is_class_published(&self, class: EventClass) -> bool {
+    pub(crate) fn is_class_published(&self, class: EventClass) -> bool {
         self.classes.intersects(class)
     }
 
     /// Sets the classes whose events are collected for all keys.
-    pub fn set_published_classes(&mut self, classes: EventClass) {
+    pub(crate) fn set_published_classes(&mut self, classes: EventClass) {
         self.classes = classes;
         self.update_has_consumers();
     }
 
     /// Sets whether each change is checked against the keys that clients have cached.
-    pub fn set_tracking_enabled(&mut self, tracked: bool) {
+    pub(crate) fn set_tracking_enabled(&mut self, tracked: bool) {
         self.tracked = tracked;
         self.update_has_consumers();
     }
 
     /// Collects events for keys with this hash. Reference-counted: each call needs a matching
     /// [`Changes::unregister_key`].
-    pub fn register_key(&mut self, hash: u64) {
+    pub(crate) fn register_key(&mut self, hash: u64) {
         self.keys.find_or_insert(hash, |(other, _)| *other == hash, || (hash, 0)).0.1 += 1;
         self.update_has_consumers();
     }
 
     /// Undoes one call to [`Changes::register_key`].
-    pub fn unregister_key(&mut self, hash: u64) {
+    pub(crate) fn unregister_key(&mut self, hash: u64) {
         if let Some((_, count)) = self.keys.find_mut(hash, |(other, _)| *other == hash) {
             *count -= 1;
             if *count == 0 {
@@ -134,7 +135,7 @@ impl Changes {
     }
 
     /// Recycles a buffer returned by [`Changes::take`].
-    pub fn recycle(&mut self, mut list: Vec<Change>) {
+    pub(crate) fn recycle(&mut self, mut list: Vec<Change>) {
         if self.list.capacity() == 0 && list.capacity() <= RECYCLED_CAPACITY_MAX {
             list.clear();
             self.list = list;

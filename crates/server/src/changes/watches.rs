@@ -1,4 +1,6 @@
 //! WATCH: tracks the keys whose modification aborts a transaction.
+//!
+//! Watched keys have change counters, so the cost of a change does not depend on the number of watchers.
 
 use pycluster_store::keyspace::HashedKey;
 use pycluster_store::segmented::{KeyName, KeyTable};
@@ -64,7 +66,7 @@ impl Watches {
     }
 
     /// Records that a database was flushed or swapped. `exists_now` returns whether a key exists afterwards.
-    pub fn touch_all(&mut self, db: usize, mut exists_now: impl FnMut(&KeyName) -> bool) {
+    pub(crate) fn touch_all(&mut self, db: usize, mut exists_now: impl FnMut(&KeyName) -> bool) {
         self.clock += 1;
         for (name, watched) in self.keys.iter_mut().filter(|(name, _)| name.db == db) {
             if exists_now(name) {

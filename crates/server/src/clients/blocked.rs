@@ -23,11 +23,11 @@ pub struct BlockedState {
     /// The timeout on the monotonic clock, in microseconds. `None` blocks indefinitely.
     pub deadline_us: Option<u64>,
     /// When to retry the command even if no key has changed, on the monotonic clock.
-    pub retry_at_us: Option<u64>,
+    pub(crate) retry_at_us: Option<u64>,
     /// Values that the command computed on its first attempt and needs on retries, such as the last ids of
     /// streams.
     pub memo: Box<[u64]>,
-    pub wake_condition: WakeCondition,
+    pub(crate) wake_condition: WakeCondition,
     /// CLIENT UNBLOCK has unblocked the client, but the reply has not been written yet.
     pub released: bool,
     pub token: Option<TokenRequest>,

@@ -3,6 +3,9 @@
 //! Evicting keys does not shrink a buffer, and a buffer is freed as soon as its client has read it. Only
 //! input that is about to be stored counts towards `maxmemory`: writes that are being received, and queued
 //! transactions that write.
+//!
+//! A client's usage is updated when the client is returned to the table or modified, and that of the running
+//! client just before an eviction.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -91,7 +94,7 @@ impl BufferTotal {
     }
 
     /// Removes a client's buffers from the total.
-    pub fn remove_client(&mut self, session: &mut Session) {
+    pub(crate) fn remove_client(&mut self, session: &mut Session) {
         let ClientBufferUsage { request_bytes, connection_bytes } = std::mem::take(&mut session.buffers);
         self.owned_bytes -= request_bytes + connection_bytes;
     }

@@ -30,7 +30,7 @@ impl ClientKey {
 }
 
 /// The cost of freeing one input chunk, relative to removing one subscription or watched key.
-pub const CHUNK_CLOSE_COST: usize = 8;
+pub(crate) const CHUNK_CLOSE_COST: usize = 8;
 
 /// A client connection: its socket, input and output buffers, and session.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub struct Client {
     pub touched: bool,
     /// When the output first exceeded the soft limit, on the monotonic clock. `None` while it is within the
     /// limit.
-    pub over_soft_limit_since_us: Option<u64>,
+    pub(crate) over_soft_limit_since_us: Option<u64>,
     /// The bytes that this client currently counts towards `maxmemory-clients`.
     pub counted_bytes: u64,
 }

@@ -30,10 +30,10 @@ pub struct DeferredReply {
     /// When the wait times out, on the monotonic clock in microseconds.
     pub deadline_us: Option<u64>,
     /// True if the request changed data, false if it only read an unconfirmed change.
-    pub is_write: bool,
+    pub(crate) is_write: bool,
     /// The range is exactly one complete reply, so an error can replace it without desynchronising the
     /// client.
-    pub is_one_reply: bool,
+    pub(crate) is_one_reply: bool,
     /// In memcached's binary protocol, the request that the error answers if the reply is replaced by an
     /// error.
     pub request: RequestId,
@@ -42,7 +42,12 @@ pub struct DeferredReply {
 impl DeferredReply {
     /// Creates a mark that holds back the output from `start` until `deadline_us` at the latest, and never
     /// replaces that output.
-    pub fn with_deadline(start: u64, offset: u64, condition: ReleaseCondition, deadline_us: u64) -> Self {
+    pub(crate) fn with_deadline(
+        start: u64,
+        offset: u64,
+        condition: ReleaseCondition,
+        deadline_us: u64,
+    ) -> Self {
         let (deadline_us, request) = (Some(deadline_us), RequestId::default());
         Self {
             start,
@@ -115,7 +120,7 @@ impl DeferredReplies {
 
     /// Removes and returns the first mark if its deadline has passed. Later marks need no check, as they
     /// cannot be sent before the first mark.
-    pub fn pop_expired(&mut self, now_us: u64) -> Option<DeferredReply> {
+    pub(crate) fn pop_expired(&mut self, now_us: u64) -> Option<DeferredReply> {
         self.next_deadline_us().filter(|deadline_us| *deadline_us <= now_us)?;
         self.marks.pop_front()
     }

@@ -28,7 +28,7 @@ pub enum UnconfirmedWrites {
 impl UnconfirmedWrites {
     /// Records a new write.
     #[inline]
-    pub fn record_write(&mut self) {
+    pub(crate) fn record_write(&mut self) {
         if *self == Self::None {
             *self = Self::Some;
         }
@@ -41,7 +41,7 @@ pub struct Durability {
     /// The number of replicas that must acknowledge the write.
     pub replicas: u8,
     /// The write must be fsynced to the AOF.
-    pub on_disk: bool,
+    pub(crate) on_disk: bool,
 }
 
 impl Durability {
@@ -72,12 +72,12 @@ impl ReachedOffsets {
     }
 
     /// Sets the sequence number of the last finished save.
-    pub fn with_last_save_seq(self, saved: u64) -> Self {
+    pub(crate) fn with_last_save_seq(self, saved: u64) -> Self {
         Self { saved, ..self }
     }
 
     /// Returns whether the condition `condition` is met up to `offset`.
-    pub fn satisfies(&self, offset: u64, condition: ReleaseCondition) -> bool {
+    pub(crate) fn satisfies(&self, offset: u64, condition: ReleaseCondition) -> bool {
         match condition {
             ReleaseCondition::Durable(durability) => {
                 self.durable_offset(durability).is_some_and(|durable| durable >= offset)
@@ -90,7 +90,7 @@ impl ReachedOffsets {
 
     /// Returns the offset up to which the stream has this durability, or `None` if there are too few
     /// replicas.
-    pub fn durable_offset(&self, durability: Durability) -> Option<u64> {
+    pub(crate) fn durable_offset(&self, durability: Durability) -> Option<u64> {
         let replicated = match usize::from(durability.replicas).checked_sub(1) {
             Some(last) => *self.acknowledged.get(last)?,
             None => u64::MAX,
@@ -99,7 +99,7 @@ impl ReachedOffsets {
     }
 
     /// Returns the number of replicas that have acknowledged the stream up to `offset`.
-    pub fn replicas_acked_count(&self, offset: u64) -> usize {
+    pub(crate) fn replicas_acked_count(&self, offset: u64) -> usize {
         self.acknowledged.iter().filter(|acknowledged| **acknowledged >= offset).count()
     }
 }

@@ -27,7 +27,7 @@ impl InputBacklog {
     }
 
     /// Returns the number of chunks.
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.chunks.len()
     }
 

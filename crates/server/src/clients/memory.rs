@@ -34,7 +34,7 @@ impl ClientMemory {
     }
 
     /// Removes a closing client from the total.
-    pub fn remove_client(&mut self, client: &Client) {
+    pub(crate) fn remove_client(&mut self, client: &Client) {
         self.total_bytes = self.total_bytes.saturating_sub(client.counted_bytes);
     }
 
@@ -78,7 +78,7 @@ impl ClientMemory {
 impl Client {
     /// Returns whether the client can be evicted. Replicas have their own limits, and the link to the primary
     /// is essential.
-    pub fn is_evictable(&self) -> bool {
+    pub(crate) fn is_evictable(&self) -> bool {
         matches!(self.session.kind(), ClientKind::Normal | ClientKind::PubSub)
             && !self.session.flags.intersects(SessionFlags::NO_EVICT | SessionFlags::KILLED)
     }

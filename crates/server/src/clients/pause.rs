@@ -70,7 +70,7 @@ impl Pauses {
     }
 
     /// Wakes all paused clients so that they retry their commands.
-    pub fn wake_clients(&self, clients: &mut Clients, keyspace: &mut Keyspace) {
+    pub(crate) fn wake_clients(&self, clients: &mut Clients, keyspace: &mut Keyspace) {
         keyspace.expiry_paused = self.is_active();
         // A client is paused again if another pause still applies to it.
         let waiting = clients.others().filter(|client| client.session.waiting == WaitReason::Pause);

@@ -59,7 +59,7 @@ pub struct ReplicaLink {
     /// The stream bytes still unsent at the last check, and the part of them that counts towards the output
     /// limit.
     pub unsent_bytes: u64,
-    pub excess_bytes: u64,
+    pub(crate) excess_bytes: u64,
     /// The offsets that the replica has acknowledged as received and as fsynced.
     pub acknowledged: u64,
     pub fsynced: u64,
@@ -67,10 +67,10 @@ pub struct ReplicaLink {
     /// if there was no acknowledgement on this link.
     pub acknowledged_us: Option<u64>,
     /// Since when the replica has been online but not up to date, on the monotonic clock in microseconds.
-    pub behind_since_us: Option<u64>,
+    pub(crate) behind_since_us: Option<u64>,
     /// When the replica was last active, and when it started waiting, on the monotonic clock in microseconds.
     pub last_seen_us: u64,
-    pub waiting_since_us: u64,
+    pub(crate) waiting_since_us: u64,
     /// The earliest time at which the replica's full sync may start (retry backoff), on the monotonic clock.
     pub sync_not_before_us: u64,
 }
@@ -106,13 +106,13 @@ impl Default for ReplicaLink {
 
 impl ReplicaLink {
     /// Returns whether the log must retain the bytes that this replica has not been sent yet.
-    pub fn needs_log_retention(&self) -> bool {
+    pub(crate) fn needs_log_retention(&self) -> bool {
         !self.snapshot_only
             && matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading | ReplicaState::Online)
     }
 
     /// Returns whether the replica's pending output is a snapshot.
-    pub fn is_receiving_snapshot(&self) -> bool {
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
         matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading)
     }
 
@@ -131,7 +131,7 @@ impl ReplicaLink {
 
     /// Returns the format in which the replica can read hash field expiries. Tools that only store the
     /// snapshot do not announce `capa psync2`, and get Valkey's format.
-    pub fn field_expiry_format(&self) -> Format {
+    pub(crate) fn field_expiry_format(&self) -> Format {
         let is_redis = self.supports_psync2 && !self.is_valkey && !self.supports_records;
         if is_redis { Format::Redis12 } else { Format::Valkey80 }
     }

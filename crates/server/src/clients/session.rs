@@ -87,7 +87,7 @@ bitflags! {
         /// The client's user has ACL restrictions.
         const ACL_RESTRICTED = 1 << 28;
 
-        /// The connection is a proxy's link; see `dispatch/proxy_link.rs`.
+        /// The connection is a proxy's link; see `pycluster_protocol::proxy_link`.
         const PROXY_LINK = 1 << 32;
         /// The proxy's link carries the requests of many clients.
         const SHARED_LINK = 1 << 33;
@@ -363,7 +363,7 @@ impl Session {
     }
 
     /// Returns whether the client uses tracking in BCAST mode.
-    pub fn is_broadcast_tracking(&self) -> bool {
+    pub(crate) fn is_broadcast_tracking(&self) -> bool {
         self.tracking.as_ref().is_some_and(|tracking| tracking.mode == TrackingMode::Broadcast)
     }
 
@@ -400,13 +400,13 @@ impl Session {
     }
 
     /// Returns the number of the client's subscriptions and watched keys.
-    pub fn subscription_and_watch_count(&self) -> usize {
+    pub(crate) fn subscription_and_watch_count(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.watches_len())
             + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count())
     }
 
     /// Returns the number of the client's channel, pattern or shard channel subscriptions.
-    pub fn subscriptions_len(&self, topic: SubscriptionKind) -> usize {
+    pub(crate) fn subscriptions_len(&self, topic: SubscriptionKind) -> usize {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.len_of(topic))
     }
 

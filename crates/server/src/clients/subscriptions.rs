@@ -7,7 +7,7 @@ use pycluster_store::segmented::{Hashed, SegmentedTable};
 
 /// The name of a channel or a pattern, with its hash.
 #[derive(Clone, Debug)]
-pub struct ChannelName {
+pub(crate) struct ChannelName {
     pub bytes: Arc<[u8]>,
     pub hash: u64,
 }
@@ -25,11 +25,11 @@ pub struct Subscriptions {
     patterns: SegmentedTable<ChannelName>,
     shards: SegmentedTable<ChannelName>,
     /// The total length of all names.
-    pub names_bytes: usize,
+    pub(crate) names_bytes: usize,
 }
 
 impl Subscriptions {
-    pub fn table_for(&self, topic: SubscriptionKind) -> &SegmentedTable<ChannelName> {
+    pub(crate) fn table_for(&self, topic: SubscriptionKind) -> &SegmentedTable<ChannelName> {
         match topic {
             SubscriptionKind::Channel => &self.channels,
             SubscriptionKind::Pattern => &self.patterns,
@@ -37,7 +37,7 @@ impl Subscriptions {
         }
     }
 
-    pub fn table_for_mut(&mut self, topic: SubscriptionKind) -> &mut SegmentedTable<ChannelName> {
+    pub(crate) fn table_for_mut(&mut self, topic: SubscriptionKind) -> &mut SegmentedTable<ChannelName> {
         match topic {
             SubscriptionKind::Channel => &mut self.channels,
             SubscriptionKind::Pattern => &mut self.patterns,
@@ -46,7 +46,7 @@ impl Subscriptions {
     }
 
     /// Returns the number of subscriptions of this kind.
-    pub fn len_of(&self, topic: SubscriptionKind) -> usize {
+    pub(crate) fn len_of(&self, topic: SubscriptionKind) -> usize {
         self.table_for(topic).len()
     }
 

@@ -129,7 +129,7 @@ impl Clients {
     }
 
     /// Starts or stops maintaining [`Clients::buffers`].
-    pub fn set_buffer_accounting(&mut self, is_enabled: bool) {
+    pub(crate) fn set_buffer_accounting(&mut self, is_enabled: bool) {
         self.buffers.set_enabled(is_enabled, self.entries.iter_mut().filter_map(Option::as_deref_mut));
     }
 

@@ -3,7 +3,7 @@
 use super::ClientKey;
 
 /// Identifies one period of tracking. A client that enables tracking again gets a new id.
-pub type TrackingId = u32;
+pub(crate) type TrackingId = u32;
 
 /// The keys for which a client receives invalidation messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,7 @@
 //! A client's transaction state: its queued commands and watched keys.
+//!
+//! Queued commands, watched keys and subscriptions count towards `client-query-buffer-limit`. EXEC checks
+//! each command's permissions again, because the rules may have changed.
 
 use pycluster_protocol::{Entry, FirstKey, Flags, selected_database};
 use pycluster_resp::slot::SlotIndex;
@@ -134,7 +137,7 @@ impl Transaction {
     }
 
     /// Removes and returns an arbitrary watched key.
-    pub fn pop_watch(&mut self) -> Option<Watch> {
+    pub(crate) fn pop_watch(&mut self) -> Option<Watch> {
         let watch = self.watches.pop()?;
         self.watches_bytes -= watch.name.bytes.len() + size_of::<Watch>();
         Some(watch)

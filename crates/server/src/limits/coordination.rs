@@ -49,7 +49,7 @@ pub fn check_write(
 
 /// Advances the measurement for one timer tick. Returns true while writes are refused, so that the node
 /// quickly notices when memory has been freed.
-pub fn run_slice(keyspace: &mut Keyspace, config: &Config, now_unix_us: i64) -> bool {
+pub(crate) fn run_slice(keyspace: &mut Keyspace, config: &Config, now_unix_us: i64) -> bool {
     if !evicts(config) {
         keyspace.reset_coordination_usage();
         return false;

@@ -8,6 +8,8 @@
 //! that commands and clients have added since the limit was lowered is freed before the next command runs,
 //! however long that takes. A small overshoot is tolerated, so that a single large value delays other clients
 //! by at most one slice.
+//!
+//! Eviction continues until usage is slightly below the limit, so that it does not restart for every new key.
 
 use pycluster_store::evict::{Evictor, NoCandidate, Policy, time_budget_us, unevictable_bytes};
 use pycluster_store::keyspace::Keyspace;
@@ -106,14 +108,14 @@ impl MemoryPressure {
 }
 
 /// Records that usage is within the limit, or that this node does not enforce the limit.
-pub fn record_within_limit(keyspace: &Keyspace, server: &mut Server) {
+pub(crate) fn record_within_limit(keyspace: &Keyspace, server: &mut Server) {
     (server.memory.pressure.baseline_bytes, server.memory.pressure.spent_us) =
         (charged_bytes(keyspace, server), 0);
     server.memory.pressure.begin_read_overhead(keyspace);
 }
 
 /// Records that the limit may have been lowered, so that the memory now in use may be freed in time slices.
-pub fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
+pub(crate) fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
     server.clients.set_buffer_accounting(server.config.maxmemory > 0);
     server.memory.pressure.end_read_overhead();
     (server.memory.pressure.baseline_bytes, server.memory.pressure.spent_us) =
@@ -148,7 +150,7 @@ pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
 
 /// Re-estimates the size of the unevictable keys. This is skipped while usage is below half of the limit,
 /// where the estimate has no effect.
-pub fn update_unevictable_estimate(keyspace: &Keyspace, server: &mut Server) {
+pub(crate) fn update_unevictable_estimate(keyspace: &Keyspace, server: &mut Server) {
     let (limit_bytes, policy) = (server.config.maxmemory, server.config.maxmemory_policy);
     let is_relevant = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> REQUEST_EVICTION_SHIFT;
     server.memory.pressure.unevictable_bytes =
@@ -247,7 +249,7 @@ fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 }
 
 /// Returns the bytes in use that do not count towards the limit.
-pub fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
+pub(crate) fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     transient_bytes(server) + outgoing_bytes(keyspace, server)
 }
 

@@ -96,7 +96,7 @@ impl HeartbeatPage {
     }
 
     /// Publishes the offset that a replica must have reached to be up to date.
-    pub fn set_up_to_date_offset(&self, up_to_date_offset: u64) {
+    pub(crate) fn set_up_to_date_offset(&self, up_to_date_offset: u64) {
         self.heartbeat().up_to_date_offset.store(up_to_date_offset, Relaxed);
     }
 

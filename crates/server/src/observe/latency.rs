@@ -29,7 +29,7 @@ impl LatencyEvent {
     }
 
     /// Returns the advice that LATENCY DOCTOR gives for this event.
-    pub fn advice(self) -> &'static str {
+    pub(crate) fn advice(self) -> &'static str {
         match self {
             Self::ActiveDefragCycle => "Lower active-defrag-cycle-us, or set activedefrag to no.",
             Self::Command => {

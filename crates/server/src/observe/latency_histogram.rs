@@ -36,7 +36,7 @@ impl LatencyHistogram {
     }
 
     /// Returns the duration at `percentile` (0 to 100), in nanoseconds.
-    pub fn percentile_ns(&self, percentile: f64) -> u64 {
+    pub(crate) fn percentile_ns(&self, percentile: f64) -> u64 {
         let rank = (percentile / 100.0 * self.calls as f64).ceil().max(1.0) as u64;
         let mut seen = 0;
         for (bucket, count) in self.counts.iter().enumerate() {

@@ -11,9 +11,12 @@ pub mod process;
 pub mod redaction;
 mod stats;
 
-pub use command_log::{CommandLog, CommandLogs, LogEntry, LogKind};
+pub(crate) use command_log::CommandLogs;
+pub use command_log::LogKind;
 pub use digest::Digest;
-pub use heartbeat_page::HeartbeatPage;
-pub use latency::{LatencyEvent, LatencyMonitor, LatencySample, LatencySeries};
-pub use latency_histogram::LatencyHistogram;
-pub use stats::{CommandStats, HitCounts, Stats};
+pub(crate) use heartbeat_page::HeartbeatPage;
+pub use latency::LatencyEvent;
+pub(crate) use latency::LatencyMonitor;
+pub(crate) use latency_histogram::LatencyHistogram;
+pub use stats::HitCounts;
+pub(crate) use stats::{CommandStats, Stats};

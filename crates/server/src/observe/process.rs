@@ -5,14 +5,14 @@ use std::fs;
 use rustix::system::{sysinfo, uname};
 
 /// Returns the system name, release and architecture, like `uname -srm`.
-pub fn system_name() -> String {
+pub(crate) fn system_name() -> String {
     let name = uname();
     let parts = [name.sysname(), name.release(), name.machine()];
     parts.map(|part| part.to_string_lossy().into_owned()).join(" ")
 }
 
 /// Returns the path of the executable, or an empty string if it is unavailable.
-pub fn executable() -> String {
+pub(crate) fn executable() -> String {
     std::env::current_exe().map_or_else(|_| String::new(), |path| path.display().to_string())
 }
 
@@ -23,7 +23,7 @@ pub fn system_memory_bytes() -> u64 {
 }
 
 /// Returns the RSS of this process in bytes, including Python's memory, or 0 if it is unavailable.
-pub fn resident_bytes() -> u64 {
+pub(crate) fn resident_bytes() -> u64 {
     let pages = fs::read_to_string("/proc/self/statm").ok();
     let pages = pages.as_deref().and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok());
     pages.unwrap_or_default() * rustix::param::page_size() as u64

@@ -33,7 +33,7 @@ pub struct Stats {
     /// Peak memory usage in bytes.
     pub memory_peak_bytes: u64,
     /// Microseconds spent updating the eviction advisor's shadow caches.
-    pub advisor_us: u64,
+    pub(crate) advisor_us: u64,
     /// Per-command statistics, indexed by command id.
     pub commands: Vec<CommandStats>,
     /// Error reply counts by error code.
@@ -97,9 +97,9 @@ impl HitCounts {
 /// The duration, in microseconds, and size of batches.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BatchTimes {
-    pub sum_us: u64,
-    pub max_us: u64,
-    pub commands_max: u64,
+    pub(crate) sum_us: u64,
+    pub(crate) max_us: u64,
+    pub(crate) commands_max: u64,
     /// The number of processed commands at the start of the current batch.
     commands_before: u64,
     /// Time spent in periodic housekeeping.
@@ -140,9 +140,9 @@ pub struct CommandStats {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExpiryStats {
     /// Number of cycles that hit their time limit.
-    pub time_cap_reached: u64,
+    pub(crate) time_cap_reached: u64,
     /// Total time spent, in microseconds.
-    pub used_us: u64,
+    pub(crate) used_us: u64,
 }
 
 /// Tracks how long memory usage has been above the limit.
@@ -167,12 +167,12 @@ impl EvictionStats {
     }
 
     /// Returns how long the limit has been continuously exceeded, in milliseconds.
-    pub fn current_exceeded_ms(&self, now: Now) -> u64 {
+    pub(crate) fn current_exceeded_ms(&self, now: Now) -> u64 {
         self.since_us.map_or(0, |since_us| now.monotonic_us.saturating_sub(since_us) / 1_000)
     }
 
     /// Returns the total time for which the limit has been exceeded, in milliseconds.
-    pub fn total_exceeded_ms(&self, now: Now) -> u64 {
+    pub(crate) fn total_exceeded_ms(&self, now: Now) -> u64 {
         self.past_us / 1_000 + self.current_exceeded_ms(now)
     }
 }

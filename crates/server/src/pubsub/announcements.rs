@@ -182,18 +182,18 @@ impl Announcements {
 
     /// Confirms subscriptions immediately until the next acknowledgement arrives. Otherwise a hung node would
     /// delay every subscription.
-    pub fn stop_waiting_for_acks(&mut self) {
+    pub(crate) fn stop_waiting_for_acks(&mut self) {
         self.acknowledged = None;
     }
 
     /// Returns the latest change that all other nodes have acknowledged, or `u64::MAX` if acknowledgements
     /// are not awaited.
-    pub fn acked_sequence(&self) -> u64 {
+    pub(crate) fn acked_sequence(&self) -> u64 {
         self.acknowledged.unwrap_or(u64::MAX)
     }
 
     /// Returns the sequence number of the latest subscription, if some node has not acknowledged it yet.
-    pub fn unacked_sequence(&self) -> Option<u64> {
+    pub(crate) fn unacked_sequence(&self) -> Option<u64> {
         (self.last_subscription > self.acked_sequence()).then_some(self.last_subscription)
     }
 }

@@ -1,8 +1,11 @@
 //! Pub/sub: the subscribers of channels, patterns and shard channels, and their pending messages.
+//!
+//! Messages that arrive during a client's own command are sent after its reply.
 
 mod announcements;
 
-pub use announcements::{AnnouncementBatch, Announcements, NAME_BYTES_MAX, TopicChanges};
+pub(crate) use announcements::Announcements;
+pub use announcements::{AnnouncementBatch, NAME_BYTES_MAX, TopicChanges};
 
 use std::sync::Arc;
 
@@ -108,7 +111,7 @@ impl PubSub {
 
     /// Returns the patterns that match `channel`, each with its subscribers. They are sorted, so a client
     /// with several matching patterns always receives its messages in the same order.
-    pub fn matching_patterns(&self, channel: &[u8]) -> Vec<(Arc<[u8]>, Vec<ClientKey>)> {
+    pub(crate) fn matching_patterns(&self, channel: &[u8]) -> Vec<(Arc<[u8]>, Vec<ClientKey>)> {
         let matches = |subscribers: &&Subscribers| glob::matches(&subscribers.name.bytes, channel, false);
         let matching = self.patterns.iter().filter(matches);
         let mut matching: Vec<(Arc<[u8]>, Vec<ClientKey>)> = matching
@@ -164,7 +167,7 @@ impl PubSub {
 
     /// Removes up to `count_max` of a client's subscriptions without sending confirmations. Returns the
     /// number removed.
-    pub fn unsubscribe_up_to(&mut self, session: &mut Session, count_max: usize) -> usize {
+    pub(crate) fn unsubscribe_up_to(&mut self, session: &mut Session, count_max: usize) -> usize {
         let mut count = 0;
         for topic in [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard] {
             while count < count_max
@@ -205,12 +208,12 @@ impl PubSub {
 
     /// Queues a message for a client whose command is running. Such a client is temporarily absent from the
     /// client table.
-    pub fn send_later(&mut self, key: ClientKey, push: &Push) {
+    pub(crate) fn send_later(&mut self, key: ClientKey, push: &Push) {
         self.pending.push((key, push.clone()));
     }
 
     /// Takes all messages queued by [`PubSub::send_later`].
-    pub fn take_pending(&mut self) -> Vec<(ClientKey, Push)> {
+    pub(crate) fn take_pending(&mut self) -> Vec<(ClientKey, Push)> {
         std::mem::take(&mut self.pending)
     }
 

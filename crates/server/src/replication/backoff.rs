@@ -12,7 +12,7 @@ const TRACKED_REPLICAS_MAX: usize = 100;
 const BACKOFF_AFTER_FAILURES: u32 = 2;
 
 /// Returns `initial` doubled `doublings` times, but at most `max`.
-pub fn exponential_delay(initial: u64, max: u64, doublings: u64) -> u64 {
+pub(crate) fn exponential_delay(initial: u64, max: u64, doublings: u64) -> u64 {
     initial.saturating_mul(1 << doublings.min(63)).min(max)
 }
 
@@ -40,7 +40,7 @@ pub struct Backoff {
 
 impl FullSyncBackoff {
     /// Records that a replica disconnected before it had loaded the snapshot.
-    pub fn record_failure(&mut self, replica: &str, now_us: u64) {
+    pub(crate) fn record_failure(&mut self, replica: &str, now_us: u64) {
         if let Some(attempts) = self.0.iter_mut().find(|attempts| attempts.replica == replica) {
             attempts.failures = attempts.failures.saturating_add(1);
             attempts.last_failure_us = now_us;

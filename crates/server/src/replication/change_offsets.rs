@@ -11,7 +11,7 @@ pub const UNASSIGNED_OFFSET: u64 = u64::MAX;
 
 /// For each slot, the offset at which its latest change ends; 0 for a slot without changes.
 #[derive(Debug, Default)]
-pub struct ChangeOffsets {
+pub(crate) struct ChangeOffsets {
     /// Empty until the first change, so that eventual consistency mode has no overhead.
     slots: Vec<u64>,
     /// The latest change that may affect any key, such as `FLUSHALL`, `SWAPDB` or `FUNCTION LOAD`.
@@ -26,7 +26,7 @@ impl ChangeOffsets {
     /// Returns the offset of the latest change that may affect a key in `slot`, or any key if `slot` is
     /// `None`.
     #[inline]
-    pub fn latest(&self, slot: Option<SlotIndex>) -> u64 {
+    pub(crate) fn latest(&self, slot: Option<SlotIndex>) -> u64 {
         match slot {
             Some(slot) => self.slots.get(slot.index()).copied().unwrap_or(0).max(self.unkeyed),
             None => self.latest,
@@ -35,13 +35,13 @@ impl ChangeOffsets {
 
     /// Returns the offset of the latest change that may affect every key.
     #[inline]
-    pub fn latest_unkeyed(&self) -> u64 {
+    pub(crate) fn latest_unkeyed(&self) -> u64 {
         self.unkeyed
     }
 
     /// Records a change to `slot`, or to any key if `slot` is `None`. [`Self::assign_pending_offsets`]
     /// supplies its offset later.
-    pub fn record(&mut self, slot: Option<SlotIndex>) {
+    pub(crate) fn record(&mut self, slot: Option<SlotIndex>) {
         self.latest = UNASSIGNED_OFFSET;
         let Some(slot) = slot else {
             self.unkeyed = UNASSIGNED_OFFSET;
@@ -57,7 +57,7 @@ impl ChangeOffsets {
 
     /// Assigns the offset `end` to the changes recorded since the last call, which are now in the log.
     #[inline]
-    pub fn assign_pending_offsets(&mut self, end: u64) {
+    pub(crate) fn assign_pending_offsets(&mut self, end: u64) {
         if self.latest != UNASSIGNED_OFFSET {
             return;
         }

@@ -27,13 +27,13 @@ impl DataVersion {
     }
 
     /// Returns whether the data has yet to reach the offset at which `version` applies.
-    pub fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.since > 0
     }
 
     /// Records that the data, now at `end`, follows a primary with `version` that took over at offset
     /// `since`.
-    pub fn adopt_primary_version(&mut self, version: u64, since: u64, end: u64) {
+    pub(crate) fn adopt_primary_version(&mut self, version: u64, since: u64, end: u64) {
         let previous = self.version_at(end);
         *self = if end >= since { Self::new(version) } else { Self { version, since, previous } };
     }

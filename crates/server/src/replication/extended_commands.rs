@@ -42,7 +42,7 @@ impl ExtendedCommands {
 
     /// Scans unparsed bytes that were appended up to `end`. If they may contain such a command, the index is
     /// only complete from `end`.
-    pub fn scan_unparsed(&mut self, bytes: &[u8], end: u64) {
+    pub(crate) fn scan_unparsed(&mut self, bytes: &[u8], end: u64) {
         let has_extended_command = [&b"XNACK"[..], b"XCFGSET", b"XIDMPRECORD"]
             .iter()
             .any(|name| bytes.windows(name.len()).any(|window| window.eq_ignore_ascii_case(name)));
@@ -52,7 +52,7 @@ impl ExtendedCommands {
     }
 
     /// Drops the positions that end at or before `offset`.
-    pub fn trim_before(&mut self, offset: u64) {
+    pub(crate) fn trim_before(&mut self, offset: u64) {
         while self.ranges.front().is_some_and(|range| range.end <= offset) {
             self.ranges.pop_front();
         }

@@ -12,7 +12,7 @@ use super::snapshot_header::{HeaderError, SnapshotHeader, read_snapshot_header};
 use crate::scripts::Libraries;
 
 /// The length of the EOF marker that ends a snapshot of unknown size.
-pub const EOF_MARKER_BYTES: usize = 40;
+pub(crate) const EOF_MARKER_BYTES: usize = 40;
 
 /// An error while receiving a snapshot.
 #[derive(Debug)]
@@ -197,7 +197,7 @@ impl fmt::Debug for FullSync {
 }
 
 /// Frees a keyspace on a background thread, because millions of keys take seconds.
-pub fn free_in_background(keyspace: Keyspace) {
+pub(crate) fn free_in_background(keyspace: Keyspace) {
     let builder = std::thread::Builder::new().name("pycluster-free".to_owned());
     // If the thread can't be spawned, the closure is dropped and frees the keyspace here.
     let _ = builder.spawn(move || drop(keyspace));

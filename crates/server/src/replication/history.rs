@@ -3,7 +3,7 @@
 use pycluster_hashing::Rng;
 
 /// A replication id: 40 hex digits.
-pub type ReplicationId = String;
+pub(crate) type ReplicationId = String;
 
 /// The current and previous replication id of this node's data (Redis's `replid` and `replid2`).
 ///
@@ -37,7 +37,7 @@ impl History {
     }
 
     /// Switches to a new id at `offset`, the current stream length, and keeps the old id as the second one.
-    pub fn shift_replication_id(&mut self, id: ReplicationId, offset: u64) {
+    pub(crate) fn shift_replication_id(&mut self, id: ReplicationId, offset: u64) {
         let id = std::mem::replace(&mut self.id, id);
         self.second = Some(PreviousHistory { id, end: offset + 1 });
     }

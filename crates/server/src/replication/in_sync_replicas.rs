@@ -44,7 +44,7 @@ impl Replication {
     }
 
     /// Returns the offsets acknowledged by the in-sync replicas.
-    pub fn in_sync_offsets(&self, clients: &Clients) -> Vec<u64> {
+    pub(crate) fn in_sync_offsets(&self, clients: &Clients) -> Vec<u64> {
         let InSyncReplicas { in_sync_set, next } = &self.in_sync;
         let current_offsets: Vec<u64> = acknowledged_offsets(self, clients, in_sync_set.as_ref()).collect();
         let Some(next) = next else { return current_offsets };

@@ -68,7 +68,7 @@ impl Log {
     }
 
     /// Returns whether the stream can be read from `offset`.
-    pub fn contains_offset(&self, offset: u64) -> bool {
+    pub(crate) fn contains_offset(&self, offset: u64) -> bool {
         (self.start()..=self.end).contains(&offset)
     }
 
@@ -78,13 +78,13 @@ impl Log {
     }
 
     /// Forbids resuming at or before `offset`, because such a reader would be too far behind.
-    pub fn forbid_resume_through(&mut self, offset: u64) {
+    pub(crate) fn forbid_resume_through(&mut self, offset: u64) {
         self.min_resume_offset = self.min_resume_offset.max(offset + 1);
     }
 
     /// Returns the number of bytes from `offset` to the end, excluding the largest oversized command. That
     /// command has to be buffered in full. Commands that fit in a block are not excluded.
-    pub fn bytes_excluding_largest(&self, offset: u64) -> u64 {
+    pub(crate) fn bytes_excluding_largest(&self, offset: u64) -> u64 {
         let bytes = self.end.saturating_sub(offset);
         if bytes <= BLOCK_BYTES as u64 {
             return bytes;
@@ -123,7 +123,7 @@ impl Log {
 
     /// Appends whatever `write` adds to the buffer passed to it, which must be at most `bytes_max` bytes.
     #[inline]
-    pub fn append_with(&mut self, bytes_max: usize, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn append_with(&mut self, bytes_max: usize, write: impl FnOnce(&mut Vec<u8>)) {
         let has_capacity = |block: &Block| block.bytes.capacity() - block.bytes.len() >= bytes_max;
         if !self.blocks.back().is_some_and(has_capacity) {
             self.begin_block(bytes_max);
@@ -157,7 +157,7 @@ impl Log {
 
     /// Drops the blocks that end at or before `offset`, and trims an oversized block that ends shortly after
     /// `offset`.
-    pub fn trim_before(&mut self, offset: u64) {
+    pub(crate) fn trim_before(&mut self, offset: u64) {
         self.extended_commands.trim_before(offset);
         while let Some(block) = self.blocks.front()
             && block.start + block.bytes.len() as u64 <= offset

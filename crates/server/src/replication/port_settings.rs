@@ -55,7 +55,7 @@ impl PortSettings {
 
     /// Returns whether [`take_message`](Self::take_message) has a set to send.
     #[inline]
-    pub fn is_unsent(&self) -> bool {
+    pub(crate) fn is_unsent(&self) -> bool {
         self.is_unsent
     }
 

@@ -16,14 +16,14 @@ const RECONNECT_GRACE_US: u64 = 2_000_000;
 
 /// The part of the stream that is retained for a replica that is about to reconnect.
 #[derive(Clone, Copy, Debug)]
-pub struct ReconnectHold {
+pub(super) struct ReconnectHold {
     pub offset: u64,
     pub until_us: u64,
 }
 
 /// Returns the offset from which a replica may need the stream. A remote replica resets a stalled link, and
 /// then requests the bytes that were in flight again.
-pub fn retention_offset(link: &ReplicaLink, flags: SessionFlags) -> u64 {
+pub(crate) fn retention_offset(link: &ReplicaLink, flags: SessionFlags) -> u64 {
     if flags.contains(SessionFlags::REMOTE) {
         link.acknowledged.clamp(link.position.saturating_sub(IN_FLIGHT_BYTES_MAX), link.position)
     } else {
@@ -66,7 +66,7 @@ impl Replication {
     }
 
     /// Counts the replicas that have fsynced the stream up to `offset`.
-    pub fn count_fsynced(&self, clients: &Clients, offset: u64) -> usize {
+    pub(crate) fn count_fsynced(&self, clients: &Clients, offset: u64) -> usize {
         let has_reached = |link: &ReplicaLink| link.state == ReplicaState::Online && link.fsynced >= offset;
         self.replicas(clients).filter(|(_, link)| has_reached(link)).count()
     }
@@ -123,12 +123,12 @@ impl Replication {
 
     /// Returns the offset from which the stream is retained for reconnecting replicas, or `u64::MAX`.
     #[inline]
-    pub fn held_offset(&self, now_us: u64) -> u64 {
+    pub(crate) fn held_offset(&self, now_us: u64) -> u64 {
         self.reconnect_hold.filter(|hold| now_us < hold.until_us).map_or(u64::MAX, |hold| hold.offset)
     }
 
     /// Disconnects all replicas, which then reconnect and request a partial resync.
-    pub fn close_replicas(&self, clients: &mut Clients) {
+    pub(crate) fn close_replicas(&self, clients: &mut Clients) {
         self.replicas.iter().for_each(|key| close_replica(clients, *key));
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! The link state is irrelevant: a connected replica may be lagging, and a briefly disconnected one still has
 //! its data.
+//!
+//! The primary samples its offset ten times per second, and polls lagging replicas, but not while there are
+//! no writes.
 
 use std::collections::VecDeque;
 
@@ -53,7 +56,7 @@ pub struct ReplicaProgress {
 
 impl ReplicaProgress {
     /// Returns the offset that a replica must have reached to be up to date.
-    pub fn required_offset(&self) -> u64 {
+    pub(crate) fn required_offset(&self) -> u64 {
         self.offset_samples.front().map_or(0, |(_, offset)| *offset)
     }
 
@@ -68,7 +71,7 @@ impl ReplicaProgress {
     }
 
     /// Returns whether a replica is up to date.
-    pub fn is_up_to_date(&self, link: &ReplicaLink) -> bool {
+    pub(crate) fn is_up_to_date(&self, link: &ReplicaLink) -> bool {
         link.state == ReplicaState::Online
             && link
                 .acknowledged_us
@@ -85,7 +88,7 @@ impl ReplicaProgress {
     }
 
     /// Appends a command that carries no data, such as a heartbeat.
-    pub fn append_control_command(&mut self, log: &mut Log, args: &[&[u8]]) {
+    pub(crate) fn append_control_command(&mut self, log: &mut Log, args: &[&[u8]]) {
         let mut bytes = Vec::new();
         write_command(&mut bytes, args.iter().copied());
         let data_end = self.data_end_offset(log);
@@ -190,7 +193,7 @@ impl Replication {
     }
 
     /// Remembers a replica whose link has closed. It still has its data and is expected to reconnect.
-    pub fn record_disconnect(&mut self, session: &Session) {
+    pub(crate) fn record_disconnect(&mut self, session: &Session) {
         let Some(link) = &session.replica else { return };
         let progress = &mut self.progress;
         if let Some(last_ack_us) = link.acknowledged_us.filter(|_| progress.up_to_date.contains(&link.run_id))

@@ -9,7 +9,7 @@ const LINE_BYTES_MAX: usize = 256;
 
 /// How the end of the snapshot is delimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotHeader {
+pub(super) enum SnapshotHeader {
     /// By its length in bytes (`$<length>`).
     LengthPrefixed(u64),
     /// By this trailing marker (`$EOF:<marker>`).
@@ -31,7 +31,7 @@ impl fmt::Display for HeaderError {
 ///
 /// # Errors
 /// The line is not a valid header.
-pub fn read_snapshot_header(
+pub(crate) fn read_snapshot_header(
     line: &mut Vec<u8>,
     bytes: &[u8],
 ) -> Result<(usize, Option<SnapshotHeader>), HeaderError> {

@@ -19,19 +19,19 @@ pub struct Replication {
     /// The version of the shard's cluster map entry that the data belongs to.
     pub version: DataVersion,
     /// The shard that `version` refers to. Empty if unknown or on a standalone node.
-    pub data_shard: String,
+    pub(crate) data_shard: String,
     /// On a primary that keeps no stream: the value of the change counter when the primary stopped keeping
     /// the stream.
-    pub streamless_since_changes: Option<u64>,
+    pub(crate) streamless_since_changes: Option<u64>,
     /// The data was loaded from files, and no primary has since accepted the data as a prefix of that
     /// primary's history.
     pub is_from_files: bool,
     /// This process has been promoted from replica to primary at least once.
-    pub was_promoted: bool,
+    pub(crate) was_promoted: bool,
     /// This node's primary, or `None` if this node is a primary itself.
     pub upstream: Option<Upstream>,
     /// The reason why replication from the primary keeps failing.
-    pub link_error: Option<LinkError>,
+    pub(crate) link_error: Option<LinkError>,
     /// The replicated command that has just failed. The code that reads the primary's stream picks it up.
     pub unapplied_command: Option<UnappliedCommand>,
     /// The database selected in the primary's stream.
@@ -42,9 +42,9 @@ pub struct Replication {
     /// Backoff for replicas whose full syncs have failed.
     pub full_sync_backoff: FullSyncBackoff,
     /// The stream offset of each slot's latest change. Maintained by a primary in acknowledged mode.
-    pub change_offsets: ChangeOffsets,
+    pub(crate) change_offsets: ChangeOffsets,
     /// Whether a replica may be waiting for a snapshot to start.
-    pub has_waiting_replicas: bool,
+    pub(crate) has_waiting_replicas: bool,
     /// Whether a backlog is kept for partial resyncs.
     pub has_backlog: bool,
     /// Whether the stream is kept even without replicas, because writes need acknowledgements.
@@ -54,7 +54,7 @@ pub struct Replication {
     /// The state of a FAILOVER, as reported by INFO.
     pub failover_state: String,
     /// The stream offset up to which replicas have been scheduled for sending.
-    pub notified_offset: u64,
+    pub(crate) notified_offset: u64,
     /// Whether replicas must be asked to acknowledge the current offset.
     pub acknowledgement_wanted: bool,
     /// Whether a replica has acknowledged more data or disconnected since the last check.
@@ -68,11 +68,11 @@ pub struct Replication {
     /// Clients blocked in WAIT or WAITAOF.
     pub waits: ReplicaWaits,
     /// When a replica last disconnected, in microseconds on the monotonic clock.
-    pub no_replicas_since_us: u64,
+    pub(crate) no_replicas_since_us: u64,
     /// When replicas were last sent a PING, in microseconds on the monotonic clock.
-    pub last_ping_us: u64,
+    pub(crate) last_ping_us: u64,
     /// When [`crate::server::Core::replication_tick`] last ran its once-per-second tasks.
-    pub last_second_tick_us: u64,
+    pub(crate) last_second_tick_us: u64,
     /// The numbers of full syncs served, and of partial resyncs accepted and refused.
     pub full_syncs: u64,
     pub partial_syncs: u64,

@@ -20,7 +20,7 @@ const BUFFER_RETAINED_BYTES_MAX: usize = 64 << 10;
 pub struct Stream {
     pub log: Log,
     /// The number of the keyspace's pending effects that are already in the stream.
-    pub effects_replicated: usize,
+    pub(crate) effects_replicated: usize,
     /// Whether the stream has a consumer: a replica, the AOF or the backlog.
     wanted: bool,
     /// Whether the consumers include replicas, which also need published messages.
@@ -50,7 +50,7 @@ impl Stream {
     }
 
     /// Enables or disables the stream.
-    pub fn set_enabled(&mut self, wanted: bool) {
+    pub(crate) fn set_enabled(&mut self, wanted: bool) {
         self.wanted = wanted;
     }
 
@@ -67,7 +67,7 @@ impl Stream {
     }
 
     /// Returns the database selected in the stream, or `None` if the next command will emit SELECT.
-    pub fn selected_db(&self) -> Option<usize> {
+    pub(crate) fn selected_db(&self) -> Option<usize> {
         self.selected
     }
 
@@ -82,7 +82,7 @@ impl Stream {
     }
 
     /// Removes the tap.
-    pub fn close_tap(&mut self) {
+    pub(crate) fn close_tap(&mut self) {
         (self.tap, self.fast_path_db) = (None, self.selected);
     }
 
@@ -105,7 +105,7 @@ impl Stream {
 
     /// Returns whether no command, transaction or script is running, so that the log contains every change.
     #[inline]
-    pub fn is_between_commands(&self) -> bool {
+    pub(crate) fn is_between_commands(&self) -> bool {
         self.depth == 0
     }
 
@@ -231,13 +231,13 @@ pub fn write_command<'a>(out: &mut Vec<u8>, args: impl ExactSizeIterator<Item = 
 
 /// Encodes the array header of a command with `count` arguments.
 #[inline]
-pub fn write_array_header(out: &mut Vec<u8>, count: usize) {
+pub(crate) fn write_array_header(out: &mut Vec<u8>, count: usize) {
     write_number(out, b'*', count);
 }
 
 /// Encodes one argument as a bulk string.
 #[inline]
-pub fn write_bulk(out: &mut Vec<u8>, arg: &[u8]) {
+pub(crate) fn write_bulk(out: &mut Vec<u8>, arg: &[u8]) {
     write_number(out, b'$', arg.len());
     out.extend_from_slice(arg);
     out.extend_from_slice(b"\r\n");

@@ -71,7 +71,7 @@ impl Tap {
     }
 
     /// Returns the number of bytes that [`Tap::take`] would return.
-    pub fn pending_bytes(&self) -> u64 {
+    pub(crate) fn pending_bytes(&self) -> u64 {
         self.chunks_bytes + self.current.len() as u64
     }
 
@@ -89,7 +89,7 @@ impl Tap {
     }
 
     /// Appends shared bytes without copying them.
-    pub fn write_shared(&mut self, bytes: &Arc<Vec<u8>>) {
+    pub(crate) fn write_shared(&mut self, bytes: &Arc<Vec<u8>>) {
         self.finish_chunk();
         self.push(Chunk::Shared(Arc::clone(bytes)));
     }

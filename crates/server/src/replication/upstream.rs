@@ -37,7 +37,7 @@ pub struct Upstream {
     /// When data was last received from the primary, in microseconds on the monotonic clock.
     pub last_received_us: u64,
     /// When the link went down, if it was ever up.
-    pub down_since_us: Option<u64>,
+    pub(crate) down_since_us: Option<u64>,
     /// Whether the primary has requested an acknowledgement.
     pub ack_requested: bool,
     /// Executed commands that are not in the log yet. A transaction is appended only when it is complete.
@@ -68,10 +68,10 @@ impl Upstream {
 
 /// The reason why replication from the primary keeps failing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LinkError {
+pub(crate) struct LinkError {
     pub text: String,
     /// When the failures started, in microseconds on the monotonic clock.
-    pub since_us: u64,
+    pub(crate) since_us: u64,
 }
 
 impl Replication {
@@ -105,7 +105,7 @@ impl Replication {
     }
 
     /// Records that the link to the primary has closed, and reports it to Python.
-    pub fn on_upstream_closed(&mut self, session: &Session, now_us: u64) {
+    pub(crate) fn on_upstream_closed(&mut self, session: &Session, now_us: u64) {
         let Some(upstream) = &mut self.upstream else { return };
         if upstream.client != Some(session.key) {
             return;

@@ -45,7 +45,7 @@ impl ReplicaWaits {
         self.0.len()
     }
 
-    pub fn deadline_count(&self) -> usize {
+    pub(crate) fn deadline_count(&self) -> usize {
         self.0.iter().filter(|wait| wait.deadline_us.is_some()).count()
     }
 
@@ -66,7 +66,7 @@ impl ReplicaWaits {
 /// reached that offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitProgress {
-    pub is_local_durable: bool,
+    pub(crate) is_local_durable: bool,
     pub replicas: usize,
 }
 
@@ -177,7 +177,7 @@ impl Replication {
 
     /// Ends the wait of the client with this id (CLIENT UNBLOCK). Returns whether it was blocked in WAIT or
     /// WAITAOF.
-    pub fn release_wait(&mut self, clients: &Clients, id: u64, release: UnblockReason) -> bool {
+    pub(crate) fn release_wait(&mut self, clients: &Clients, id: u64, release: UnblockReason) -> bool {
         let is_client = |key: ClientKey| clients.get(key).is_some_and(|client| client.session.id == id);
         let mut waits = self.waits.0.iter_mut();
         let Some(wait) = waits.find(|wait| wait.released.is_none() && is_client(wait.client)) else {
@@ -189,7 +189,7 @@ impl Replication {
     }
 
     /// Ends the waits for a local fsync, because the AOF has been disabled.
-    pub fn release_aof_waits(&mut self) {
+    pub(crate) fn release_aof_waits(&mut self) {
         for wait in self.waits.0.iter_mut().filter(|wait| wait.on_disk == Some(true)) {
             wait.released = Some(UnblockReason::AofOff);
         }
@@ -197,7 +197,7 @@ impl Replication {
     }
 
     /// Removes all waits and returns their clients.
-    pub fn take_waits(&mut self) -> Vec<ClientKey> {
+    pub(crate) fn take_waits(&mut self) -> Vec<ClientKey> {
         std::mem::take(&mut self.waits.0).into_iter().map(|wait| wait.client).collect()
     }
 }

@@ -48,7 +48,7 @@ impl Functions {
     }
 
     /// Returns the memory used by the interpreter, in bytes.
-    pub fn interpreter_bytes(&self) -> usize {
+    pub(crate) fn interpreter_bytes(&self) -> usize {
         self.machine.as_ref().map_or(0, |machine| machine.used_bytes())
     }
 

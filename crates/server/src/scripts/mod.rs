@@ -5,7 +5,8 @@ mod libraries;
 mod running;
 mod shebang;
 
-pub use functions::{Function, Functions};
+pub use functions::Function;
+pub(crate) use functions::Functions;
 pub use libraries::{Libraries, Library, LibraryError};
 pub use running::{ControlRequestState, ExecProgress, RunningScript, ScriptRules, ScriptScope};
 pub use shebang::ScriptFlags;
@@ -67,7 +68,7 @@ impl Scripts {
     }
 
     /// Returns the memory used by the interpreter, in bytes.
-    pub fn interpreter_bytes(&self) -> usize {
+    pub(crate) fn interpreter_bytes(&self) -> usize {
         self.machine.as_ref().map_or(0, |machine| machine.used_bytes())
     }
 
@@ -139,7 +140,7 @@ impl Scripts {
     ///
     /// # Errors
     /// There is not enough memory to create it.
-    pub fn interpreter(&mut self) -> Result<&mut Interpreter, CommandError> {
+    pub(crate) fn interpreter(&mut self) -> Result<&mut Interpreter, CommandError> {
         if self.machine.is_none() {
             let machine = Interpreter::new(MEMORY_BYTES_MAX).map_err(|error| {
                 CommandError::new(format!(

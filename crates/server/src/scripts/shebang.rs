@@ -35,7 +35,7 @@ const FLAG_NAMES: [(&str, ScriptFlags); 5] = [
 
 impl ScriptFlags {
     /// Looks up a flag by name.
-    pub fn from_shebang_name(name: &[u8]) -> Option<Self> {
+    pub(crate) fn from_shebang_name(name: &[u8]) -> Option<Self> {
         FLAG_NAMES.iter().find(|(known, _)| known.as_bytes() == name).map(|(_, flag)| *flag)
     }
 
@@ -76,7 +76,7 @@ impl ScriptFlags {
     }
 
     /// Returns the command flags `flags` adjusted for a script with these declared flags.
-    pub fn apply_to_command_flags(self, flags: Flags) -> Flags {
+    pub(crate) fn apply_to_command_flags(self, flags: Flags) -> Flags {
         if self.contains(Self::NO_SHEBANG) {
             return flags;
         }

@@ -80,7 +80,7 @@ impl Server {
     }
 
     /// Signals that any key may have changed, so that watching, blocked and tracking clients are updated.
-    pub fn on_keyspace_replaced(&mut self, keyspace: &mut Keyspace) {
+    pub(crate) fn on_keyspace_replaced(&mut self, keyspace: &mut Keyspace) {
         self.dispatch_changes(keyspace);
         self.fail_export(keyspace, "the keyspace was replaced during the export");
         self.reconcile_foreign_slots(keyspace);

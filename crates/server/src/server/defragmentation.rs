@@ -1,4 +1,8 @@
 //! Schedules active defragmentation, which moves keys out of nearly empty slabs.
+//!
+//! Defragmentation pauses during a snapshot, which may hold the address of a partly written value. Heap
+//! allocations never move. MEMORY PURGE starts a pass regardless of the thresholds, and also trims the heap,
+//! which is not incremental.
 
 use pycluster_memory::DrainSelection;
 use pycluster_system::clock::monotonic_us;
@@ -10,7 +14,7 @@ use crate::observe::LatencyEvent;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DefragmentationPace {
     /// Total time spent, in microseconds. `started_us` is the start of the current round.
-    pub used_us: u64,
+    pub(crate) used_us: u64,
     pub started_us: Option<u64>,
     /// The current CPU budget, in percent.
     pub percent: u64,

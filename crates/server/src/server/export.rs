@@ -77,7 +77,7 @@ impl Server {
     }
 
     /// Returns the number of exported bytes that have not been written to the socket yet.
-    pub fn pending_export_bytes(&self) -> u64 {
+    pub(crate) fn pending_export_bytes(&self) -> u64 {
         self.ownership.export.as_deref().map_or(0, Export::unsent_bytes)
             + self.stream.tap().map_or(0, Tap::pending_bytes)
     }
@@ -106,7 +106,7 @@ impl Server {
     }
 
     /// Stops the export because of an error. A write pause stays in effect.
-    pub fn fail_export(&mut self, keyspace: &mut Keyspace, error: &str) {
+    pub(crate) fn fail_export(&mut self, keyspace: &mut Keyspace, error: &str) {
         self.close_export(keyspace, Some(error));
     }
 

@@ -94,7 +94,7 @@ impl Loading {
     }
 
     /// Returns when loading started, if it is in progress.
-    pub fn start_time(&self) -> Option<Now> {
+    pub(crate) fn start_time(&self) -> Option<Now> {
         self.started
     }
 

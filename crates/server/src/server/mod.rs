@@ -91,7 +91,7 @@ pub struct Server {
     pub now: Now,
     /// Whether a slow command has made `now` stale, so that it must be refreshed before the next client is
     /// served.
-    pub is_time_stale: bool,
+    pub(crate) is_time_stale: bool,
 }
 
 impl Server {
@@ -141,7 +141,7 @@ impl Server {
     /// Returns a phase between 0 and 1 that staggers periodic work, such as saves, among the nodes of a host.
     /// It is 0 for a standalone node, and derived from the port for cluster members, whose ports are
     /// consecutive.
-    pub fn stagger_phase(&self) -> f64 {
+    pub(crate) fn stagger_phase(&self) -> f64 {
         /// The fractional parts of consecutive multiples of this constant are evenly spread, however many
         /// there are.
         const GOLDEN_RATIO: f64 = 0.618_033_988_749_895;

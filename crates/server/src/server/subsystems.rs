@@ -96,7 +96,7 @@ impl Monitoring {
 #[derive(Debug, Default)]
 pub struct MemoryManagement {
     pub pressure: MemoryPressure,
-    pub advisor: Advisor,
+    pub(crate) advisor: Advisor,
     pub defragmentation: DefragmentationPace,
     pub clients: ClientMemory,
     /// Memory usage at startup, in bytes.

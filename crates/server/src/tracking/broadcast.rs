@@ -10,7 +10,7 @@ type Writer = Option<TrackingId>;
 
 /// The clients that track one prefix, and its pending invalidations.
 #[derive(Debug, Default)]
-pub struct PrefixState {
+pub(super) struct PrefixState {
     pub clients: BTreeSet<TrackingId>,
     /// The changed keys and their writers. The writer is also `None` if a key had several writers.
     pub changed: BTreeMap<Box<[u8]>, Writer>,
@@ -18,7 +18,7 @@ pub struct PrefixState {
 
 /// The changed keys of one prefix, and the clients to notify.
 #[derive(Debug)]
-pub struct PrefixInvalidation {
+pub(crate) struct PrefixInvalidation {
     pub clients: Vec<TrackingId>,
     pub changed: BTreeMap<Box<[u8]>, Writer>,
 }
@@ -81,7 +81,7 @@ impl Prefixes {
     }
 
     /// Takes the pending invalidations, in prefix order.
-    pub fn take_pending(&mut self) -> Vec<PrefixInvalidation> {
+    pub(crate) fn take_pending(&mut self) -> Vec<PrefixInvalidation> {
         self.has_pending = false;
         let changed = self.states.values_mut().filter(|state| !state.changed.is_empty());
         changed

@@ -4,19 +4,19 @@ use pycluster_resp::{Protocol, Push};
 
 /// An invalidation message for the given keys, or for all keys if there is no list.
 #[derive(Debug)]
-pub struct InvalidationMessage<'k> {
+pub(crate) struct InvalidationMessage<'k> {
     keys: Option<Vec<&'k [u8]>>,
     resp2: Option<Push>,
     resp3: Option<Push>,
 }
 
 impl<'k> InvalidationMessage<'k> {
-    pub fn new(keys: Option<Vec<&'k [u8]>>) -> Self {
+    pub(crate) fn new(keys: Option<Vec<&'k [u8]>>) -> Self {
         Self { keys, resp2: None, resp3: None }
     }
 
     /// Returns the message encoded for `protocol`.
-    pub fn encoded_for(&mut self, protocol: Protocol) -> &Push {
+    pub(crate) fn encoded_for(&mut self, protocol: Protocol) -> &Push {
         let encoded = if protocol == Protocol::Resp3 { &mut self.resp3 } else { &mut self.resp2 };
         encoded.get_or_insert_with(|| Push::invalidation(self.keys.as_deref(), protocol))
     }

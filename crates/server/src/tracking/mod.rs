@@ -13,10 +13,10 @@ mod recipients;
 
 use crate::clients::{ClientTracking, Redirection, TrackingId, TrackingMode};
 
-pub use broadcast::PrefixInvalidation;
-pub use message::InvalidationMessage;
-pub use readers::Readers;
-pub use recipients::Recipient;
+pub(crate) use broadcast::PrefixInvalidation;
+pub(crate) use message::InvalidationMessage;
+pub(crate) use readers::Readers;
+pub(crate) use recipients::Recipient;
 
 use std::collections::HashMap;
 
@@ -29,7 +29,7 @@ use crate::clients::{ClientKey, Session, SessionFlags};
 use broadcast::Prefixes;
 
 /// Maximum number of keys evicted at once when the table exceeds `tracking-table-max-keys`.
-pub const EVICTIONS_PER_STEP_MAX: usize = 100;
+pub(crate) const EVICTIONS_PER_STEP_MAX: usize = 100;
 
 /// The part of a client's tracking state that is needed to route invalidations.
 #[derive(Clone, Copy, Debug)]
@@ -97,7 +97,7 @@ impl Tracking {
     }
 
     /// Returns the number of BCAST prefixes.
-    pub fn prefix_count(&self) -> usize {
+    pub(crate) fn prefix_count(&self) -> usize {
         self.prefixes.len()
     }
 
@@ -139,14 +139,14 @@ impl Tracking {
     }
 
     /// Evicts a random key from the table and returns its name and readers.
-    pub fn evict_random(&mut self, random: u64) -> Option<(Box<[u8]>, Readers)> {
+    pub(crate) fn evict_random(&mut self, random: u64) -> Option<(Box<[u8]>, Readers)> {
         let removed = self.keys.remove_random(random)?;
         self.items -= removed.readers.count();
         Some((removed.name, removed.readers))
     }
 
     /// Returns the tracking id of the running client, if it uses tracking.
-    pub fn running_client_id(&self) -> Option<TrackingId> {
+    pub(crate) fn running_client_id(&self) -> Option<TrackingId> {
         self.writer.and_then(|writer| writer.id)
     }
 
@@ -245,7 +245,7 @@ impl Tracking {
 
     /// Clears the tracked keys. A large table is freed on another thread, because freeing a million keys is
     /// slow.
-    pub fn clear_keys(&mut self) {
+    pub(crate) fn clear_keys(&mut self) {
         self.items = 0;
         let keys = std::mem::take(&mut self.keys);
         if keys.len() > EVICTIONS_PER_STEP_MAX {

@@ -7,7 +7,7 @@ use crate::clients::{ClientKey, Clients, Redirection, SessionFlags, TrackingId};
 
 /// The recipient of an invalidation message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recipient {
+pub(crate) enum Recipient {
     /// No message is sent: NOLOOP applies, or the connection cannot receive push messages.
     Skip,
     /// Send the message to this client in this protocol.
@@ -18,7 +18,7 @@ pub enum Recipient {
 
 impl Tracking {
     /// Returns the recipient of an invalidation for tracking client `id`, for a change made by `writer`.
-    pub fn recipient(
+    pub(crate) fn recipient(
         &mut self,
         clients: &mut Clients,
         id: TrackingId,
@@ -59,7 +59,7 @@ impl Tracking {
     }
 
     /// Returns whether a client has set NOLOOP.
-    pub fn has_no_loop(&self, id: TrackingId) -> bool {
+    pub(crate) fn has_no_loop(&self, id: TrackingId) -> bool {
         self.trackers.get(&id).is_some_and(|tracker| tracker.no_loop)
     }
 

@@ -200,7 +200,7 @@ impl SubFilter {
 
     /// Returns the number of bits that items are mapped to.
     #[inline]
-    pub fn modulus(&self) -> u64 {
+    pub(super) fn modulus(&self) -> u64 {
         if self.bits_log2 == 0 { self.bits } else { 1 << self.bits_log2 }
     }
 

@@ -25,7 +25,7 @@ impl Centroid {
 }
 
 /// Inserts `batch`, moving each existing centroid at most once.
-pub fn insert_sorted(centroids: &mut Vec<Centroid>, batch: &mut [Centroid]) {
+pub(super) fn insert_sorted(centroids: &mut Vec<Centroid>, batch: &mut [Centroid]) {
     batch.sort_by(|first, second| first.mean.total_cmp(&second.mean));
     let mut end = centroids.len();
     centroids.extend_from_slice(batch);
@@ -39,7 +39,7 @@ pub fn insert_sorted(centroids: &mut Vec<Centroid>, batch: &mut [Centroid]) {
 
 /// Combines neighbours as far as the size bound allows. A centroid at quantile q may have a weight proportional
 /// to q(1 - q), so the tails stay accurate and the two outermost centroids are never combined.
-pub fn compress(centroids: &mut Vec<Centroid>, total_weight: u64, compression: f64) {
+pub(super) fn compress(centroids: &mut Vec<Centroid>, total_weight: u64, compression: f64) {
     let total = total_weight as f64;
     let normalizer = compression / (TAU * total * libm::log(total));
     let bound = |rank: u64| rank as f64 / total * (1.0 - rank as f64 / total);

@@ -12,7 +12,7 @@ const BATCH_LOG_CHANGE_MAX: f64 = 0.125;
 
 /// The owner and the count of the bucket after the trials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(super) enum Outcome {
     Kept {
         count: u32,
     },
@@ -23,7 +23,7 @@ pub enum Outcome {
 }
 
 /// Runs `trials` trials against a bucket whose `count` is positive.
-pub fn apply(mut count: u32, mut trials: u32, decay: f64, rng: &mut Rng) -> Outcome {
+pub(super) fn apply(mut count: u32, mut trials: u32, decay: f64, rng: &mut Rng) -> Outcome {
     while trials > 0 {
         let (decrements, used) = next_step(count, trials, decay, rng);
         if used > f64::from(trials) {

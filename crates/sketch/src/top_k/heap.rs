@@ -5,11 +5,11 @@ use std::hash::{BuildHasher, RandomState};
 use hashbrown::HashTable;
 
 /// The size of an entry, its place in the heap and its share of the index.
-pub const BYTES_PER_ENTRY: usize = size_of::<Entry>() + 4 + 8;
+pub(super) const BYTES_PER_ENTRY: usize = size_of::<Entry>() + 4 + 8;
 
 /// A binary heap of a fixed length. Unused entries have the count 0.
 #[derive(Clone, Debug)]
-pub struct Heap {
+pub(super) struct Heap {
     /// An entry's index here, its ID, does not change when the heap is reordered.
     entries: Vec<Entry>,
     /// The IDs in heap order.
@@ -29,7 +29,7 @@ struct Entry {
 }
 
 impl Heap {
-    pub fn new(len: usize) -> Self {
+    pub(super) fn new(len: usize) -> Self {
         let positions = 0..len as u32;
         Self {
             entries: positions
@@ -44,22 +44,22 @@ impl Heap {
     }
 
     /// Returns the item and the count at a position in heap order.
-    pub fn get(&self, position: usize) -> (&[u8], u32) {
+    pub(super) fn get(&self, position: usize) -> (&[u8], u32) {
         let entry = &self.entries[self.order[position] as usize];
         (&entry.item, entry.count)
     }
 
-    pub fn contains(&self, item: &[u8]) -> bool {
+    pub(super) fn contains(&self, item: &[u8]) -> bool {
         self.find(item).is_some()
     }
 
     /// Returns the total length of the items.
-    pub fn item_bytes(&self) -> usize {
+    pub(super) fn item_bytes(&self) -> usize {
         self.item_bytes
     }
 
     /// Stores the item's new count unless it is below the heap's minimum. Returns the displaced item, if any.
-    pub fn offer(&mut self, item: &[u8], count: u32) -> Option<Box<[u8]>> {
+    pub(super) fn offer(&mut self, item: &[u8], count: u32) -> Option<Box<[u8]>> {
         if count == 0 || count < self.count_at(0) {
             return None;
         }
@@ -80,7 +80,7 @@ impl Heap {
 
     /// Stores an item that is not in the heap, with a positive count, without reordering. Returns the item
     /// that was at this position, if any.
-    pub fn replace(&mut self, position: usize, item: &[u8], count: u32) -> Option<Box<[u8]>> {
+    pub(super) fn replace(&mut self, position: usize, item: &[u8], count: u32) -> Option<Box<[u8]>> {
         let Self { entries, order, index, hasher, item_bytes } = self;
         let id = order[position];
         let new = Entry { item: item.into(), count, position: position as u32 };
@@ -96,7 +96,7 @@ impl Heap {
     }
 
     /// Frees up to `budget` entries, and returns true if none are left.
-    pub fn free_items(&mut self, budget: usize) -> bool {
+    pub(super) fn free_items(&mut self, budget: usize) -> bool {
         self.entries.truncate(self.entries.len().saturating_sub(budget));
         self.entries.is_empty()
     }

@@ -18,7 +18,7 @@ pub struct ExtensionType {
     /// The encoding versions that `new_loader` accepts.
     pub loaded_versions: RangeInclusive<u16>,
     /// Creates the loader for one value of the given encoding version.
-    pub new_loader: fn(u16) -> Box<dyn ExtensionLoader>,
+    pub(crate) new_loader: fn(u16) -> Box<dyn ExtensionLoader>,
     /// The inverse of [`ExtensionValue::pack`], or `None` if the type never packs its values.
     pub unpack: Option<Unpack>,
 }

@@ -10,7 +10,7 @@ const U32_LENGTH_TAG: u8 = 255;
 
 /// Returns the encoded size of `length` in bytes.
 #[inline]
-pub const fn length_prefix_size(length: usize) -> usize {
+pub(crate) const fn length_prefix_size(length: usize) -> usize {
     match length {
         0..=253 => 1,
         254..=0xffff => 3,
@@ -47,7 +47,7 @@ impl LengthPrefix {
 /// Decodes the length at the start of `bytes`. Returns the length and its encoded size. Panics if `bytes` is
 /// too short.
 #[inline]
-pub fn read_length(bytes: &[u8]) -> (usize, usize) {
+pub(crate) fn read_length(bytes: &[u8]) -> (usize, usize) {
     match bytes[0] {
         U16_LENGTH_TAG => (usize::from(u16::from_le_bytes([bytes[1], bytes[2]])), 3),
         U32_LENGTH_TAG => (u32::from_le_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]) as usize, 5),
@@ -60,7 +60,7 @@ pub fn read_length(bytes: &[u8]) -> (usize, usize) {
 /// # Safety
 /// `ptr` must point to a complete encoded length.
 #[inline]
-pub unsafe fn read_length_at(ptr: NonNull<u8>) -> (usize, usize) {
+pub(crate) unsafe fn read_length_at(ptr: NonNull<u8>) -> (usize, usize) {
     // SAFETY: the caller guarantees a complete encoded length at `ptr`, so the 2 or 4 bytes that follow a
     // marker byte are readable. They are read without assuming alignment.
     unsafe {
@@ -77,7 +77,7 @@ pub unsafe fn read_length_at(ptr: NonNull<u8>) -> (usize, usize) {
 /// # Safety
 /// `ptr` must be valid for writes of [`length_prefix_size`] bytes for this length.
 #[inline]
-pub unsafe fn write_length(ptr: NonNull<u8>, length: usize) -> NonNull<u8> {
+pub(crate) unsafe fn write_length(ptr: NonNull<u8>, length: usize) -> NonNull<u8> {
     let prefix = LengthPrefix::new(length);
     let bytes = prefix.as_bytes();
     // SAFETY: `bytes` is `length_prefix_size(length)` long, and the caller guarantees that much space at

@@ -51,44 +51,44 @@ impl Element<'_> {
 
 /// An owned listpack that supports appending.
 #[derive(Clone, Debug)]
-pub struct Listpack(Vec<u8>);
+pub(crate) struct Listpack(Vec<u8>);
 
 impl Listpack {
     /// Creates an empty listpack with capacity for `bytes` bytes of elements.
-    pub fn with_capacity(bytes: usize) -> Self {
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
         Self::reusing_buffer(Vec::with_capacity(EMPTY_LISTPACK.len() + bytes))
     }
 
     /// Creates an empty listpack that reuses `buffer`, discarding its contents.
-    pub fn reusing_buffer(mut buffer: Vec<u8>) -> Self {
+    pub(crate) fn reusing_buffer(mut buffer: Vec<u8>) -> Self {
         buffer.clear();
         buffer.extend_from_slice(&EMPTY_LISTPACK);
         Self(buffer)
     }
 
     /// Returns the underlying buffer.
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 
     /// Creates a listpack from a copy of its encoded bytes.
-    pub fn from_bytes(bytes: &[u8]) -> Self {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         Self(bytes.to_vec())
     }
 
     /// Returns the complete encoding, including the header and the terminator.
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.0
     }
 
     /// Returns the capacity of the buffer in bytes.
-    pub fn allocated_bytes(&self) -> usize {
+    pub(crate) fn allocated_bytes(&self) -> usize {
         self.0.capacity()
     }
 
     /// Appends the elements that `write` emits, then updates the header.
     #[inline]
-    pub fn append(&mut self, write: impl FnOnce(&mut Appender<'_>)) {
+    pub(crate) fn append(&mut self, write: impl FnOnce(&mut Appender<'_>)) {
         self.0.pop();
         let mut appender = Appender { pack: &mut self.0, count: 0 };
         write(&mut appender);
@@ -103,7 +103,7 @@ impl Listpack {
     }
 
     /// Replaces the integer at offset `at`.
-    pub fn set_int(&mut self, at: usize, value: i64) {
+    pub(crate) fn set_int(&mut self, at: usize, value: i64) {
         if !overwrite_int(&mut self.0, at, value) {
             let end = next_offset(&self.0, at);
             self.0.splice(at..end, encoded_int(value));
@@ -119,7 +119,7 @@ impl Listpack {
 }
 
 /// Appends elements to a listpack.
-pub struct Appender<'a> {
+pub(crate) struct Appender<'a> {
     pack: &'a mut Vec<u8>,
     count: usize,
 }
@@ -127,14 +127,14 @@ pub struct Appender<'a> {
 impl Appender<'_> {
     /// Appends an integer.
     #[inline]
-    pub fn push_int(&mut self, value: i64) {
+    pub(crate) fn push_int(&mut self, value: i64) {
         self.count += 1;
         push_int(self.pack, value);
     }
 
     /// Appends a string, encoded as an integer if it is a canonical integer.
     #[inline]
-    pub fn push_string(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_string(&mut self, bytes: &[u8]) {
         if bytes.len() <= INTEGER_BYTES_MAX
             && let Some(value) = parse_i64(bytes)
         {
@@ -164,7 +164,7 @@ impl Appender<'_> {
 
 /// Overwrites the integer at offset `at` in place if the new encoding has the same size. Otherwise returns
 /// false and changes nothing.
-pub fn overwrite_int(pack: &mut [u8], at: usize, value: i64) -> bool {
+pub(crate) fn overwrite_int(pack: &mut [u8], at: usize, value: i64) -> bool {
     let end = next_offset(pack, at);
     let encoded = encoded_int(value);
     let fits = encoded.len() == end - at;
@@ -225,22 +225,22 @@ fn backlen_bytes(length: usize) -> usize {
 }
 
 /// Offset of the first element.
-pub const FIRST_ELEMENT_OFFSET: usize = HEADER_BYTES;
+pub(crate) const FIRST_ELEMENT_OFFSET: usize = HEADER_BYTES;
 
 /// Returns true if `at` is the offset of the terminator.
 #[inline]
-pub fn is_end(pack: &[u8], at: usize) -> bool {
+pub(crate) fn is_end(pack: &[u8], at: usize) -> bool {
     pack[at] == TERMINATOR
 }
 
 /// Returns the offset just past the last element.
-pub fn end_offset(pack: &[u8]) -> usize {
+pub(crate) fn end_offset(pack: &[u8]) -> usize {
     pack.len() - 1
 }
 
 /// Returns the element at offset `at` and the offset of the next element.
 #[inline]
-pub fn read(pack: &[u8], at: usize) -> (Element<'_>, usize) {
+pub(crate) fn read(pack: &[u8], at: usize) -> (Element<'_>, usize) {
     let head = pack[at];
     let string = |from: usize, length: usize| {
         let end = from + length;
@@ -272,7 +272,7 @@ pub fn read(pack: &[u8], at: usize) -> (Element<'_>, usize) {
 
 /// Returns the integer at offset `at` and the offset of the next element.
 #[inline]
-pub fn read_int(pack: &[u8], at: usize) -> (i64, usize) {
+pub(crate) fn read_int(pack: &[u8], at: usize) -> (i64, usize) {
     let (element, next) = read(pack, at);
     match element {
         Element::Int(value) => (value, next),
@@ -282,13 +282,13 @@ pub fn read_int(pack: &[u8], at: usize) -> (i64, usize) {
 
 /// Returns the offset of the element that follows the one at `at`.
 #[inline]
-pub fn next_offset(pack: &[u8], at: usize) -> usize {
+pub(crate) fn next_offset(pack: &[u8], at: usize) -> usize {
     read(pack, at).1
 }
 
 /// Returns the offset of the element that ends at `end`.
 #[inline]
-pub fn previous_offset(pack: &[u8], end: usize) -> usize {
+pub(crate) fn previous_offset(pack: &[u8], end: usize) -> usize {
     let mut length = 0;
     let mut bytes = 0;
     loop {

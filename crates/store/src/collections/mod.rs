@@ -9,7 +9,7 @@ pub mod extension;
 mod hash;
 pub mod length;
 pub mod list;
-pub mod listpack;
+pub(crate) mod listpack;
 mod object;
 pub mod packed;
 mod record_table;
@@ -18,13 +18,14 @@ mod set;
 pub mod sorted_set;
 pub mod stream;
 
-pub use hash::{Field, FieldExpiryStep, FieldRecord, Fields, HashLimits, HashObject, HashView, PackedHash};
+pub use hash::{Field, FieldRecord, Fields, HashLimits, HashObject, HashView, PackedHash};
 pub use object::{Object, ObjectMut};
 pub use record_table::{Record, RecordTable, Records};
 pub use set::{
-    BuiltSet, Member, MemberRecord, Members, PackedSet, STRINGS_TAG as SET_MEMBERS, SetBuilder, SetEncoding,
-    SetLimits, SetObject, SetView, encoding_of, intset,
+    BuiltSet, Member, MemberRecord, Members, PackedSet, SetBuilder, SetEncoding, SetLimits, SetView,
+    encoding_of, intset,
 };
+pub(crate) use set::{STRINGS_TAG as SET_MEMBERS, SetObject};
 
 use crate::keyspace::ValueType;
 
@@ -36,7 +37,7 @@ pub const PACKED_BYTES_MAX: usize = 4 << 10;
 const EXTENSION_ENCODING: &str = "raw";
 
 /// Returns the name that OBJECT ENCODING reports for a packed collection.
-pub fn packed_encoding_name(value_type: ValueType, bytes: &[u8], flag: bool) -> &'static str {
+pub(crate) fn packed_encoding_name(value_type: ValueType, bytes: &[u8], flag: bool) -> &'static str {
     match value_type {
         ValueType::Set => set::packed_encoding(bytes, flag).name(),
         ValueType::Hash if flag => "hashtable",

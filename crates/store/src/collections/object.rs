@@ -114,7 +114,7 @@ impl Object {
     }
 
     /// Returns the value if it can share its memory with a snapshot.
-    pub fn as_shareable(&self) -> Option<&dyn ExtensionValue> {
+    pub(crate) fn as_shareable(&self) -> Option<&dyn ExtensionValue> {
         match self {
             Self::Extension(value) if value.is_shareable() => Some(&**value),
             _ => None,

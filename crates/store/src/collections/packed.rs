@@ -19,7 +19,7 @@ pub struct Element<'a> {
 
 /// Returns the encoded size of an element of `length` bytes.
 #[inline]
-pub const fn element_bytes(length: usize) -> usize {
+pub(crate) const fn element_bytes(length: usize) -> usize {
     length_prefix_size(length) + length
 }
 
@@ -32,7 +32,7 @@ pub fn push(out: &mut Vec<u8>, element: &[u8]) {
 
 /// Returns the element at offset `at`, or `None` at the end of the sequence.
 #[inline]
-pub fn element_at(packed: &[u8], at: usize) -> Option<Element<'_>> {
+pub(crate) fn element_at(packed: &[u8], at: usize) -> Option<Element<'_>> {
     if at >= packed.len() {
         return None;
     }

@@ -104,7 +104,7 @@ impl<R: Record> RecordTable<R> {
     /// Returns the cell for `key`, for callers that keep pointers to records. A record keeps its address
     /// until it is replaced, relocated or removed.
     #[inline]
-    pub fn find_cell(&self, key: &[u8]) -> Option<Cell> {
+    pub(crate) fn find_cell(&self, key: &[u8]) -> Option<Cell> {
         self.table.find(self.hasher.hash(key), key_matcher::<R>(key))
     }
 
@@ -236,7 +236,7 @@ impl<R: Record> RecordTable<R> {
     /// Moves the next batch of records out of slabs that are being drained, starting at the cursor `cursor`
     /// (0 for the first call). Calls `on_moved` with each new address while the old address is still valid.
     /// Returns the next cursor, or `None` after the last record.
-    pub fn relocate(
+    pub(crate) fn relocate(
         &mut self,
         slabs: &mut SlabAllocator,
         cursor: u64,
@@ -296,7 +296,7 @@ impl<R: Record> RecordTable<R> {
 
     /// Runs one scan step in table order, and prefetches a fixed-size batch of records so that their cache misses
     /// overlap. Each record is visited exactly once if the table is not modified.
-    pub fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(R::View<'a>)) -> u64 {
+    pub(crate) fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(R::View<'a>)) -> u64 {
         let (cells, next) = self.next_cells(cursor);
         cells.into_iter().map(|cell| self.view(cell)).for_each(visit);
         next.unwrap_or(0)

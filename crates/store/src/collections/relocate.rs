@@ -11,7 +11,7 @@ impl Object {
     ///
     /// The contents and order of the collection do not change. Streams and extension values use a separate
     /// slab allocator.
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u128) -> Option<u128> {
+    pub(crate) fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u128) -> Option<u128> {
         let next = match self {
             Self::Stream(stream) => {
                 let next = stream.log.relocate(StreamId::new((cursor >> 64) as u64, cursor as u64));

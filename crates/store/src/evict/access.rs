@@ -190,7 +190,7 @@ impl AccessClock {
 
     /// Returns the new access bits of a key whose value is overwritten with `value`.
     #[inline]
-    pub fn bits_after_overwrite(&mut self, old: EntryRef<'_>, value: &NewValue<'_>) -> u32 {
+    pub(crate) fn bits_after_overwrite(&mut self, old: EntryRef<'_>, value: &NewValue<'_>) -> u32 {
         if self.tracks_key_sizes() {
             let (before, after) = (weight(old), weight_of_new_value(old.key(), value));
             if before.abs_diff(after) >= RESIZE_BYTES_MIN {
@@ -202,7 +202,7 @@ impl AccessClock {
 
     /// Accounts for a key that was deleted or has expired.
     #[inline]
-    pub fn record_removal(&mut self, entry: EntryRef<'_>) {
+    pub(crate) fn record_removal(&mut self, entry: EntryRef<'_>) {
         if self.tracks_key_sizes() {
             let bytes = weight(entry);
             if bytes >= RESIZE_BYTES_MIN {
@@ -213,7 +213,7 @@ impl AccessClock {
 
     /// Accounts for a key that was evicted.
     #[inline]
-    pub fn record_eviction(&mut self, entry: EntryRef<'_>) {
+    pub(crate) fn record_eviction(&mut self, entry: EntryRef<'_>) {
         if self.tracks_key_sizes() {
             let bytes = weight(entry);
             self.queue_budget.record_eviction(bytes);
@@ -246,7 +246,7 @@ impl AccessClock {
 
     /// Returns the access bits after a modification, which also counts as an access.
     #[inline]
-    pub fn touch_modified(&mut self, bits: u32) -> u32 {
+    pub(crate) fn touch_modified(&mut self, bits: u32) -> u32 {
         if self.tracked == AccessMetric::LastModification { self.lru_clock } else { self.touch(bits) }
     }
 
@@ -291,7 +291,7 @@ impl AccessClock {
     }
 
     /// Returns the access bits of a key with the given `frequency` (RESTORE FREQ).
-    pub fn bits_with_frequency(&mut self, frequency: u8) -> u32 {
+    pub(crate) fn bits_with_frequency(&mut self, frequency: u8) -> u32 {
         match self.tracked {
             AccessMetric::S3Fifo => self.s3fifo.admit_with_frequency(frequency),
             AccessMetric::TinyLfu => self.tinylfu.admit_with_frequency(frequency),

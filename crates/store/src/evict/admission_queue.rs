@@ -22,7 +22,7 @@ const TABLE_PREFETCH_DISTANCE: usize = 9;
 const CELLS_PREFETCH_DISTANCE: usize = 6;
 const ENTRY_PREFETCH_DISTANCE: usize = 3;
 /// Maximum number of queued keys tried per eviction. Many of them may have been deleted in the meantime.
-pub const ATTEMPTS_MAX: usize = 64;
+pub(super) const ATTEMPTS_MAX: usize = 64;
 /// Capacity that the key buffer retains for reuse.
 const KEY_BUFFER_CAPACITY: usize = 256;
 
@@ -32,10 +32,10 @@ const DB_BITS: u32 = 64 - ORDER_BITS - SLOT_COUNT.ilog2();
 /// A packed reference to a key: the hash bits that tables order by, the slot, and the low bits of the
 /// database number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueuedKey(u64);
+pub(super) struct QueuedKey(u64);
 
 impl QueuedKey {
-    pub fn new(db: usize, key: &HashedKey<'_>) -> Self {
+    pub(super) fn new(db: usize, key: &HashedKey<'_>) -> Self {
         let (slot, db) = (key.slot.index() as u64, db as u64 % (1 << DB_BITS));
         Self(key.hash & HASH_MASK | slot << DB_BITS | db)
     }
@@ -75,13 +75,13 @@ impl AdmissionQueue {
 
     /// Records the size of an evicted key.
     #[inline]
-    pub fn record_freed(&mut self, bytes: u64) {
+    pub(crate) fn record_freed(&mut self, bytes: u64) {
         self.freed_bytes = bytes;
     }
 
     /// Records the size of a new key.
     #[inline]
-    pub fn record_added(&mut self, bytes: u64) {
+    pub(crate) fn record_added(&mut self, bytes: u64) {
         self.freed_bytes = self.freed_bytes.saturating_sub(bytes);
     }
 

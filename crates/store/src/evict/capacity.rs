@@ -21,7 +21,7 @@ const EVICTIONS_PER_SAMPLE_MAX: u64 = 2_048;
 /// A moving average of the sampled total. Unlike the mean size of a key, this average stays valid when the
 /// mix of sizes changes.
 #[derive(Debug, Default)]
-pub struct CapacityEstimator {
+pub(super) struct CapacityEstimator {
     bytes: f64,
     samples: u32,
     /// Evictions until the next sample.
@@ -33,7 +33,7 @@ pub struct CapacityEstimator {
 impl CapacityEstimator {
     /// Returns the estimate in bytes, or 0 if there is no memory limit. Call once per eviction.
     #[inline]
-    pub fn estimate(&mut self, keyspace: &Keyspace, scope: EvictionScope, rng: &mut Rng) -> u64 {
+    pub(super) fn estimate(&mut self, keyspace: &Keyspace, scope: EvictionScope, rng: &mut Rng) -> u64 {
         let limit_bytes = keyspace.access_clock.queue_budget.limit_bytes();
         if limit_bytes != self.limit_bytes {
             *self = Self { limit_bytes, ..Self::default() };

@@ -36,7 +36,7 @@ const FENCE_PROTECTION_US: i64 = 10 * 60 * 1_000_000;
 
 /// Whether `entry` is a coordination key at the Unix time `now_us`.
 #[inline]
-pub fn is_coordination_key(entry: EntryRef<'_>, now_us: i64) -> bool {
+pub(crate) fn is_coordination_key(entry: EntryRef<'_>, now_us: i64) -> bool {
     match entry.value_type() {
         ValueType::String => match entry.value() {
             Value::Int(value) => entry.expiry_ms().is_some() && is_timestamp_key(entry.key(), value, now_us),
@@ -67,7 +67,7 @@ pub fn is_coordination_write(name: &str, args: Args<'_>, now_us: i64) -> bool {
 
 /// If `entry` is a value of the client's cache, returns the holder key of a `Lock` with the same name. Such a
 /// value may have replaced the lock's owner token, and removing it would then release the lock.
-pub fn lock_holder_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
+pub(crate) fn lock_holder_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
     let value: &[u8] = match entry.value() {
         Value::Int(_) => return None,
         Value::Bytes { bytes, .. } => bytes,
@@ -77,13 +77,13 @@ pub fn lock_holder_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
 }
 
 /// If `entry` is a string, returns the key whose existence marks it as a lock with a custom token.
-pub fn lock_marker_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
+pub(crate) fn lock_marker_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
     (entry.value_type() == ValueType::String).then(|| same_slot_key(entry.key(), LOCK_MARKER_SUFFIX))
 }
 
 /// Whether `key` may be a result of [`lock_marker_key`].
 #[inline]
-pub fn is_lock_marker_key(key: &[u8]) -> bool {
+pub(crate) fn is_lock_marker_key(key: &[u8]) -> bool {
     key.ends_with(LOCK_MARKER_SUFFIX)
 }
 

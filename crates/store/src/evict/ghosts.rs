@@ -10,23 +10,23 @@ const RESIZE_TOLERANCE_DIVISOR: usize = 4;
 const FREQUENCY_SHIFT: u32 = 12;
 const TAG_MASK: u16 = (1 << FREQUENCY_SHIFT) - 1;
 /// The highest access count that a ghost entry can store.
-pub const FREQUENCY_MAX: u8 = 15;
+pub(crate) const FREQUENCY_MAX: u8 = 15;
 
 /// A bounded FIFO queue of key hashes that drops the oldest hash when the queue is full.
 ///
 /// It is split into many short queues so that a lookup reads one cache line. As a result, retention varies by
 /// about 20%. The false positive rate is about 1 in 130.
 #[derive(Debug, Default)]
-pub struct GhostQueue {
+pub(super) struct GhostQueue {
     buckets: Vec<Bucket>,
 }
 
 /// The information retained about an evicted key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ghost {
+pub(super) struct Ghost {
     pub frequency: u8,
     /// Approximate number of keys evicted since this one.
-    pub evictions_since: u64,
+    pub(crate) evictions_since: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,7 +52,7 @@ impl Bucket {
 
 impl GhostQueue {
     /// Resizes the table to hold about `ghosts` entries.
-    pub fn resize(&mut self, ghosts: u64) {
+    pub(super) fn resize(&mut self, ghosts: u64) {
         let wanted = usize::try_from(ghosts).unwrap_or(usize::MAX).div_ceil(ENTRIES_PER_BUCKET).max(1);
         let current = self.buckets.len();
         if current > 0 && wanted.abs_diff(current) <= current / RESIZE_TOLERANCE_DIVISOR {
@@ -67,14 +67,14 @@ impl GhostQueue {
     }
 
     /// Inserts a hash with its access count, capped at [`FREQUENCY_MAX`].
-    pub fn insert(&mut self, hash: u64, frequency: u8, epoch: u16) {
+    pub(super) fn insert(&mut self, hash: u64, frequency: u8, epoch: u16) {
         let Some((bucket, tag)) = self.bucket(hash, epoch) else { return };
         bucket.ghosts.copy_within(..ENTRIES_PER_BUCKET - 1, 1);
         bucket.ghosts[0] = tag | u16::from(frequency.min(FREQUENCY_MAX)) << FREQUENCY_SHIFT;
     }
 
     /// Removes and returns the ghost entry for `hash`, if there is one.
-    pub fn take(&mut self, hash: u64, epoch: u16) -> Option<Ghost> {
+    pub(super) fn take(&mut self, hash: u64, epoch: u16) -> Option<Ghost> {
         let (bucket, tag) = self.bucket(hash, epoch)?;
         // Most lookups miss, so first compare all tags in a vectorizable pass. A search that exits early
         // cannot be vectorized.
@@ -90,7 +90,7 @@ impl GhostQueue {
 
     /// Prefetches the bucket for `hash`.
     #[inline]
-    pub fn prefetch(&self, hash: u64) {
+    pub(super) fn prefetch(&self, hash: u64) {
         if let Some(bucket) = self.buckets.get(self.bucket_index(hash)) {
             prefetch(std::ptr::from_ref(bucket).cast());
         }

@@ -7,7 +7,7 @@ mod capacity;
 mod coordination;
 mod evictor;
 mod ghosts;
-pub mod policy;
+mod policy;
 mod pool;
 mod protected;
 mod queue_budget;
@@ -18,15 +18,14 @@ mod shadow;
 pub mod sweep;
 mod tinylfu;
 mod tinylfu_evictor;
-pub mod unevictable;
+mod unevictable;
 mod weight;
 
 pub use access::{AccessClock, LFU_COUNT_INITIAL};
 pub use admission_queue::record_new_collection_size;
 pub use advisor::{Advisor, CacheConditions, Estimate};
-pub use coordination::{
-    is_coordination_key, is_coordination_write, is_lock_marker_key, lock_holder_key, lock_marker_key,
-};
+pub use coordination::is_coordination_write;
+pub(crate) use coordination::{is_coordination_key, is_lock_marker_key, lock_holder_key, lock_marker_key};
 pub use evictor::{Evictor, NoCandidate, time_budget_us};
 pub use policy::{AccessMetric, Policy};
 pub use protected::ProtectedPatterns;

@@ -10,7 +10,7 @@ const KEY_BUFFER_CAPACITY: usize = 256;
 
 /// A candidate for eviction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Candidate {
+pub(super) struct Candidate {
     /// Candidates with higher scores are evicted first.
     pub score: u64,
     pub db: usize,
@@ -22,7 +22,7 @@ pub struct Candidate {
 /// The best candidates so far, sorted worst first. Keeping candidates across rounds approximates the true
 /// order of all keys better than taking the best of each round.
 #[derive(Debug, Default)]
-pub struct EvictionPool {
+pub(super) struct EvictionPool {
     candidates: Vec<Candidate>,
     /// Removed candidates, kept so that their key buffers can be reused.
     free_list: Vec<Candidate>,
@@ -32,7 +32,7 @@ impl EvictionPool {
     /// Adds a key to the pool if its score is high enough. `address` is the address of its entry. `key`
     /// returns its name, or `None` if it is protected, and is called only for a high enough score.
     #[inline]
-    pub fn offer<'a>(
+    pub(super) fn offer<'a>(
         &mut self,
         score: u64,
         db: usize,
@@ -69,19 +69,19 @@ impl EvictionPool {
     }
 
     /// Returns the candidate with the highest score.
-    pub fn best(&self) -> Option<&Candidate> {
+    pub(super) fn best(&self) -> Option<&Candidate> {
         self.candidates.last()
     }
 
     /// Removes and returns the best candidate. Its key may have been deleted or accessed since it was
     /// sampled.
-    pub fn pop_best(&mut self) -> Option<&Candidate> {
+    pub(crate) fn pop_best(&mut self) -> Option<&Candidate> {
         self.free_list.push(self.candidates.pop()?);
         self.free_list.last()
     }
 
     /// Discards all candidates. Call this when the meaning of scores changes.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.candidates.clear();
     }
 }

@@ -38,7 +38,7 @@ impl ProtectedPatterns {
     }
 
     /// Whether every key is protected.
-    pub fn matches_all(&self) -> bool {
+    pub(crate) fn matches_all(&self) -> bool {
         self.patterns.iter().any(|pattern| pattern.text() == b"*")
     }
 

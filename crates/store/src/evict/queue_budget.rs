@@ -40,7 +40,7 @@ struct Totals {
 
 /// Counts the keys and bytes that enter the queue.
 #[derive(Debug, Default)]
-pub struct QueueBudget {
+pub(super) struct QueueBudget {
     /// `maxmemory`, or 0 for no limit.
     limit_bytes: u64,
     totals: Totals,
@@ -61,7 +61,7 @@ pub struct QueueBudget {
 
 impl QueueBudget {
     /// Sets `maxmemory`; 0 means no limit.
-    pub fn set_limit(&mut self, limit_bytes: u64) {
+    pub(super) fn set_limit(&mut self, limit_bytes: u64) {
         let before_bytes = if self.limit_bytes == 0 { self.totals.bytes } else { self.limit_bytes };
         if limit_bytes != self.limit_bytes {
             self.limit_bytes = limit_bytes;
@@ -76,12 +76,12 @@ impl QueueBudget {
 
     /// Returns `maxmemory`, or 0 if there is no limit.
     #[inline]
-    pub fn limit_bytes(&self) -> u64 {
+    pub(super) fn limit_bytes(&self) -> u64 {
         self.limit_bytes
     }
 
     /// Returns a new counter with the same limit.
-    pub fn cleared(&self) -> Self {
+    pub(crate) fn cleared(&self) -> Self {
         let mut empty = Self::default();
         empty.set_limit(self.limit_bytes);
         empty
@@ -89,34 +89,34 @@ impl QueueBudget {
 
     /// Counts a key that enters the queue.
     #[inline]
-    pub fn record_enqueue(&mut self, bytes: u64) {
+    pub(crate) fn record_enqueue(&mut self, bytes: u64) {
         self.totals.keys += 1;
         self.record_growth(bytes);
     }
 
     /// Counts the growth of a key in the queue.
     #[inline]
-    pub fn record_growth(&mut self, bytes: u64) {
+    pub(crate) fn record_growth(&mut self, bytes: u64) {
         self.add_queued_bytes(bytes);
         self.record_bypass(bytes);
     }
 
     /// Counts bytes that are stored outside the queue.
     #[inline]
-    pub fn record_bypass(&mut self, bytes: u64) {
+    pub(crate) fn record_bypass(&mut self, bytes: u64) {
         let tolerance = self.tolerance_bytes(bytes);
         self.balance_bytes = self.balance_bytes.saturating_sub_unsigned(bytes).max(-tolerance);
     }
 
     /// Counts bytes that leave the queue early because a queued key was deleted, expired or shrank.
-    pub fn record_early_removal(&mut self, bytes: u64) {
+    pub(crate) fn record_early_removal(&mut self, bytes: u64) {
         self.vacant_bytes = (self.vacant_bytes + bytes).min(self.limit_bytes / 2);
         self.record_eviction(bytes);
     }
 
     /// Counts the bytes of an evicted key.
     #[inline]
-    pub fn record_eviction(&mut self, bytes: u64) {
+    pub(crate) fn record_eviction(&mut self, bytes: u64) {
         let tolerance = self.tolerance_bytes(bytes);
         self.balance_bytes = self.balance_bytes.saturating_add_unsigned(bytes);
         if self.balance_bytes > tolerance {
@@ -165,7 +165,7 @@ impl QueueBudget {
     ///
     /// If the capacity is unknown (0), all keys are assumed to have the same size.
     #[inline]
-    pub fn length(&mut self, share: f64, keys: u64, capacity_bytes: u64) -> u64 {
+    pub(super) fn length(&mut self, share: f64, keys: u64, capacity_bytes: u64) -> u64 {
         let CachedLength { uses_left, valid_until, .. } = self.cached;
         let is_recent =
             uses_left > 0 && self.totals.keys < valid_until.keys && self.totals.bytes < valid_until.bytes;

@@ -11,6 +11,8 @@
 //! [`admission_queue`](super::admission_queue).
 //!
 //! Source: Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache eviction", SOSP 2023.
+//!
+//! Ghosts and the admission queue take about 3 bytes per cached key, and count towards `maxmemory`.
 
 use super::ghosts::GhostQueue;
 use super::queue_budget::QueueBudget;
@@ -38,15 +40,15 @@ const MAIN_QUEUE_STAMP_OFFSET: u64 = 1 << 40;
 
 /// The queue that a key is in, and when it was enqueued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueuePosition {
-    pub is_main: bool,
+pub(super) struct QueuePosition {
+    pub(crate) is_main: bool,
     /// The enqueue stamp. Lower values are closer to the tail.
-    pub enqueued_at: u64,
+    pub(crate) enqueued_at: u64,
 }
 
 /// Global S3-FIFO state, in addition to the access bits of each entry.
 #[derive(Debug)]
-pub struct S3Fifo {
+pub(super) struct S3Fifo {
     /// Amount by which a queue's clock advances per enqueued key.
     step: u64,
     small_clock: u64,
@@ -78,7 +80,7 @@ impl Default for S3Fifo {
 impl S3Fifo {
     /// Prepares to evict from a cache of `keys` keys in `capacity_bytes`. Returns the small queue's target
     /// length in keys.
-    pub fn prepare_eviction(
+    pub(crate) fn prepare_eviction(
         &mut self,
         keys: u64,
         capacity_bytes: u64,
@@ -97,7 +99,7 @@ impl S3Fifo {
     }
 
     /// Returns the access bits for a new key. An unevictable key does not take up a position in the queue.
-    pub fn admit(&mut self, hash: u64, evictable: bool) -> u32 {
+    pub(crate) fn admit(&mut self, hash: u64, evictable: bool) -> u32 {
         if evictable && self.ghosts.take(hash, 0).is_some() {
             return self.enqueue_main(0);
         }
@@ -106,7 +108,7 @@ impl S3Fifo {
     }
 
     /// Returns the access bits for a new key with a known `frequency`; see [`S3Fifo::frequency`].
-    pub fn admit_with_frequency(&mut self, frequency: u8) -> u32 {
+    pub(crate) fn admit_with_frequency(&mut self, frequency: u8) -> u32 {
         let accesses = |above: u32| (u32::from(frequency) - above).min(FREQUENCY_MASK);
         if u32::from(frequency) >= MAIN_QUEUE_BIT {
             return self.enqueue_main(accesses(MAIN_QUEUE_BIT));
@@ -117,20 +119,20 @@ impl S3Fifo {
 
     /// Returns the access bits after one more access.
     #[inline]
-    pub fn touch(bits: u32) -> u32 {
+    pub(super) fn touch(bits: u32) -> u32 {
         if bits & FREQUENCY_MASK == FREQUENCY_MASK { bits } else { bits + 1 }
     }
 
     /// Returns the frequency: the access count (0 to 3) for a key in the small queue, or 4 plus that count
     /// for a key in the main queue.
     #[inline]
-    pub fn frequency(bits: u32) -> u8 {
+    pub(super) fn frequency(bits: u32) -> u8 {
         (bits & (MAIN_QUEUE_BIT | FREQUENCY_MASK)) as u8
     }
 
     /// Decodes a key's queue position from its access bits.
     #[inline]
-    pub fn position(&self, bits: u32) -> QueuePosition {
+    pub(super) fn position(&self, bits: u32) -> QueuePosition {
         let is_main = bits & MAIN_QUEUE_BIT != 0;
         let now = if is_main { self.main_clock } else { self.small_clock } / TICKS_PER_STAMP;
         let age = now.wrapping_sub(u64::from(bits >> STAMP_SHIFT)) & STAMP_MASK;
@@ -146,20 +148,20 @@ impl S3Fifo {
 
     /// Whether a key at this position has reached the tail of the small queue.
     #[inline]
-    pub fn is_at_small_queue_tail(&self, position: QueuePosition) -> bool {
+    pub(crate) fn is_at_small_queue_tail(&self, position: QueuePosition) -> bool {
         !position.is_main && self.small_clock / TICKS_PER_STAMP - position.enqueued_at >= self.small_length
     }
 
     /// Whether a key at this position is in the older half of the small queue, or past its tail.
     #[inline]
-    pub fn is_in_older_half(&self, position: QueuePosition) -> bool {
+    pub(crate) fn is_in_older_half(&self, position: QueuePosition) -> bool {
         !position.is_main
             && self.small_clock / TICKS_PER_STAMP - position.enqueued_at >= self.small_length / 2
     }
 
     /// Handles a key at the tail of its queue. Returns its new access bits if it is promoted to or reinserted
     /// into the main queue, or `None` if it should be evicted.
-    pub fn try_reinsert(&mut self, bits: u32) -> Option<u32> {
+    pub(crate) fn try_reinsert(&mut self, bits: u32) -> Option<u32> {
         let accesses = bits & FREQUENCY_MASK;
         if self.position(bits).is_main {
             (accesses > 0).then(|| self.enqueue_main(accesses - 1))
@@ -169,7 +171,7 @@ impl S3Fifo {
     }
 
     /// Records an evicted key in the ghost queue if it came from the small queue.
-    pub fn record_eviction(&mut self, position: QueuePosition, hash: u64) {
+    pub(crate) fn record_eviction(&mut self, position: QueuePosition, hash: u64) {
         if !position.is_main {
             self.ghosts.insert(hash, 0, 0);
         }

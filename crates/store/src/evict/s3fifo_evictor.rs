@@ -18,7 +18,7 @@ const REINSERTIONS_MAX: usize = 64;
 
 /// Selects victims according to [`S3Fifo`].
 #[derive(Debug, Default)]
-pub struct S3FifoEvictor {
+pub(super) struct S3FifoEvictor {
     sweep: Sweep,
     small: EvictionPool,
     main: EvictionPool,
@@ -28,7 +28,7 @@ pub struct S3FifoEvictor {
 
 impl S3FifoEvictor {
     /// Evicts one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
-    pub fn evict_one(
+    pub(super) fn evict_one(
         &mut self,
         keyspace: &mut Keyspace,
         scope: EvictionScope,

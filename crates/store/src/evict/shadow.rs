@@ -1,6 +1,8 @@
 //! Shadow caches, which simulate another cache size or policy for a sample of the keys.
 //!
 //! A shadow cache is a keyspace without values, managed by the real evictors.
+//!
+//! Shadow caches treat all keys as equal in size.
 
 use pycluster_hashing::Rng;
 use pycluster_memory::record_slab_bytes_change;
@@ -17,7 +19,7 @@ const KEY_BYTES: usize = HASH_TAG.len() + size_of::<u64>();
 const NEVER_EXPIRES_MS: i64 = i64::MAX;
 
 /// A simulated cache with its own policy and size.
-pub struct ShadowCache {
+pub(super) struct ShadowCache {
     pub policy: Policy,
     /// Size relative to the real cache.
     pub size_factor: f64,
@@ -34,7 +36,7 @@ impl std::fmt::Debug for ShadowCache {
 
 impl ShadowCache {
     /// Creates an empty shadow cache.
-    pub fn new(policy: Policy, size_factor: f64, seed: u64) -> Self {
+    pub(super) fn new(policy: Policy, size_factor: f64, seed: u64) -> Self {
         Self {
             policy,
             size_factor,
@@ -45,20 +47,20 @@ impl ShadowCache {
     }
 
     /// Applies the eviction settings and the current time, in milliseconds on the monotonic clock.
-    pub fn configure(&mut self, samples: usize, log_factor: u32, decay_minutes: u32, now_ms: u64) {
+    pub(super) fn configure(&mut self, samples: usize, log_factor: u32, decay_minutes: u32, now_ms: u64) {
         self.evictor.configure(self.policy, samples);
         self.keyspace.access_clock.configure(self.policy, log_factor, decay_minutes);
         self.keyspace.access_clock.set_time(now_ms);
     }
 
     /// Whether the cache has evicted a key. From then on, its misses are capacity misses.
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.keyspace.stats.evicted > 0
     }
 
     /// Replays an access to the real keyspace and returns true on a hit. `keys` is the real key count, scaled
     /// by the sampling rate.
-    pub fn replay(&mut self, access: AccessEvent, keys: f64) -> bool {
+    pub(super) fn replay(&mut self, access: AccessEvent, keys: f64) -> bool {
         let before = self.keyspace.slab_bytes();
         let found = self.apply(access, keys);
         // Slab memory is counted per keyspace, and nothing queries this keyspace, so count its memory as heap

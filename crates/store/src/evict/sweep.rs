@@ -13,7 +13,7 @@ const BATCH_CAPACITY: usize = 80;
 /// The position of the cyclic scan. It visits every key equally often, whereas random sampling would miss
 /// some of the best candidates for a long time.
 #[derive(Debug, Default)]
-pub struct Sweep {
+pub(super) struct Sweep {
     /// The scan cursor of each database.
     cursors: Vec<u64>,
     /// Keys sampled so far. Used as the next rank among keys with a TTL, because a scan cannot select only
@@ -34,26 +34,26 @@ pub struct EvictionScope {
 
 impl EvictionScope {
     /// Returns the number of evictable keys.
-    pub fn len(self, keyspace: &Keyspace) -> u64 {
+    pub(super) fn len(self, keyspace: &Keyspace) -> u64 {
         if self.volatile_only { keyspace.volatile_len() } else { keyspace.total_len() }
     }
 
     /// Whether `entry` is evictable.
-    pub fn contains(self, entry: EntryRef<'_>) -> bool {
+    pub(super) fn contains(self, entry: EntryRef<'_>) -> bool {
         !self.volatile_only || entry.expiry_ms().is_some()
     }
 }
 
 impl Sweep {
     /// Counts one eviction and returns whether it needs a new batch of samples.
-    pub fn tick_and_check_batch_due(&mut self) -> bool {
+    pub(crate) fn tick_and_check_batch_due(&mut self) -> bool {
         let is_due = self.remaining == 0;
         self.remaining = self.remaining.saturating_sub(1);
         is_due
     }
 
     /// Calls `visit` with the database number and entry of the next keys in each database.
-    pub fn next_batch(
+    pub(crate) fn next_batch(
         &mut self,
         keyspace: &Keyspace,
         scope: EvictionScope,

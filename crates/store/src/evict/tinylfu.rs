@@ -10,6 +10,12 @@
 //!
 //! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017;
 //! Einziger, Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
+//!
+//! Ghosts and the admission queue take 4 to 7 bytes per cached key, depending on the window size, and count
+//! towards `maxmemory`.
+//!
+//! Hill climbing fails for bursty keys if the window is far too small, because one step produces no hits. The
+//! window therefore also grows while second accesses to recently evicted keys outnumber cache hits.
 
 use super::ghosts::{FREQUENCY_MAX, GhostQueue};
 use super::queue_budget::QueueBudget;
@@ -49,7 +55,7 @@ const STEP_RESTART_THRESHOLD: f64 = 0.05;
 
 /// Global W-TinyLFU state, in addition to the access bits of each entry.
 #[derive(Debug)]
-pub struct TinyLfu {
+pub(super) struct TinyLfu {
     /// Amount by which the clock advances per new key.
     step: u64,
     clock: u64,
@@ -126,12 +132,17 @@ impl Window {
 
 impl TinyLfu {
     /// Returns a copy that decodes access bits as this instance does now, but has no ghost entries.
-    pub fn snapshot(&self) -> Self {
+    pub(super) fn snapshot(&self) -> Self {
         Self { clock: self.clock, step: self.step, epoch: self.epoch, ..Self::default() }
     }
 
     /// Prepares to evict from a cache of `keys` keys in `capacity_bytes`.
-    pub fn prepare_eviction(&mut self, keys: u64, capacity_bytes: u64, queue_budget: &mut QueueBudget) {
+    pub(crate) fn prepare_eviction(
+        &mut self,
+        keys: u64,
+        capacity_bytes: u64,
+        queue_budget: &mut QueueBudget,
+    ) {
         self.keys = keys;
         self.window_keys = queue_budget.length(self.window.share, keys, capacity_bytes);
         self.step = (TICKS_PER_STAMP * DISTINCT_STAMPS_MAX / keys.max(1)).clamp(1, TICKS_PER_STAMP);
@@ -139,7 +150,7 @@ impl TinyLfu {
     }
 
     /// Returns the access bits for a new key. An unevictable key does not take up a position in the window.
-    pub fn admit(&mut self, hash: u64, evictable: bool) -> u32 {
+    pub(crate) fn admit(&mut self, hash: u64, evictable: bool) -> u32 {
         if !evictable {
             return self.new_key_bits(1);
         }
@@ -160,14 +171,14 @@ impl TinyLfu {
     }
 
     /// Returns the access bits for a new key with a known access count.
-    pub fn admit_with_frequency(&mut self, accesses: u8) -> u32 {
+    pub(crate) fn admit_with_frequency(&mut self, accesses: u8) -> u32 {
         self.clock += self.step;
         self.new_key_bits(accesses.min(FREQUENCY_MAX))
     }
 
     /// Returns the access bits after one more access.
     #[inline]
-    pub fn touch(&mut self, bits: u32) -> u32 {
+    pub(super) fn touch(&mut self, bits: u32) -> u32 {
         self.window.hits += 1;
         self.window.requests += 1;
         let count = self.frequency(bits);
@@ -180,7 +191,7 @@ impl TinyLfu {
 
     /// Returns a key's access count, halved for each epoch since it was last updated.
     #[inline]
-    pub fn frequency(&self, bits: u32) -> u8 {
+    pub(super) fn frequency(&self, bits: u32) -> u8 {
         let halvings = u32::from(self.epoch).wrapping_sub(bits >> EPOCH_SHIFT) & EPOCH_MASK;
         ((bits & COUNT_MASK) >> halvings) as u8
     }
@@ -188,14 +199,14 @@ impl TinyLfu {
     /// Returns a key's age in stamps. The key is in the window if its age is less than
     /// [`window_length`](Self::window_length).
     #[inline]
-    pub fn age(&self, bits: u32) -> u64 {
+    pub(super) fn age(&self, bits: u32) -> u64 {
         (self.clock / TICKS_PER_STAMP).wrapping_sub(u64::from(bits >> STAMP_SHIFT)) & STAMP_MASK
     }
 
     /// Returns the eviction score. The highest score is evicted first: the least frequently used key, then
     /// the largest, then the newest.
     #[inline]
-    pub fn score(&self, bits: u32, bytes: u64) -> u64 {
+    pub(super) fn score(&self, bits: u32, bytes: u64) -> u64 {
         let size_class = u64::from(bytes.max(1).ilog2() / SIZE_CLASS_BITS);
         let inserted_at = (self.clock / TICKS_PER_STAMP).saturating_sub(self.age(bits));
         u64::from(FREQUENCY_MAX - self.frequency(bits)) << SCORE_SHIFT
@@ -205,22 +216,22 @@ impl TinyLfu {
 
     /// Extracts the access count from a score.
     #[inline]
-    pub fn frequency_from_score(score: u64) -> u8 {
+    pub(crate) fn frequency_from_score(score: u64) -> u8 {
         FREQUENCY_MAX - (score >> SCORE_SHIFT) as u8
     }
 
     /// Returns the length of the window in stamps.
-    pub fn window_length(&self) -> u64 {
+    pub(crate) fn window_length(&self) -> u64 {
         self.window_keys * self.step / TICKS_PER_STAMP
     }
 
     /// Returns the number of keys in the window, or 0 if the window is too large to track in a queue.
-    pub fn admission_queue_len(&self) -> u64 {
+    pub(crate) fn admission_queue_len(&self) -> u64 {
         if self.window.share <= QUEUED_WINDOW_SHARE_MAX { self.window_keys } else { 0 }
     }
 
     /// Records an evicted key in the ghost queue.
-    pub fn record_eviction(&mut self, bits: u32, hash: u64) {
+    pub(crate) fn record_eviction(&mut self, bits: u32, hash: u64) {
         let accesses = self.frequency(bits);
         self.ghosts.insert(hash, accesses, self.epoch);
     }

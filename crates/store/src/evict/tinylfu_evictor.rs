@@ -21,7 +21,7 @@ const RESAMPLES_MAX: usize = 4;
 
 /// Selects victims according to [`TinyLfu`].
 #[derive(Debug, Default)]
-pub struct TinyLfuEvictor {
+pub(super) struct TinyLfuEvictor {
     sweep: Sweep,
     pool: EvictionPool,
     /// Keys that have left the window since the last sample.
@@ -34,7 +34,7 @@ pub struct TinyLfuEvictor {
 
 impl TinyLfuEvictor {
     /// Evicts one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
-    pub fn evict_one(
+    pub(super) fn evict_one(
         &mut self,
         keyspace: &mut Keyspace,
         scope: EvictionScope,

@@ -12,7 +12,7 @@ const MEMBER_BYTES: u64 = 64;
 
 /// Returns the approximate size of a stored key and its value, in bytes.
 #[inline(always)]
-pub fn weight(entry: EntryRef<'_>) -> u64 {
+pub(super) fn weight(entry: EntryRef<'_>) -> u64 {
     let value_bytes = match (entry.object(), entry.value()) {
         (Some(object), _) => object_bytes(object),
         (None, Value::Int(_)) => 0,
@@ -24,7 +24,7 @@ pub fn weight(entry: EntryRef<'_>) -> u64 {
 
 /// Returns the [`weight`] that `key` will have with `value`.
 #[inline]
-pub fn weight_of_new_value(key: &[u8], value: &NewValue<'_>) -> u64 {
+pub(crate) fn weight_of_new_value(key: &[u8], value: &NewValue<'_>) -> u64 {
     let value_bytes = match value {
         NewValue::Object(object) => object_bytes(object),
         _ => value.len_bytes() as u64,

@@ -17,7 +17,7 @@ const REWRITE_CHUNK_BYTES: usize = 64 << 10;
 /// The iterator of the first chunk, which holds the layout.
 pub const HEADER_ITERATOR: u64 = 1;
 
-pub static BLOOM_TYPE: ExtensionType = extension_type::<BloomLayout>("MBbloom--");
+pub(crate) static BLOOM_TYPE: ExtensionType = extension_type::<BloomLayout>("MBbloom--");
 pub static CUCKOO_TYPE: ExtensionType = extension_type::<CuckooLayout>("MBbloomCF");
 
 /// How many filters this process has loaded from RDB data or from chunks. A client's penetration guard uses

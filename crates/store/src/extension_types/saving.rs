@@ -2,10 +2,10 @@
 
 use crate::collections::extension::{FieldSink, ModuleField};
 
-pub const SAVE_STEP_BYTES: usize = 64 << 10;
+pub(crate) const SAVE_STEP_BYTES: usize = 64 << 10;
 
 /// Writes the next part of a string field, from offset `start`. Returns the offset of the following part.
-pub fn save_string_step(bytes: &[u8], start: usize, out: &mut dyn FieldSink) -> usize {
+pub(crate) fn save_string_step(bytes: &[u8], start: usize, out: &mut dyn FieldSink) -> usize {
     let end = bytes.len().min(start + SAVE_STEP_BYTES);
     if bytes.len() <= SAVE_STEP_BYTES {
         out.write(ModuleField::String(bytes));

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 /// One in this many keys is sampled, selected by hash.
-pub const KEYS_PER_SAMPLE: u64 = 128;
+pub(crate) const KEYS_PER_SAMPLE: u64 = 128;
 /// Position of the hash bits used for sampling. Neither the tables nor the ghost queue use these bits.
 const SAMPLE_SHIFT: u32 = 13;
 /// A selector that matches no key.

@@ -10,17 +10,17 @@ const FLAG_OBJECT: u64 = 0b010;
 
 /// Number of hash bits that define a table's order. The upper 24 select the segment, and the lower 16 are the
 /// cell's tag.
-pub const ORDER_BITS: u32 = 40;
+pub(crate) const ORDER_BITS: u32 = 40;
 
 /// Returns the sort key of a hash in a table: its upper 40 bits.
 #[inline]
-pub fn sort_key_of(hash: u64) -> u64 {
+pub(crate) fn sort_key_of(hash: u64) -> u64 {
     hash >> (64 - ORDER_BITS)
 }
 
 /// Returns the tag of a hash: the lower 16 bits of its sort key.
 #[inline]
-pub fn tag_of(hash: u64) -> u16 {
+pub(crate) fn tag_of(hash: u64) -> u16 {
     sort_key_of(hash) as u16
 }
 
@@ -50,7 +50,7 @@ impl Cell {
 
     /// Returns this cell with its pointer replaced.
     #[inline]
-    pub fn with_pointer(self, pointer: NonNull<u8>) -> Self {
+    pub(crate) fn with_pointer(self, pointer: NonNull<u8>) -> Self {
         let address = pointer.as_ptr().expose_provenance() as u64;
         debug_assert_eq!(address & !POINTER_MASK, 0);
         Self(self.0 & !POINTER_MASK | address)
@@ -58,25 +58,25 @@ impl Cell {
 
     /// Whether the record has a TTL.
     #[inline]
-    pub fn is_volatile(self) -> bool {
+    pub(crate) fn is_volatile(self) -> bool {
         self.0 & FLAG_VOLATILE != 0
     }
 
     /// Returns this cell with the volatile flag set or cleared.
     #[inline]
-    pub fn with_volatile(self, volatile: bool) -> Self {
+    pub(crate) fn with_volatile(self, volatile: bool) -> Self {
         Self(self.0 & !FLAG_VOLATILE | (u64::from(volatile) * FLAG_VOLATILE))
     }
 
     /// Whether the record is a keyspace entry whose value is an `Object`, which has allocations of its own.
     #[inline]
-    pub fn has_object(self) -> bool {
+    pub(crate) fn has_object(self) -> bool {
         self.0 & FLAG_OBJECT != 0
     }
 
     /// Returns this cell with the object flag set or cleared.
     #[inline]
-    pub fn with_object(self, object: bool) -> Self {
+    pub(crate) fn with_object(self, object: bool) -> Self {
         Self(self.0 & !FLAG_OBJECT | (u64::from(object) * FLAG_OBJECT))
     }
 
@@ -94,7 +94,7 @@ impl Cell {
 
     /// Returns the lowest raw value of any cell with this tag.
     #[inline]
-    pub fn min_with_tag(tag: u16) -> u64 {
+    pub(crate) fn min_with_tag(tag: u16) -> u64 {
         u64::from(tag) << POINTER_BITS
     }
 }

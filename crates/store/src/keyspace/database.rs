@@ -3,7 +3,6 @@
 mod expiry;
 mod hash_order;
 
-pub use expiry::TtlSample;
 pub use hash_order::KeyPosition;
 
 use std::collections::BTreeSet;
@@ -104,7 +103,7 @@ impl Database {
     }
 
     /// Returns the number of hidden keys.
-    pub fn hidden_len(&self) -> u64 {
+    pub(crate) fn hidden_len(&self) -> u64 {
         self.hidden_total.keys
     }
 
@@ -188,7 +187,7 @@ impl Database {
     /// Returns the first entry whose tag matches `hash`, without comparing keys. Returns `None` if the slot
     /// is hidden.
     #[inline]
-    pub fn find_by_hash(&self, slot: SlotIndex, hash: u64) -> Option<EntryRef<'_>> {
+    pub(crate) fn find_by_hash(&self, slot: SlotIndex, hash: u64) -> Option<EntryRef<'_>> {
         self.tables.get(slot.index()).filter(|_| !self.is_hidden(slot))?.find_by_hash(hash)
     }
 
@@ -343,7 +342,7 @@ impl Database {
     /// Visits up to `count` keys in table order, starting at `rank` and wrapping around at the end. With
     /// `volatile_only`, only keys with a TTL are visited. `rank` must be less than the number of eligible
     /// keys.
-    pub fn visit_from<'a>(
+    pub(crate) fn visit_from<'a>(
         &'a self,
         rank: u64,
         count: usize,

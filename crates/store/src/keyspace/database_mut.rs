@@ -361,7 +361,7 @@ impl DatabaseMut<'_> {
 
     /// Sets the type-specific flag of a packed collection.
     #[inline]
-    pub fn set_packed_flag(&mut self, key: &HashedKey<'_>, flag: bool) {
+    pub(crate) fn set_packed_flag(&mut self, key: &HashedKey<'_>, flag: bool) {
         if let Some(mut entry) = self.find_mut(key) {
             entry.set_packed_flag(flag);
         }

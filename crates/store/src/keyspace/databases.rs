@@ -45,12 +45,12 @@ impl Databases {
     }
 
     /// Returns the numbers of the allocated databases in ascending order. Only these can contain keys.
-    pub fn allocated_numbers(&self) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn allocated_numbers(&self) -> impl Iterator<Item = usize> + '_ {
         (0..self.preallocated).chain(self.indexes.keys().copied())
     }
 
     /// Returns the next allocated database after `number`, wrapping around to 0.
-    pub fn next_allocated_number(&self, number: usize) -> usize {
+    pub(crate) fn next_allocated_number(&self, number: usize) -> usize {
         let next = number + 1;
         if next < self.preallocated {
             return next;

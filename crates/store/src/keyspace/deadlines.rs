@@ -15,7 +15,7 @@ pub(super) const GROUP_SLOTS: usize = 128;
 pub(super) const GROUP_COUNT: usize = SLOT_COUNT as usize / GROUP_SLOTS;
 
 /// Sentinel expiry time that means "never".
-pub const NEVER_MS: i64 = i64::MAX;
+pub(crate) const NEVER_MS: i64 = i64::MAX;
 
 /// Lower bounds on the expiry times in each slot of a database. Allocated when the first TTL is set.
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(super) struct SlotDeadlines {
 impl SlotDeadlines {
     /// Records that a key in `slot` expires at `expiry_ms` (Unix time).
     #[inline]
-    pub fn record(&mut self, slot: SlotIndex, expiry_ms: i64) {
+    pub(super) fn record(&mut self, slot: SlotIndex, expiry_ms: i64) {
         if self.slots.is_empty() {
             self.allocate();
         }
@@ -46,7 +46,7 @@ impl SlotDeadlines {
     }
 
     /// Replaces the lower bound of `slot`. Unlike `record`, this can raise it.
-    pub fn set(&mut self, slot: SlotIndex, earliest_ms: i64) {
+    pub(super) fn set(&mut self, slot: SlotIndex, earliest_ms: i64) {
         if let Some(old_ms) = self.slots.get_mut(slot.index()) {
             *old_ms = NEVER_MS;
             self.record(slot, earliest_ms);
@@ -54,7 +54,7 @@ impl SlotDeadlines {
     }
 
     /// Returns the first slot, starting at `from`, that may contain expired keys.
-    pub fn next_due(&mut self, from: usize, now_ms: i64) -> Option<SlotIndex> {
+    pub(crate) fn next_due(&mut self, from: usize, now_ms: i64) -> Option<SlotIndex> {
         for group in from / GROUP_SLOTS..self.groups.len() {
             if self.groups[group] > now_ms {
                 continue;
@@ -71,7 +71,7 @@ impl SlotDeadlines {
     }
 
     /// Returns a lower bound on the next expiry time in any slot.
-    pub fn earliest_ms(&self) -> i64 {
+    pub(super) fn earliest_ms(&self) -> i64 {
         self.groups.iter().copied().min().unwrap_or(NEVER_MS)
     }
 }
@@ -82,17 +82,17 @@ pub(super) struct FieldDeadlines(BTreeSet<(i64, Box<[u8]>)>);
 
 impl FieldDeadlines {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Reschedules the hash at `key` from `from_ms` to `to_ms`. `NEVER_MS` means unscheduled.
-    pub fn reschedule(&mut self, key: &[u8], from_ms: i64, to_ms: i64) {
+    pub(crate) fn reschedule(&mut self, key: &[u8], from_ms: i64, to_ms: i64) {
         let mut item = (from_ms, key.into());
         if from_ms != NEVER_MS {
             self.0.remove(&item);
@@ -104,7 +104,7 @@ impl FieldDeadlines {
     }
 
     /// Removes and returns the key of a hash that may have expired fields.
-    pub fn pop_due(&mut self, now_ms: i64) -> Option<Box<[u8]>> {
+    pub(super) fn pop_due(&mut self, now_ms: i64) -> Option<Box<[u8]>> {
         if self.earliest_ms() > now_ms {
             return None;
         }
@@ -112,7 +112,7 @@ impl FieldDeadlines {
     }
 
     /// Returns the time of the earliest scheduled check.
-    pub fn earliest_ms(&self) -> i64 {
+    pub(super) fn earliest_ms(&self) -> i64 {
         self.0.first().map_or(NEVER_MS, |(due_ms, _)| *due_ms)
     }
 }

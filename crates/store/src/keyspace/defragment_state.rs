@@ -27,12 +27,12 @@ pub(super) struct Defragmentation {
     /// Large collections from the last segment whose blocks still have to be checked. `collection_cursor` is
     /// the cursor within the last of these collections.
     pub collections: Vec<Box<[u8]>>,
-    pub collection_cursor: u128,
+    pub(crate) collection_cursor: u128,
     /// Unused bytes that the previous round could not reclaim.
-    pub unreclaimed_bytes: u64,
+    pub(crate) unreclaimed_bytes: u64,
     /// Value of `stats.hits` when the current round started. `unused_before` is the unused bytes at that
     /// time.
-    pub hits_before: u64,
-    pub unused_before: u64,
+    pub(crate) hits_before: u64,
+    pub(crate) unused_before: u64,
     pub stats: DefragmentationStats,
 }

@@ -22,16 +22,16 @@ const _: () =
 /// Byte offsets and lengths of the parts of an entry.
 #[derive(Clone, Copy)]
 pub(super) struct Layout {
-    pub key_start: usize,
+    pub(crate) key_start: usize,
     pub key_bytes: usize,
-    pub value_start: usize,
+    pub(crate) value_start: usize,
     pub value_bytes: usize,
 }
 
 impl Layout {
     /// Computes the layout from the header. `value_bytes` is the inline size of the value.
     #[inline]
-    pub fn new(header: Header, key_bytes: usize, value_bytes: usize) -> Self {
+    pub(super) fn new(header: Header, key_bytes: usize, value_bytes: usize) -> Self {
         let key_start = header.key_start();
         let key_end = key_start + key_bytes;
         // Align pointer values so that they can be borrowed in place.
@@ -42,7 +42,7 @@ impl Layout {
 
     /// Returns the total size of the entry in bytes.
     #[inline]
-    pub fn size(self) -> usize {
+    pub(super) fn size(self) -> usize {
         self.value_start + self.value_bytes
     }
 }

@@ -11,7 +11,7 @@ use crate::collections::Object;
 
 /// Maximum size of a value stored inline in its entry. Longer values get a separate allocation, which replies
 /// share without copying.
-pub const EMBEDDED_VALUE_BYTES_MAX: usize = 16 << 10;
+pub(crate) const EMBEDDED_VALUE_BYTES_MAX: usize = 16 << 10;
 
 /// A value in the representation that the entry will use.
 pub(super) enum Payload<'a> {
@@ -36,7 +36,7 @@ pub(super) struct EntryBuilder<'a> {
 impl<'a> EntryBuilder<'a> {
     /// Prepares an entry for `key` and `value`.
     #[inline]
-    pub fn new(key: &'a [u8], value: NewValue<'a>, expiry_ms: Option<i64>, access: u32) -> Self {
+    pub(super) fn new(key: &'a [u8], value: NewValue<'a>, expiry_ms: Option<i64>, access: u32) -> Self {
         let mut value_type = ValueType::String;
         let mut raw = matches!(value, NewValue::Raw(_));
         let payload = match value {
@@ -61,13 +61,13 @@ impl<'a> EntryBuilder<'a> {
 
     /// Adds memcached item metadata.
     #[inline]
-    pub fn with_item(self, item: Item) -> Self {
+    pub(crate) fn with_item(self, item: Item) -> Self {
         Self { item, header: self.header.with_item(!item.is_default()), ..self }
     }
 
     /// Prepares a copy of `entry` with the given key and expiry. A large string is shared. An object is not
     /// copied: the caller passes the new entry's object as `object`.
-    pub fn from_entry(
+    pub(super) fn from_entry(
         entry: EntryRef<'a>,
         object: Option<Box<Object>>,
         key: &'a [u8],
@@ -129,7 +129,7 @@ impl<'a> EntryBuilder<'a> {
 
     /// Returns the size of the entry in bytes.
     #[inline]
-    pub fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         self.layout().size()
     }
 
@@ -139,7 +139,7 @@ impl<'a> EntryBuilder<'a> {
     /// `block` must be 8-byte aligned and valid for writes of `size()` bytes, and must not overlap the key or
     /// value.
     #[inline]
-    pub unsafe fn write(self, block: NonNull<u8>, epoch: Epoch) {
+    pub(super) unsafe fn write(self, block: NonNull<u8>, epoch: Epoch) {
         let Layout { key_start, key_bytes, value_start, .. } = self.layout();
         // SAFETY: every offset comes from the same layout as `size()`, so all writes are inside `block`,
         // which the caller guarantees is 8-byte aligned and disjoint from the key and value. The header,

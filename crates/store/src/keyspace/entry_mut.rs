@@ -21,7 +21,7 @@ pub(super) struct EntryBox(NonNull<u8>);
 impl EntryBox {
     /// Allocates and writes a new entry.
     #[inline]
-    pub fn build(store: &mut Store, builder: EntryBuilder<'_>) -> EntryBox {
+    pub(super) fn build(store: &mut Store, builder: EntryBuilder<'_>) -> EntryBox {
         let block = store.slabs.allocate(builder.size());
         // SAFETY: the block was just allocated with `builder.size()` bytes and is 8-byte aligned. Being new,
         // it cannot overlap the key or value that `builder` borrows.
@@ -35,18 +35,18 @@ impl EntryBox {
     /// `pointer` must point to a live entry. The cell must not be dereferenced again unless the entry is
     /// stored back into it.
     #[inline]
-    pub unsafe fn from_pointer(pointer: NonNull<u8>) -> Self {
+    pub(crate) unsafe fn from_pointer(pointer: NonNull<u8>) -> Self {
         Self(pointer)
     }
 
     /// Gives up ownership and returns the pointer, to be stored in a cell.
     #[inline]
-    pub fn into_pointer(self) -> NonNull<u8> {
+    pub(crate) fn into_pointer(self) -> NonNull<u8> {
         self.0
     }
 
     #[inline]
-    pub fn get(&self) -> EntryRef<'_> {
+    pub(super) fn get(&self) -> EntryRef<'_> {
         // SAFETY: `self` owns a live entry, and the result borrows `self`, so the entry is not replaced or
         // freed while the result is in use.
         unsafe { EntryRef::from_pointer(self.0) }
@@ -55,7 +55,7 @@ impl EntryBox {
     /// Frees the entry and its value, after writing the entry to the snapshot in progress if necessary. `db`
     /// is the number of the entry's database in that snapshot.
     #[inline]
-    pub fn dispose(self, store: &mut Store, db: usize) {
+    pub(super) fn dispose(self, store: &mut Store, db: usize) {
         if store.is_snapshotted(self.get()) {
             self.free(store);
         } else {
@@ -65,7 +65,7 @@ impl EntryBox {
 
     /// Frees the entry and its value without notifying the snapshot.
     #[inline]
-    pub fn free(self, store: &mut Store) {
+    pub(super) fn free(self, store: &mut Store) {
         self.drop_value(store);
         self.free_block(store);
     }
@@ -73,13 +73,13 @@ impl EntryBox {
     /// Writes the entry to the snapshot in progress, if necessary, before it is modified or moved. `db` is as
     /// for [`EntryBox::dispose`].
     #[inline]
-    pub fn copy_on_write(&mut self, store: &mut Store, db: usize) {
+    pub(crate) fn copy_on_write(&mut self, store: &mut Store, db: usize) {
         // SAFETY: `self` owns a live entry, and `&mut self` rules out other references to it.
         unsafe { EntryMut::from_pointer(self.0) }.copy_on_write(store, db);
     }
 
     /// Clears the CAS token of a value that moves to another database.
-    pub fn clear_cas(&mut self) {
+    pub(crate) fn clear_cas(&mut self) {
         if self.get().header().has_item() {
             let item = self.get().memcached_item().without_cas();
             // SAFETY: `self` owns a live entry, and `&mut self` rules out other references to it.
@@ -98,7 +98,7 @@ impl EntryBox {
     /// Replaces the entry with `builder` and frees the old value. The block is reused if the size class is
     /// the same and no snapshot needs the old entry; otherwise the address changes.
     #[inline]
-    pub fn overwrite(self, store: &mut Store, db: usize, builder: EntryBuilder<'_>) -> EntryBox {
+    pub(crate) fn overwrite(self, store: &mut Store, db: usize, builder: EntryBuilder<'_>) -> EntryBox {
         if SlabAllocator::usable_bytes(self.get().layout().size())
             != SlabAllocator::usable_bytes(builder.size())
             || !store.is_snapshotted(self.get())
@@ -115,7 +115,7 @@ impl EntryBox {
     }
 
     /// Returns the entry with a different expiry. The address may change.
-    pub fn with_expiry(mut self, store: &mut Store, db: usize, expiry_ms: Option<i64>) -> EntryBox {
+    pub(crate) fn with_expiry(mut self, store: &mut Store, db: usize, expiry_ms: Option<i64>) -> EntryBox {
         self.copy_on_write(store, db);
         let entry = self.get();
         if let (Some(expiry_ms), true) = (expiry_ms, entry.header().has_expiry()) {
@@ -132,7 +132,7 @@ impl EntryBox {
     }
 
     /// Returns the entry with different memcached metadata. The address may change.
-    pub fn with_item(mut self, store: &mut Store, db: usize, item: Item) -> EntryBox {
+    pub(crate) fn with_item(mut self, store: &mut Store, db: usize, item: Item) -> EntryBox {
         self.copy_on_write(store, db);
         let entry = self.get();
         if entry.header().has_item() {
@@ -162,7 +162,7 @@ impl EntryBox {
     }
 
     /// Returns an entry with the same value and TTL under another key.
-    pub fn with_key(mut self, store: &mut Store, db: usize, key: &[u8]) -> EntryBox {
+    pub(super) fn with_key(mut self, store: &mut Store, db: usize, key: &[u8]) -> EntryBox {
         self.copy_on_write(store, db);
         let entry = self.get();
         let object = self.take_object();
@@ -176,7 +176,7 @@ impl EntryBox {
 
     /// Returns a reallocated entry with `splice` applied to its packed value. The entry must already have
     /// been written to any snapshot in progress.
-    pub fn with_splice(self, store: &mut Store, splice: Splice<'_>) -> EntryBox {
+    pub(crate) fn with_splice(self, store: &mut Store, splice: Splice<'_>) -> EntryBox {
         let entry = self.get();
         let Layout { value_start, value_bytes, .. } = entry.layout();
         let Splice { at, remove, insert } = splice;
@@ -267,7 +267,7 @@ impl<'a> EntryMut<'a> {
 
     /// Converts this into a shared reference with the same lifetime.
     #[inline]
-    pub fn into_ref(self) -> EntryRef<'a> {
+    pub(crate) fn into_ref(self) -> EntryRef<'a> {
         self.0
     }
 
@@ -304,7 +304,7 @@ impl<'a> EntryMut<'a> {
 
     /// Marks the value as fetched by a memcached client.
     #[inline]
-    pub fn set_fetched(&mut self) {
+    pub(crate) fn set_fetched(&mut self) {
         if !self.0.is_fetched() {
             self.set_header(self.0.header().with_fetched_flag());
         }
@@ -331,7 +331,7 @@ impl<'a> EntryMut<'a> {
     /// Replaces an integer in place. Returns false if the value is not an integer, or if the new integer
     /// needs a different encoding.
     #[inline]
-    pub fn set_int(&mut self, value: i64) -> bool {
+    pub(crate) fn set_int(&mut self, value: i64) -> bool {
         self.clear_cas();
         let header = self.0.header();
         match (header.encoding(), u16::try_from(value)) {
@@ -349,7 +349,7 @@ impl<'a> EntryMut<'a> {
 
     /// Resizes an inline string in place, zero-padding it, and marks it as raw. Returns the value, or `None`
     /// if it is not inline or the new length needs a different size class.
-    pub fn resize_value(&mut self, length: usize) -> Option<&mut [u8]> {
+    pub(crate) fn resize_value(&mut self, length: usize) -> Option<&mut [u8]> {
         self.clear_cas();
         let header = self.0.header();
         let Layout { value_start, value_bytes, .. } = self.0.layout();
@@ -399,7 +399,7 @@ impl<'a> EntryMut<'a> {
     }
 
     /// Sets the type-specific flag of a packed value.
-    pub fn set_packed_flag(&mut self, flag: bool) {
+    pub(crate) fn set_packed_flag(&mut self, flag: bool) {
         self.set_header(self.0.header().with_raw(flag));
     }
 
@@ -417,7 +417,7 @@ impl<'a> EntryMut<'a> {
 
     /// Returns a large string for modification. It is cloned first if it is shared, for example with replies
     /// that are still being sent.
-    pub fn large_value_mut(&mut self) -> Option<&mut Vec<u8>> {
+    pub(crate) fn large_value_mut(&mut self) -> Option<&mut Vec<u8>> {
         self.clear_cas();
         if self.0.header().encoding() != Encoding::Large {
             return None;

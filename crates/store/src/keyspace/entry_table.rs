@@ -25,20 +25,20 @@ const PREFETCH_CACHE_LINES: usize = 3;
 pub(super) struct EntryTable(Table);
 
 impl EntryTable {
-    pub const EMPTY: EntryTable = EntryTable(Table::EMPTY);
+    pub(super) const EMPTY: EntryTable = EntryTable(Table::EMPTY);
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
     #[inline]
-    pub fn volatile_len(&self) -> usize {
+    pub(super) fn volatile_len(&self) -> usize {
         self.0.volatile_len()
     }
 
     /// Returns the memory used by the table, excluding its entries.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.0.memory_bytes()
     }
 
@@ -48,7 +48,7 @@ impl EntryTable {
     }
 
     #[inline]
-    pub fn find(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
+    pub(super) fn find(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         // SAFETY: every cell points to a live entry that the table owns. The result borrows `self`, so the
         // entry cannot be modified or freed while it is in use.
         self.pointer(key).map(|pointer| unsafe { EntryRef::from_pointer(pointer) })
@@ -56,7 +56,7 @@ impl EntryTable {
 
     /// Returns the first entry whose tag matches `hash`, without comparing keys.
     #[inline]
-    pub fn find_by_hash(&self, hash: u64) -> Option<EntryRef<'_>> {
+    pub(crate) fn find_by_hash(&self, hash: u64) -> Option<EntryRef<'_>> {
         // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self`, which
         // prevents modification.
         self.0.find(hash, |_| true).map(|cell| unsafe { EntryRef::from_pointer(cell.pointer()) })
@@ -67,7 +67,12 @@ impl EntryTable {
     ///
     /// In all methods of this type, `db` is the number of the table's database in that snapshot.
     #[inline]
-    pub fn find_mut(&mut self, store: &mut Store, db: usize, key: &HashedKey<'_>) -> Option<EntryMut<'_>> {
+    pub(super) fn find_mut(
+        &mut self,
+        store: &mut Store,
+        db: usize,
+        key: &HashedKey<'_>,
+    ) -> Option<EntryMut<'_>> {
         // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self` mutably,
         // so no other reference to the entry exists.
         let mut entry = self.pointer(key).map(|pointer| unsafe { EntryMut::from_pointer(pointer) })?;
@@ -76,7 +81,7 @@ impl EntryTable {
     }
 
     /// Sets a key's access bits. This does not trigger a copy-on-write for a snapshot in progress.
-    pub fn set_access(&mut self, key: &HashedKey<'_>, access: u32) {
+    pub(super) fn set_access(&mut self, key: &HashedKey<'_>, access: u32) {
         if let Some(pointer) = self.pointer(key) {
             // SAFETY: the cell points to a live entry that the table owns, and `&mut self` rules out other
             // references to it.
@@ -85,20 +90,20 @@ impl EntryTable {
     }
 
     /// Returns the scan position of `key`, whether or not it exists; see [`Table::scan_position`].
-    pub fn scan_position(&self, key: &HashedKey<'_>) -> u64 {
+    pub(crate) fn scan_position(&self, key: &HashedKey<'_>) -> u64 {
         self.0.scan_position(key.hash)
     }
 
     /// Prefetches the cells that `find` will probe.
     #[inline]
-    pub fn prefetch_cells(&self, key: &HashedKey<'_>) {
+    pub(super) fn prefetch_cells(&self, key: &HashedKey<'_>) {
         prefetch(self.0.probe_address(key.hash));
     }
 
     /// Reads the cells and prefetches the entry that `find` will probably return. Returns false if `find`
     /// will return `None`.
     #[inline(always)]
-    pub fn prefetch_entry(&self, key: &HashedKey<'_>) -> bool {
+    pub(super) fn prefetch_entry(&self, key: &HashedKey<'_>) -> bool {
         let cell = self.0.find(key.hash, |_| true);
         if let Some(cell) = cell {
             // The entry's size is unknown until it is loaded, so prefetch a fixed number of lines.
@@ -110,13 +115,13 @@ impl EntryTable {
 
     /// Prefetches the cells that inserting `key` will shift.
     #[inline]
-    pub fn prefetch_insert(&self, key: &HashedKey<'_>) {
+    pub(super) fn prefetch_insert(&self, key: &HashedKey<'_>) {
         self.0.prefetch_insert(key.hash);
     }
 
     /// Replaces the entry for `key` with the result of `modify`. Returns false if the key does not exist.
     #[inline]
-    pub fn modify(&mut self, key: &HashedKey<'_>, modify: impl FnOnce(EntryBox) -> EntryBox) -> bool {
+    pub(super) fn modify(&mut self, key: &HashedKey<'_>, modify: impl FnOnce(EntryBox) -> EntryBox) -> bool {
         let matches = |cell| has_key(cell, key.bytes);
         let updated = self.0.update(key.hash, matches, |cell| {
             // SAFETY: the cell's entry is live. Ownership passes to `modify`, and the cell is overwritten
@@ -134,7 +139,7 @@ impl EntryTable {
     /// old entry, the new value and whether the key has a TTL.
     #[inline(always)]
     #[expect(clippy::too_many_arguments, reason = "each part of the keyspace must be borrowed separately")]
-    pub fn set(
+    pub(super) fn set(
         &mut self,
         store: &mut Store,
         db: usize,
@@ -168,7 +173,7 @@ impl EntryTable {
     }
 
     /// Inserts an entry, replacing any existing entry with the same key.
-    pub fn put(
+    pub(super) fn put(
         &mut self,
         store: &mut Store,
         db: usize,
@@ -183,14 +188,14 @@ impl EntryTable {
     }
 
     /// Inserts an entry whose key must not be in the table.
-    pub fn insert(&mut self, store: &mut Store, hasher: &KeyHasher, hash: u64, entry: EntryBox) {
+    pub(super) fn insert(&mut self, store: &mut Store, hasher: &KeyHasher, hash: u64, entry: EntryBox) {
         let (volatile, object) = (entry.get().header().has_expiry(), entry.get().is_object());
         let cell = Cell::new(hash, entry.into_pointer(), volatile).with_object(object);
         self.0.insert(&mut store.slabs, hash, cell, |cell| hasher.hash(entry_of(&cell).key()));
     }
 
     /// Unlinks and returns the entry for `key`.
-    pub fn remove(&mut self, store: &mut Store, key: &HashedKey<'_>) -> Option<EntryBox> {
+    pub(super) fn remove(&mut self, store: &mut Store, key: &HashedKey<'_>) -> Option<EntryBox> {
         let cell = self.0.remove(&mut store.slabs, key.hash, |cell| has_key(cell, key.bytes))?;
         // SAFETY: the table owned this live entry, and its only cell was just removed, so ownership passes to
         // the `EntryBox`.
@@ -198,7 +203,7 @@ impl EntryTable {
     }
 
     /// Unlinks and returns an arbitrary entry.
-    pub fn pop(&mut self, store: &mut Store) -> Option<EntryBox> {
+    pub(super) fn pop(&mut self, store: &mut Store) -> Option<EntryBox> {
         let cell = self.0.pop(&mut store.slabs)?;
         // SAFETY: the table owned this live entry, and its only cell was just popped, so ownership passes to
         // the `EntryBox`.
@@ -206,7 +211,7 @@ impl EntryTable {
     }
 
     /// Removes and frees all entries.
-    pub fn clear(&mut self, store: &mut Store, db: usize) {
+    pub(super) fn clear(&mut self, store: &mut Store, db: usize) {
         while let Some(entry) = self.pop(store) {
             entry.dispose(store, db);
         }
@@ -214,12 +219,17 @@ impl EntryTable {
 
     /// Records the expiry time of `key`. Call this after the entry has been inserted.
     #[inline]
-    pub fn record_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
+    pub(crate) fn record_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
         self.0.record_expiry(key.hash, expiry_ms);
     }
 
     /// Visits up to `max` expired entries, which the caller must remove; see [`Table::visit_expired`].
-    pub fn visit_expired(&mut self, now_ms: i64, max: usize, mut visit: impl FnMut(EntryRef<'_>)) -> i64 {
+    pub(crate) fn visit_expired(
+        &mut self,
+        now_ms: i64,
+        max: usize,
+        mut visit: impl FnMut(EntryRef<'_>),
+    ) -> i64 {
         let expiry_ms = |cell: Cell| entry_of(&cell).expiry_ms().unwrap_or(NEVER_MS);
         self.0.visit_expired(now_ms, max, expiry_ms, |cell| visit(entry_of(&cell)))
     }
@@ -227,7 +237,7 @@ impl EntryTable {
     /// Moves the entries of the segment at position `from` out of draining slabs; see [`Table::relocate`].
     /// Appends the keys of large collections to `collections`, because their blocks may need to move too.
     /// Must not be called during a snapshot.
-    pub fn relocate(
+    pub(crate) fn relocate(
         &mut self,
         store: &mut Store,
         from: u64,
@@ -258,7 +268,7 @@ impl EntryTable {
 
     /// Returns the object at `key` without triggering a snapshot copy-on-write. Use it only to relocate the
     /// object's blocks.
-    pub fn object_for_relocation(&mut self, key: &HashedKey<'_>) -> Option<&mut Object> {
+    pub(crate) fn object_for_relocation(&mut self, key: &HashedKey<'_>) -> Option<&mut Object> {
         // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self` mutably,
         // so the access is exclusive.
         self.pointer(key).and_then(|pointer| unsafe { EntryMut::from_pointer(pointer) }.into_object())
@@ -266,7 +276,7 @@ impl EntryTable {
 
     /// Visits up to `remaining` entries in table order, starting at `rank`, and subtracts the number visited
     /// from `remaining`. With `volatile_only`, only entries with a TTL are visited.
-    pub fn walk<'a>(
+    pub(super) fn walk<'a>(
         &'a self,
         rank: usize,
         volatile_only: bool,
@@ -284,7 +294,7 @@ impl EntryTable {
     }
 
     /// See [`Table::scan_by_hash`].
-    pub fn scan_by_hash<'a>(
+    pub(super) fn scan_by_hash<'a>(
         &'a self,
         hasher: &KeyHasher,
         from: u16,
@@ -300,7 +310,7 @@ impl EntryTable {
     }
 
     /// See [`Table::scan`].
-    pub fn scan<'a>(
+    pub(super) fn scan<'a>(
         &'a self,
         from: u64,
         budget: &mut usize,

@@ -67,13 +67,18 @@ pub(super) struct Epoch(u64);
 
 impl Epoch {
     /// Returns the next epoch, wrapping around.
-    pub fn next(self) -> Self {
+    pub(super) fn next(self) -> Self {
         Self((self.0 + (1 << EPOCH_SHIFT)) & EPOCH_MASK)
     }
 }
 
 impl Header {
-    pub fn new(value_type: ValueType, encoding: Encoding, key_length: usize, value_length: u16) -> Self {
+    pub(super) fn new(
+        value_type: ValueType,
+        encoding: Encoding,
+        key_length: usize,
+        value_length: u16,
+    ) -> Self {
         let long = key_length > SHORT_KEY_BYTES_MAX;
         let key_bits = if long { FLAG_LONG_KEY } else { (key_length as u64) << KEY_LENGTH_SHIFT };
         Self(
@@ -84,37 +89,37 @@ impl Header {
         )
     }
 
-    pub fn with_expiry(self, present: bool) -> Self {
+    pub(crate) fn with_expiry(self, present: bool) -> Self {
         Self(self.0 & !FLAG_EXPIRY | (u64::from(present) * FLAG_EXPIRY))
     }
 
-    pub fn with_item(self, present: bool) -> Self {
+    pub(crate) fn with_item(self, present: bool) -> Self {
         Self(self.0 & !FLAG_ITEM | (u64::from(present) * FLAG_ITEM))
     }
 
-    pub fn with_fetched_flag(self) -> Self {
+    pub(crate) fn with_fetched_flag(self) -> Self {
         Self(self.0 | FLAG_FETCHED)
     }
 
-    pub fn with_raw(self, raw: bool) -> Self {
+    pub(crate) fn with_raw(self, raw: bool) -> Self {
         Self(self.0 & !FLAG_RAW | (u64::from(raw) * FLAG_RAW))
     }
 
     /// Returns the header with its 24 access bits replaced.
-    pub fn with_access(self, access_bits: u32) -> Self {
+    pub(crate) fn with_access(self, access_bits: u32) -> Self {
         Self(self.0 & !ACCESS_MASK | u64::from(access_bits) << ACCESS_SHIFT & ACCESS_MASK)
     }
 
-    pub fn with_epoch(self, epoch: Epoch) -> Self {
+    pub(crate) fn with_epoch(self, epoch: Epoch) -> Self {
         Self(self.0 & !EPOCH_MASK | epoch.0)
     }
 
-    pub fn with_value_length(self, length: u16) -> Self {
+    pub(crate) fn with_value_length(self, length: u16) -> Self {
         Self(self.0 & !VALUE_LENGTH_MASK | u64::from(length) << VALUE_LENGTH_SHIFT)
     }
 
     #[inline]
-    pub fn value_type(self) -> ValueType {
+    pub(super) fn value_type(self) -> ValueType {
         match self.0 & 0x7 {
             0 => ValueType::String,
             1 => ValueType::List,
@@ -132,7 +137,7 @@ impl Header {
     }
 
     #[inline]
-    pub fn encoding(self) -> Encoding {
+    pub(super) fn encoding(self) -> Encoding {
         match self.0 >> ENCODING_SHIFT & 0x7 {
             0 => Encoding::Bytes,
             1 => Encoding::ShortInt,
@@ -143,58 +148,58 @@ impl Header {
     }
 
     #[inline]
-    pub fn has_expiry(self) -> bool {
+    pub(crate) fn has_expiry(self) -> bool {
         self.0 & FLAG_EXPIRY != 0
     }
 
     /// Whether the entry stores memcached item metadata.
     #[inline]
-    pub fn has_item(self) -> bool {
+    pub(crate) fn has_item(self) -> bool {
         self.0 & FLAG_ITEM != 0
     }
 
     /// Whether a memcached client has fetched the value.
     #[inline]
-    pub fn is_fetched(self) -> bool {
+    pub(super) fn is_fetched(self) -> bool {
         self.0 & FLAG_FETCHED != 0
     }
 
     /// Returns the byte offset of the key within the entry.
     #[inline]
-    pub fn key_start(self) -> usize {
+    pub(crate) fn key_start(self) -> usize {
         HEADER_BYTES + (self.0 >> OPTIONAL_BYTES_SHIFT & OPTIONAL_BYTES_MASK) as usize
     }
 
     /// Whether the key length is stored after the header instead of in it.
     #[inline]
-    pub fn has_long_key(self) -> bool {
+    pub(crate) fn has_long_key(self) -> bool {
         self.0 & FLAG_LONG_KEY != 0
     }
 
     #[inline]
-    pub fn is_raw(self) -> bool {
+    pub(super) fn is_raw(self) -> bool {
         self.0 & FLAG_RAW != 0
     }
 
     #[inline]
-    pub fn epoch(self) -> Epoch {
+    pub(super) fn epoch(self) -> Epoch {
         Epoch(self.0 & EPOCH_MASK)
     }
 
     #[inline]
-    pub fn access_bits(self) -> u32 {
+    pub(super) fn access_bits(self) -> u32 {
         ((self.0 & ACCESS_MASK) >> ACCESS_SHIFT) as u32
     }
 
     /// Returns the key length. Not valid for long keys.
     #[inline]
-    pub fn short_key_bytes(self) -> usize {
+    pub(crate) fn short_key_bytes(self) -> usize {
         (self.0 >> KEY_LENGTH_SHIFT & 0xff) as usize
     }
 
     /// Returns the length of an inline value, or the value itself for `ShortInt`.
     #[inline]
-    pub fn value_length(self) -> u16 {
+    pub(crate) fn value_length(self) -> u16 {
         (self.0 >> VALUE_LENGTH_SHIFT) as u16
     }
 }

@@ -1,4 +1,7 @@
 //! Keeps the search indexes in step with the keys.
+//!
+//! Expiry and eviction update the indexes directly, so the evictor sees the memory that they release. A
+//! dropped index is freed incrementally, before any key is evicted.
 
 use pycluster_search::{Definition, Document, KeyType};
 use pycluster_system::clock::monotonic_us;

@@ -12,7 +12,7 @@ const DOUBLE_SAFE_CAS_LIMIT: u64 = 1 << 53;
 
 /// Name of the RDB auxiliary field that stores item metadata, and prefix of the ECHO argument that replicates
 /// it. Other servers skip the field and treat the ECHO as a no-op.
-pub const ITEM_AUX_FIELD: &str = "pycluster-item";
+pub(crate) const ITEM_AUX_FIELD: &str = "pycluster-item";
 
 /// Memcached metadata stored with a value. An entry with default metadata uses no space for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl Item {
     }
 
     /// Appends the text form used in RDB files and the replication stream: CAS token, flags and state.
-    pub fn write_text(self, out: &mut Vec<u8>) {
+    pub(crate) fn write_text(self, out: &mut Vec<u8>) {
         let mut digits = itoa::Buffer::new();
         out.extend_from_slice(digits.format(self.cas).as_bytes());
         for number in [self.flags, self.state.bits()] {
@@ -104,7 +104,7 @@ impl Item {
 
     /// Returns the metadata for a modified value: only the client flags are kept.
     #[inline]
-    pub fn flags_only(self) -> Self {
+    pub(crate) fn flags_only(self) -> Self {
         Self::with_flags(self.flags)
     }
 }
@@ -180,12 +180,12 @@ impl CasGenerator {
     }
 
     /// Returns the highest invalidated token, or 0 if all tokens are valid.
-    pub fn highest_invalid_token(&self) -> u64 {
+    pub(crate) fn highest_invalid_token(&self) -> u64 {
         self.invalid_up_to
     }
 
     /// Invalidates all tokens up to `token`, as another process has done.
-    pub fn invalidate_up_to(&mut self, token: u64) {
+    pub(crate) fn invalidate_up_to(&mut self, token: u64) {
         self.invalid_up_to = self.invalid_up_to.max(token);
         self.record(token);
     }

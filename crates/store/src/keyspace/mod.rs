@@ -43,27 +43,25 @@ mod store;
 pub mod table;
 mod value;
 
-pub use access_log::{AccessEvent, AccessKind, AccessLog, KEYS_PER_SAMPLE};
-pub use cell::{Cell, ORDER_BITS};
-pub use database::{Database, KeyPosition, TtlSample};
-pub use database_mut::DatabaseMut;
+pub(crate) use access_log::{AccessEvent, AccessKind, KEYS_PER_SAMPLE};
+pub use cell::Cell;
+pub(crate) use cell::ORDER_BITS;
+pub use database::{Database, KeyPosition};
 pub use databases::describe_database_limit;
-pub use defragment_state::DefragmentationStats;
 pub use edit::{CollectionEdit, PackedCollection, Representation};
-pub use effects::{Effect, Effects};
+pub use effects::Effect;
 pub use entry::EntryRef;
-pub use entry_builder::EMBEDDED_VALUE_BYTES_MAX;
-pub use entry_mut::EntryMut;
-pub use expiry_lag::LagHistogram;
+pub(crate) use entry_builder::EMBEDDED_VALUE_BYTES_MAX;
 pub use extension::ExtensionRef;
 pub use hasher::KeyHasher;
-pub use item::{CasGenerator, ITEM_AUX_FIELD, Item, ItemState};
+pub(crate) use item::ITEM_AUX_FIELD;
+pub use item::{CasGenerator, Item, ItemState};
 pub use keys::Keys;
 pub use memcached_state::encode_flush_record;
 pub use prefetch::{CACHE_LINE_BYTES, prefetch};
-pub use protection_state::CoordinationUsage;
-pub use snapshot_walk::SnapshotProgress;
-pub use space::{ExpiryMode, Keyspace, KeyspaceStats};
+#[cfg(test)]
+pub(crate) use space::KeyspaceStats;
+pub use space::{ExpiryMode, Keyspace};
 pub use value::{
     Collection, HashedKey, NewExpiry, NewValue, Splice, Value, ValueType, WrongType, type_names,
 };

@@ -25,25 +25,25 @@ impl Keyspace {
 
     /// Whether any protection patterns are configured.
     #[inline]
-    pub fn has_protected_patterns(&self) -> bool {
+    pub(crate) fn has_protected_patterns(&self) -> bool {
         !self.protection.protected.is_empty()
     }
 
     /// Whether `entry` is protected from eviction.
     #[inline]
-    pub fn is_protected(&self, entry: EntryRef<'_>) -> bool {
+    pub(crate) fn is_protected(&self, entry: EntryRef<'_>) -> bool {
         self.protection.protected.matches(entry.key()) || self.is_coordination_key(entry)
     }
 
     /// Whether `entry` is protected by default, as a lock, a rate limit or an unwritten change.
     #[inline]
-    pub fn is_coordination_key(&self, entry: EntryRef<'_>) -> bool {
+    pub(crate) fn is_coordination_key(&self, entry: EntryRef<'_>) -> bool {
         is_coordination_key(entry, self.protection.now_us)
     }
 
     /// Returns the name of `entry`, unless it is protected from eviction.
     #[inline]
-    pub fn unprotected_name<'a>(&self, entry: EntryRef<'a>) -> Option<&'a [u8]> {
+    pub(crate) fn unprotected_name<'a>(&self, entry: EntryRef<'a>) -> Option<&'a [u8]> {
         (!self.is_protected(entry)).then(|| entry.key())
     }
 

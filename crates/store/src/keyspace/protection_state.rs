@@ -13,7 +13,7 @@ pub(super) struct Protection {
     pub position: (usize, u64),
     /// The Unix time of the last timer tick, in microseconds. An outdated time only protects keys for longer.
     pub now_us: i64,
-    pub meter: CoordinationMeter,
+    pub(crate) meter: CoordinationMeter,
 }
 
 /// The number and the memory of the coordination keys.
@@ -27,13 +27,13 @@ pub struct CoordinationUsage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct CoordinationMeter {
     /// The result of the last complete pass.
-    pub measured: CoordinationUsage,
+    pub(crate) measured: CoordinationUsage,
     /// The result of the current pass so far.
     pub partial: CoordinationUsage,
     /// The database and cursor at which the scan resumes.
     pub position: (usize, u64),
     /// The number of keys that must be scanned to keep pace with the writes.
-    pub due_keys: f64,
+    pub(crate) due_keys: f64,
 }
 
 /// Keys that were created or given a TTL since a search found no evictable key.

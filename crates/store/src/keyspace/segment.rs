@@ -22,7 +22,7 @@ enum SegmentNiche {
 /// A sorted array of cells in its own allocation. An empty segment allocates nothing.
 ///
 /// The unused capacity is at most about 1/16, or a few cells.
-pub struct Segment {
+pub(super) struct Segment {
     cells: *mut Cell,
     count: u16,
     capacity: u16,
@@ -41,7 +41,7 @@ const CELL_BYTES: usize = size_of::<Cell>();
 const INSERT_PREFETCH_LINES_MAX: usize = 8;
 
 impl Segment {
-    pub const EMPTY: Segment = Segment {
+    pub(super) const EMPTY: Segment = Segment {
         cells: std::ptr::null_mut(),
         count: 0,
         capacity: 0,
@@ -50,7 +50,7 @@ impl Segment {
     };
 
     /// Creates a segment from cells that are sorted by tag.
-    pub fn from_sorted(slabs: &mut SlabAllocator, cells: &[Cell]) -> Segment {
+    pub(crate) fn from_sorted(slabs: &mut SlabAllocator, cells: &[Cell]) -> Segment {
         let mut segment = Segment::EMPTY;
         if cells.is_empty() {
             return segment;
@@ -68,7 +68,7 @@ impl Segment {
 
     /// Returns the cells in tag order.
     #[inline]
-    pub fn cells(&self) -> &[Cell] {
+    pub(super) fn cells(&self) -> &[Cell] {
         if self.count == 0 {
             return &[];
         }
@@ -78,24 +78,24 @@ impl Segment {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         usize::from(self.count)
     }
 
     /// Returns the number of cells with the volatile flag.
     #[inline]
-    pub fn volatile_len(&self) -> usize {
+    pub(super) fn volatile_len(&self) -> usize {
         usize::from(self.volatile)
     }
 
     /// Returns the allocated size of the array in bytes.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         usize::from(self.capacity) * CELL_BYTES
     }
 
     /// Returns the index of the first cell whose tag is at least `tag`.
     #[inline]
-    pub fn lower_bound(&self, tag: u16) -> usize {
+    pub(super) fn lower_bound(&self, tag: u16) -> usize {
         let cells = self.cells();
         let floor = Cell::min_with_tag(tag);
         let mut index = (usize::from(tag) * cells.len()) >> 16;
@@ -110,7 +110,7 @@ impl Segment {
 
     /// Returns the index of the cell that has the tag of `hash` and satisfies `matches`.
     #[inline]
-    pub fn position(&self, hash: u64, mut matches: impl FnMut(Cell) -> bool) -> Option<usize> {
+    pub(super) fn position(&self, hash: u64, mut matches: impl FnMut(Cell) -> bool) -> Option<usize> {
         let tag = tag_of(hash);
         let start = self.lower_bound(tag);
         let same_tag = self.cells()[start..].iter().take_while(|cell| cell.tag() == tag);
@@ -119,14 +119,14 @@ impl Segment {
 
     /// Returns the address at which a lookup of `hash` starts probing.
     #[inline]
-    pub fn probe_address(&self, hash: u64) -> *const u8 {
+    pub(crate) fn probe_address(&self, hash: u64) -> *const u8 {
         let index = (usize::from(tag_of(hash)) * self.len()) >> 16;
         self.cells.wrapping_add(index).cast()
     }
 
     /// Prefetches the cells that inserting `hash` will shift.
     #[inline]
-    pub fn prefetch_insert(&self, hash: u64) {
+    pub(super) fn prefetch_insert(&self, hash: u64) {
         let (first, end) = (self.probe_address(hash), self.cells.wrapping_add(self.len()).cast::<u8>());
         let lines =
             (end.addr() / CACHE_LINE_BYTES - first.addr() / CACHE_LINE_BYTES).min(INSERT_PREFETCH_LINES_MAX);
@@ -135,7 +135,7 @@ impl Segment {
 
     /// Replaces the cell at `index` with one that has the same tag, and returns the old cell.
     #[inline]
-    pub fn replace(&mut self, index: usize, cell: Cell) -> Cell {
+    pub(super) fn replace(&mut self, index: usize, cell: Cell) -> Cell {
         assert!(index < self.len());
         // SAFETY: the assertion shows that `index < count`, so the cell is in bounds and initialised.
         // `&mut self` makes the access exclusive.
@@ -147,7 +147,7 @@ impl Segment {
     }
 
     /// Inserts a cell before any others with the same tag.
-    pub fn insert(&mut self, slabs: &mut SlabAllocator, cell: Cell) {
+    pub(super) fn insert(&mut self, slabs: &mut SlabAllocator, cell: Cell) {
         let index = self.lower_bound(cell.tag());
         let count = self.len();
         let tail_len = count - index;
@@ -178,7 +178,7 @@ impl Segment {
     }
 
     /// Removes and returns the cell at `index`.
-    pub fn remove(&mut self, slabs: &mut SlabAllocator, index: usize) -> Cell {
+    pub(super) fn remove(&mut self, slabs: &mut SlabAllocator, index: usize) -> Cell {
         let count = self.len();
         let cell = self.cells()[index];
         let tail_len = count - index - 1;
@@ -195,14 +195,14 @@ impl Segment {
     }
 
     /// Removes and returns the last cell.
-    pub fn pop(&mut self, slabs: &mut SlabAllocator) -> Option<Cell> {
+    pub(super) fn pop(&mut self, slabs: &mut SlabAllocator) -> Option<Cell> {
         let last = self.len().checked_sub(1)?;
         Some(self.remove(slabs, last))
     }
 
     /// Moves the array if its slab is draining, and replaces each cell with the result of `relocate`, which
     /// must preserve the tag and flags.
-    pub fn relocate(
+    pub(crate) fn relocate(
         &mut self,
         slabs: &mut SlabAllocator,
         relocate: &mut dyn FnMut(&mut SlabAllocator, Cell) -> Cell,
@@ -224,7 +224,7 @@ impl Segment {
     }
 
     /// Frees the array and empties the segment. The records that the cells point to are not freed.
-    pub fn clear(&mut self, slabs: &mut SlabAllocator) {
+    pub(super) fn clear(&mut self, slabs: &mut SlabAllocator) {
         self.free_block(slabs);
         *self = Segment::EMPTY;
     }

@@ -71,11 +71,11 @@ pub(super) struct Snapshot {
     pub partial: Option<PartialValue>,
     /// Keys of large values to write next. Here and below, databases have the numbers that they had at the
     /// start of the snapshot.
-    pub large_queue: VecDeque<(usize, Box<[u8]>)>,
+    pub(crate) large_queue: VecDeque<(usize, Box<[u8]>)>,
     /// Large values that were removed, and copies of those that were modified, before they were written.
-    pub orphans: VecDeque<(usize, EntryBox)>,
+    pub(crate) orphans: VecDeque<(usize, EntryBox)>,
     /// Memory used by `orphans`, plus the partially written value if the snapshot owns it.
-    pub orphans_bytes: usize,
+    pub(crate) orphans_bytes: usize,
     /// Tables of flushed databases. `flushed_keys` is their total number of keys.
     flushed_tables: Vec<(usize, EntryTable)>,
     flushed_keys: usize,
@@ -83,7 +83,7 @@ pub(super) struct Snapshot {
     /// the scan is complete.
     pub position: (usize, u64),
     /// Number of keys written so far.
-    pub keys_written: u64,
+    pub(crate) keys_written: u64,
     /// Set when a large value has been completed, so that blocked clients can be woken. Cleared when
     /// reported.
     pub large_value_completed: bool,
@@ -93,7 +93,7 @@ impl Store {
     /// Whether the entry has the current epoch, meaning that it was already written to the snapshot or is not
     /// part of it.
     #[inline]
-    pub fn is_snapshotted(&self, entry: EntryRef<'_>) -> bool {
+    pub(crate) fn is_snapshotted(&self, entry: EntryRef<'_>) -> bool {
         entry.header().epoch() == self.epoch
     }
 
@@ -101,7 +101,7 @@ impl Store {
     /// progress, and gives the entry the current epoch.
     #[cold]
     #[inline(never)]
-    pub fn copy_on_write(&mut self, entry: &mut EntryMut<'_>, db: usize) {
+    pub(crate) fn copy_on_write(&mut self, entry: &mut EntryMut<'_>, db: usize) {
         let copy = self.share_with_snapshot(entry.get());
         match (&mut self.snapshot, copy) {
             (Some(snapshot), Some(copy)) => snapshot.adopt_large_value(db, entry.get().pointer(), copy),
@@ -126,7 +126,7 @@ impl Store {
     /// possibly later.
     #[cold]
     #[inline(never)]
-    pub fn snapshot_and_free(&mut self, entry: EntryBox, db: usize) {
+    pub(crate) fn snapshot_and_free(&mut self, entry: EntryBox, db: usize) {
         let to_free = match &mut self.snapshot {
             Some(snapshot) => snapshot.adopt_entry(db, entry),
             None => Some(entry),
@@ -175,7 +175,11 @@ impl Section {
 
 impl Snapshot {
     /// Creates a snapshot of databases with the given key `counts`. Its records are appended to `encoder`.
-    pub fn new(encoder: Encoder, counts: Vec<DatabaseCounts>, access_metadata: AccessMetadata) -> Self {
+    pub(super) fn new(
+        encoder: Encoder,
+        counts: Vec<DatabaseCounts>,
+        access_metadata: AccessMetadata,
+    ) -> Self {
         Self {
             counts,
             access_metadata,
@@ -196,23 +200,23 @@ impl Snapshot {
     }
 
     /// Returns the number of keys at the start of the snapshot.
-    pub fn keys_total(&self) -> u64 {
+    pub(super) fn keys_total(&self) -> u64 {
         self.counts.iter().map(|entry_counts| entry_counts.keys).sum()
     }
 
     /// Returns the number of bytes that are encoded but not yet taken.
-    pub fn pending_bytes(&self) -> usize {
+    pub(super) fn pending_bytes(&self) -> usize {
         self.ready_bytes + self.output.encoder.bytes_pending() + self.deferred.encoder.bytes_pending()
     }
 
     /// Returns the encoder for appending to the output. Use it only while no large value is partially
     /// written.
-    pub fn encoder(&mut self) -> &mut Encoder {
+    pub(super) fn encoder(&mut self) -> &mut Encoder {
         &mut self.output.encoder
     }
 
     /// Takes all output that is ready to send.
-    pub fn take_output(&mut self) -> Vec<Piece> {
+    pub(crate) fn take_output(&mut self) -> Vec<Piece> {
         self.ready_bytes = 0;
         let mut pieces = std::mem::take(&mut self.ready);
         pieces.append(&mut self.output.encoder.take_pieces());
@@ -220,7 +224,7 @@ impl Snapshot {
     }
 
     /// Writes a complete entry immediately.
-    pub fn write(&mut self, db: usize, entry: EntryRef<'_>) {
+    pub(super) fn write(&mut self, db: usize, entry: EntryRef<'_>) {
         if self.is_partially_written(entry) {
             self.write_slice(usize::MAX);
             return;
@@ -232,7 +236,7 @@ impl Snapshot {
 
     /// Writes a removed entry now, or takes ownership of it to write later. Returns the entry if the caller
     /// should free it.
-    pub fn adopt_entry(&mut self, db: usize, entry: EntryBox) -> Option<EntryBox> {
+    pub(crate) fn adopt_entry(&mut self, db: usize, entry: EntryBox) -> Option<EntryBox> {
         if self.is_partially_written(entry.get()) || entry.get().is_large() {
             self.adopt_large_value(db, entry.get().pointer(), entry);
             return None;
@@ -255,18 +259,18 @@ impl Snapshot {
     }
 
     /// Takes ownership of a table from a flushed database.
-    pub fn adopt_table(&mut self, db: usize, table: EntryTable) {
+    pub(crate) fn adopt_table(&mut self, db: usize, table: EntryTable) {
         self.flushed_keys += table.len();
         self.flushed_tables.push((db, table));
     }
 
     /// Returns the number of keys from flushed databases that still have to be written or freed.
-    pub fn flushed_key_count(&self) -> usize {
+    pub(crate) fn flushed_key_count(&self) -> usize {
         self.flushed_keys
     }
 
     /// Removes and returns the next entry from the tables of flushed databases.
-    pub fn pop_flushed(&mut self, store: &mut Store) -> Option<(usize, EntryBox)> {
+    pub(crate) fn pop_flushed(&mut self, store: &mut Store) -> Option<(usize, EntryBox)> {
         loop {
             let (db, table) = self.flushed_tables.last_mut()?;
             if let Some(entry) = table.pop(store) {
@@ -278,7 +282,7 @@ impl Snapshot {
     }
 
     /// Transfers the tables of flushed databases to the caller.
-    pub fn take_flushed_tables(&mut self) -> impl Iterator<Item = EntryTable> {
+    pub(crate) fn take_flushed_tables(&mut self) -> impl Iterator<Item = EntryTable> {
         self.flushed_keys = 0;
         self.flushed_tables.drain(..).map(|(_, table)| table)
     }
@@ -292,7 +296,7 @@ impl Snapshot {
     /// # Safety
     /// `pointer` must point to a live entry. Until the value is fully written, the entry must not be
     /// modified, moved or removed without notifying the snapshot first.
-    pub unsafe fn begin_large_value(&mut self, db: usize, pointer: NonNull<u8>, owned: bool) {
+    pub(crate) unsafe fn begin_large_value(&mut self, db: usize, pointer: NonNull<u8>, owned: bool) {
         debug_assert!(self.partial.is_none());
         // SAFETY: the caller guarantees that `pointer` is a live entry. The reference is used only in this
         // function, which does not modify the entry.
@@ -303,7 +307,7 @@ impl Snapshot {
 
     /// Writes about `budget_bytes` of the current large value, and returns its state once it is complete. The
     /// caller must then update the entry's epoch, or free the entry if the snapshot owns it.
-    pub fn write_slice(&mut self, budget_bytes: usize) -> Option<PartialValue> {
+    pub(crate) fn write_slice(&mut self, budget_bytes: usize) -> Option<PartialValue> {
         let partial = self.partial.as_mut()?;
         // SAFETY: the contract of `begin` keeps the entry live and unmodified for as long as `partial` is
         // set.

@@ -1,4 +1,8 @@
 //! The incremental keyspace scan that writes a snapshot.
+//!
+//! After SWAPDB, each database is written under the number that it had at the start. An aborted snapshot
+//! leaves entries with several old epochs, which all count as unwritten; before the 5-bit epoch can wrap, all
+//! entries are updated in one pass.
 
 use super::database::Database;
 use super::entry::EntryRef;

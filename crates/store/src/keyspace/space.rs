@@ -169,7 +169,7 @@ impl Keyspace {
     }
 
     /// Flushes all databases; see [`clear`](Self::clear).
-    pub fn clear_all(&mut self) {
+    pub(crate) fn clear_all(&mut self) {
         let numbers: Vec<usize> = self.databases.allocated_numbers().collect();
         numbers.into_iter().for_each(|number| self.clear(number));
     }

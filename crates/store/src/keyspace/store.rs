@@ -20,31 +20,31 @@ pub(super) struct Store {
     pub epoch: Epoch,
     /// Number of distinct epochs in use: the current epoch, plus an epoch for each snapshot that was aborted
     /// since the last complete snapshot.
-    pub epochs_used: u64,
+    pub(crate) epochs_used: u64,
     pub snapshot: Option<Box<Snapshot>>,
     lazy_free_queue: VecDeque<Box<Object>>,
 }
 
 impl Store {
     /// Frees an object, lazily if it is large.
-    pub fn dispose(&mut self, mut object: Box<Object>) {
+    pub(super) fn dispose(&mut self, mut object: Box<Object>) {
         if object.len() > LAZY_FREE_THRESHOLD || !object.free_step(&mut self.slabs, usize::MAX) {
             self.lazy_free_queue.push_back(object);
         }
     }
 
     /// Whether any objects are waiting to be freed.
-    pub fn has_lazy_free_pending(&self) -> bool {
+    pub(super) fn has_lazy_free_pending(&self) -> bool {
         !self.lazy_free_queue.is_empty()
     }
 
     /// Returns the number of objects waiting to be freed.
-    pub fn lazy_free_len(&self) -> usize {
+    pub(crate) fn lazy_free_len(&self) -> usize {
         self.lazy_free_queue.len()
     }
 
     /// Frees up to `budget` members of the first queued object. Returns true if the queue is now empty.
-    pub fn free_step(&mut self, budget: usize) -> bool {
+    pub(super) fn free_step(&mut self, budget: usize) -> bool {
         if let Some(object) = self.lazy_free_queue.front_mut()
             && object.free_step(&mut self.slabs, budget)
         {

@@ -22,7 +22,7 @@ use super::segment::Segment;
 use node::{CellFilter, FAN_OUT_BITS, LEVELS_MAX, Node, child_index};
 
 /// Number of cells at which the next insertion splits a segment.
-pub const SEGMENT_CELLS_MAX: usize = 512;
+pub(crate) const SEGMENT_CELLS_MAX: usize = 512;
 
 /// A hash table of cells, 16 bytes when empty. The caller owns the records that the cells point to, and
 /// passes in the allocator. Dropping a table without calling [`Table::clear`] leaks its arrays.
@@ -64,7 +64,7 @@ impl Table {
 
     /// Returns the scan position of `hash`, whether or not it is in the table. A scan has passed the hash
     /// once the scan's cursor is greater than this position.
-    pub fn scan_position(&self, hash: u64) -> u64 {
+    pub(crate) fn scan_position(&self, hash: u64) -> u64 {
         let (mut node, mut level) = (&self.0, 0);
         while let Some(directory) = node.directory() {
             node = &directory.children[child_index(hash, level)];
@@ -78,7 +78,7 @@ impl Table {
 
     /// Returns the address at which a lookup of `hash` starts probing, for prefetching.
     #[inline]
-    pub fn probe_address(&self, hash: u64) -> *const u8 {
+    pub(crate) fn probe_address(&self, hash: u64) -> *const u8 {
         self.segment_of(hash).probe_address(hash)
     }
 
@@ -169,7 +169,7 @@ impl Table {
     }
 
     /// Like `walk`, but only for volatile cells.
-    pub fn walk_volatile(&self, rank: usize, remaining: &mut usize, visit: &mut dyn FnMut(Cell)) {
+    pub(crate) fn walk_volatile(&self, rank: usize, remaining: &mut usize, visit: &mut dyn FnMut(Cell)) {
         self.0.walk(&mut { rank }, CellFilter::Volatile, remaining, visit);
     }
 
@@ -191,13 +191,13 @@ impl Table {
     /// Records that the volatile record with this hash expires at `expiry_ms` (Unix time). Call this whenever
     /// an expiry is set, after the cell is inserted; otherwise [`due`](Self::due) will not find the record.
     #[inline]
-    pub fn record_expiry(&mut self, hash: u64, expiry_ms: i64) {
+    pub(crate) fn record_expiry(&mut self, hash: u64, expiry_ms: i64) {
         self.0.record_expiry(hash, expiry_ms);
     }
 
     /// Visits up to `budget` expired cells, using `expiry_ms` to read their expiry times. The caller must
     /// remove them. Returns a lower bound on the expiry times of the remaining cells.
-    pub fn visit_expired(
+    pub(crate) fn visit_expired(
         &mut self,
         now_ms: i64,
         mut budget: usize,

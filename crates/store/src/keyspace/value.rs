@@ -130,7 +130,7 @@ pub struct Splice<'a> {
 impl Splice<'_> {
     /// Returns the total length of the inserted pieces.
     #[inline]
-    pub fn inserted_bytes(&self) -> usize {
+    pub(crate) fn inserted_bytes(&self) -> usize {
         self.insert.iter().map(|piece| piece.len()).sum()
     }
 }

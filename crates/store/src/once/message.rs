@@ -10,6 +10,9 @@
 //! | `S` | key (24), floor (8) | Selects a session and raises its floor |
 //! | `R` | sequence (8), fingerprint (4), slot (2), length (8), reply | Adds a record to that session |
 //! | `U` | bitmap (2,048) | Removes the records of these slots, which an earlier migration may have left |
+//!
+//! A token adds about 120 bytes, plus its reply, to the replication stream and the AOF. A script that
+//! withholds its effects with `redis.set_repl` still replicates its record.
 
 use pycluster_resp::slot::{SLOT_BITMAP_BYTES, SlotIndex, SlotSet};
 

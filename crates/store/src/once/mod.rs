@@ -17,5 +17,6 @@ mod table;
 mod token;
 
 pub use session::{Record, StoredReply};
-pub use table::{OnceLimits, OnceTable, TokenState};
+pub(crate) use table::OnceTable;
+pub use table::{OnceLimits, TokenState};
 pub use token::{SessionKey, TOKEN_ARGS, Token, session_id};

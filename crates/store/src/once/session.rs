@@ -69,22 +69,22 @@ pub(super) struct TokenSession {
 }
 
 impl TokenSession {
-    pub fn floor(&self) -> u64 {
+    pub(super) fn floor(&self) -> u64 {
         self.floor
     }
 
-    pub fn records(&self) -> impl Iterator<Item = &Record> {
+    pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
         self.records.iter()
     }
 
     /// Returns the memory allocated for records.
     #[inline]
-    pub fn record_bytes(&self) -> usize {
+    pub(crate) fn record_bytes(&self) -> usize {
         self.records.capacity() * size_of::<Record>() + self.reply_bytes
     }
 
     #[inline]
-    pub fn find(&self, sequence: u64) -> Option<&Record> {
+    pub(super) fn find(&self, sequence: u64) -> Option<&Record> {
         self.position(sequence).ok().map(|index| &self.records[index])
     }
 
@@ -98,7 +98,7 @@ impl TokenSession {
 
     /// Drops the records below `floor`.
     #[inline]
-    pub fn raise_floor(&mut self, floor: u64) {
+    pub(crate) fn raise_floor(&mut self, floor: u64) {
         if floor <= self.floor {
             return;
         }
@@ -114,7 +114,7 @@ impl TokenSession {
 
     /// Adds or replaces a record, and then drops the oldest records while they need more than `bytes_max`.
     #[inline]
-    pub fn insert(&mut self, record: Record, bytes_max: usize) {
+    pub(super) fn insert(&mut self, record: Record, bytes_max: usize) {
         if record.sequence < self.floor {
             return;
         }
@@ -138,7 +138,7 @@ impl TokenSession {
     }
 
     /// Drops all records and frees their memory.
-    pub fn drop_records(&mut self) {
+    pub(crate) fn drop_records(&mut self) {
         if let Some(last) = self.records.back() {
             self.floor = last.sequence.saturating_add(1);
         }
@@ -146,7 +146,7 @@ impl TokenSession {
     }
 
     /// Removes records as if their commands had never run. Returns whether there were any.
-    pub fn undo(&mut self, is_undone: impl Fn(&Record) -> bool) -> bool {
+    pub(super) fn undo(&mut self, is_undone: impl Fn(&Record) -> bool) -> bool {
         let before = self.records.len();
         self.records.retain(|record| !is_undone(record));
         self.reply_bytes = self.records.iter().map(|record| record.reply.heap_bytes()).sum();

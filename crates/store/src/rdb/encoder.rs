@@ -157,13 +157,13 @@ impl Encoder {
 
     /// Writes a number in the RDB length encoding.
     #[inline]
-    pub fn write_length(&mut self, length: u64) {
+    pub(crate) fn write_length(&mut self, length: u64) {
         self.chunk.bytes.extend_from_slice(EncodedLength::new(length).as_bytes());
     }
 
     /// Writes a little-endian 64-bit integer, such as a Unix time in milliseconds.
     #[inline]
-    pub fn write_i64(&mut self, value: i64) {
+    pub(crate) fn write_i64(&mut self, value: i64) {
         self.chunk.bytes.extend_from_slice(&value.to_le_bytes());
     }
 
@@ -185,7 +185,7 @@ impl Encoder {
     }
 
     /// Writes an integer as an RDB string.
-    pub fn write_integer(&mut self, value: i64) {
+    pub(crate) fn write_integer(&mut self, value: i64) {
         if !self.try_int_encoding(value) {
             let mut digits = itoa::Buffer::new();
             let digits = digits.format(value).as_bytes();
@@ -212,7 +212,7 @@ impl Encoder {
     }
 
     /// Writes a string, sharing it instead of copying it if it is long.
-    pub fn write_shared_string(&mut self, string: &Arc<Vec<u8>>) {
+    pub(crate) fn write_shared_string(&mut self, string: &Arc<Vec<u8>>) {
         if string.len() <= COPIED_BYTES_MAX {
             return self.write_string(string);
         }
@@ -222,7 +222,7 @@ impl Encoder {
     }
 
     /// Builds a listpack with `append` and writes it as a string.
-    pub fn write_listpack(&mut self, append: impl FnOnce(&mut Appender<'_>)) {
+    pub(crate) fn write_listpack(&mut self, append: impl FnOnce(&mut Appender<'_>)) {
         let mut pack = Listpack::reusing_buffer(std::mem::take(&mut self.buffer));
         pack.append(append);
         self.write_string(pack.bytes());

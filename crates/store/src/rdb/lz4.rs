@@ -27,7 +27,7 @@ const FLAG_DICTIONARY: u8 = 0b0000_0001;
 
 /// The error for an invalid frame, with a description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CorruptFrame(pub &'static str);
+pub(super) struct CorruptFrame(pub &'static str);
 
 /// The next part of the frame. The length of each part is known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ enum FramePart {
 
 /// Decompresses one frame.
 #[derive(Debug)]
-pub struct FrameReader {
+pub(super) struct FrameReader {
     part: FramePart,
     /// The bytes of the current part received so far.
     pending: Vec<u8>,
@@ -76,17 +76,17 @@ impl Default for FrameReader {
 
 impl FrameReader {
     /// Returns true if the frame has ended.
-    pub fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.part == FramePart::Done
     }
 
     /// Returns true if the frame had a content checksum and it was verified.
-    pub fn has_checksum(&self) -> bool {
+    pub(super) fn has_checksum(&self) -> bool {
         self.is_done() && self.flags & FLAG_CONTENT_CHECKSUM != 0
     }
 
     /// Returns the number of buffered bytes of an incomplete part.
-    pub fn pending_bytes(&self) -> usize {
+    pub(super) fn pending_bytes(&self) -> usize {
         self.pending.len()
     }
 
@@ -95,7 +95,7 @@ impl FrameReader {
     ///
     /// # Errors
     /// Fails if the frame is corrupt.
-    pub fn feed(&mut self, input: &[u8]) -> Result<(usize, &[u8]), CorruptFrame> {
+    pub(super) fn feed(&mut self, input: &[u8]) -> Result<(usize, &[u8]), CorruptFrame> {
         let missing = self.part_bytes() - self.pending.len();
         let taken = missing.min(input.len());
         self.pending.extend_from_slice(&input[..taken]);

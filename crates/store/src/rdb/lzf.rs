@@ -20,14 +20,14 @@ const LONG_MATCH_MARKER: u8 = 7 << 5;
 const HASH_BITS: u32 = 14;
 
 /// The maximum compression ratio that the format can achieve.
-pub const RATIO_MAX: usize = MATCH_MAX / 3;
+pub(crate) const RATIO_MAX: usize = MATCH_MAX / 3;
 
 /// The compressed data is invalid or does not decompress to the declared length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CorruptLzf;
+pub(crate) struct CorruptLzf;
 
 /// An LZF compressor that reuses its hash table across strings.
-pub struct Compressor {
+pub(crate) struct Compressor {
     /// The last position of each 3-byte hash, offset by the `base` of its string. Allocated lazily, because
     /// `DUMP` payloads are often too short to compress.
     table: Box<[u32]>,
@@ -42,13 +42,13 @@ impl Default for Compressor {
 }
 
 impl Compressor {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { table: Box::default(), base: 1 }
     }
 
     /// Appends the compressed `input` to `out`. Returns false, leaving `out` unchanged, if the result would
     /// exceed `bytes_max` bytes.
-    pub fn compress(&mut self, input: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> bool {
+    pub(crate) fn compress(&mut self, input: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let Some(base) = self.begin_input(input.len()) else { return false };
         let mut literals_from = 0;
@@ -156,7 +156,7 @@ fn push_match(out: &mut Vec<u8>, length: usize, distance: usize) {
 ///
 /// # Errors
 /// Fails if the input is corrupt or decompresses to a different length.
-pub fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, CorruptLzf> {
+pub(crate) fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, CorruptLzf> {
     let mut out = Vec::new();
     decompress_into(input, length, &mut out)?;
     Ok(out)
@@ -166,7 +166,7 @@ pub fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, CorruptLzf> {
 ///
 /// # Errors
 /// Fails like [`decompress`], leaving partial output in `out`.
-pub fn decompress_into(input: &[u8], length: usize, out: &mut Vec<u8>) -> Result<(), CorruptLzf> {
+pub(crate) fn decompress_into(input: &[u8], length: usize, out: &mut Vec<u8>) -> Result<(), CorruptLzf> {
     if length / RATIO_MAX > input.len() {
         return Err(CorruptLzf);
     }

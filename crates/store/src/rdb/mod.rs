@@ -9,7 +9,7 @@ mod encoder;
 mod finisher;
 mod libraries;
 mod lz4;
-pub mod lzf;
+pub(crate) mod lzf;
 pub mod modules;
 pub mod opcode;
 mod payload;
@@ -19,7 +19,7 @@ mod stream_extras;
 mod versions;
 pub mod write;
 
-pub use encoder::{Chunk, Encoder, Format, Piece, StringSpan};
+pub use encoder::{Chunk, Encoder, Format, Piece};
 pub use finisher::OutputFinisher;
 pub use libraries::{dump_libraries, restore_libraries};
 pub use payload::dump_payload;

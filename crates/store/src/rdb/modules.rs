@@ -26,14 +26,14 @@ pub struct SkippedModuleData {
 
 impl SkippedModuleData {
     /// Records auxiliary data of the module type `id`.
-    pub fn add_aux(&mut self, id: u64) {
+    pub(crate) fn add_aux(&mut self, id: u64) {
         if self.types.len() < REPORTED_TYPES_MAX {
             self.types.insert(type_name(id));
         }
     }
 
     /// Records module metadata that is attached to a key.
-    pub fn add_key_metadata(&mut self) {
+    pub(crate) fn add_key_metadata(&mut self) {
         self.keys_with_metadata += 1;
     }
 
@@ -55,12 +55,17 @@ impl SkippedModuleData {
 
 /// Returns true if values of RDB type `type_code` belong to a module. Such a value begins with its module
 /// type ID.
-pub fn is_module_value(type_code: u8) -> bool {
+pub(crate) fn is_module_value(type_code: u8) -> bool {
     matches!(type_code, opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE)
 }
 
 /// Describes a key whose value has an unsupported type: `key 'k' is a value of a module (type TSDB-TYPE)`.
-pub fn describe_unsupported(key: &[u8], type_code: u8, valkey: bool, module_id: Option<u64>) -> String {
+pub(crate) fn describe_unsupported(
+    key: &[u8],
+    type_code: u8,
+    valkey: bool,
+    module_id: Option<u64>,
+) -> String {
     let description = match module_id {
         Some(id) if type_code == opcode::TYPE_MODULE && registered_type(id).is_some() => {
             format!("a value of type {} in the unsupported encoding version {}", type_name(id), version(id))

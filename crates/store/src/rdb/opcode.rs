@@ -6,18 +6,18 @@
 /// The magic string of Redis, and of Valkey up to version 8. A four-digit version follows.
 pub const MAGIC: &[u8; 5] = b"REDIS";
 /// The magic string of Valkey 9 and later. A three-digit version follows.
-pub const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
+pub(crate) const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 /// The magic string of a file that is compressed in its entirety.
 pub const COMPRESSED_MAGIC: &[u8; 3] = b"VCS";
 /// The bytes after [`COMPRESSED_MAGIC`]: the format version, the codec (LZ4 frame), zero, and the content
 /// type (RDB).
-pub const LZ4_ENVELOPE_HEADER: &[u8; 4] = &[1, 1, 0, 1];
+pub(crate) const LZ4_ENVELOPE_HEADER: &[u8; 4] = &[1, 1, 0, 1];
 /// The combined length of the magic string and the version.
 pub const HEADER_BYTES: usize = 9;
 /// The version written unless the data requires a later one. Redis 7.0 can read it.
 pub const VERSION: u16 = 10;
 /// The version of Redis 7.4, which added hash field expiry.
-pub const REDIS_FIELD_EXPIRY_VERSION: u16 = 12;
+pub(crate) const REDIS_FIELD_EXPIRY_VERSION: u16 = 12;
 /// The version of Valkey 9.0, which added hash field expiry. Its type codes from [`TYPE_HASH_FIELD_EXPIRY`]
 /// upwards differ from those of Redis.
 pub const VALKEY_VERSION: u16 = 80;
@@ -39,7 +39,7 @@ pub const TYPE_HASH: u8 = 4;
 /// A sorted set: its size, then each member with its score as an 8-byte double.
 pub const TYPE_SORTED_SET: u8 = 5;
 /// A module value in the format of the Redis 4 prereleases.
-pub const TYPE_MODULE_PRERELEASE: u8 = 6;
+pub(crate) const TYPE_MODULE_PRERELEASE: u8 = 6;
 /// A module value.
 pub const TYPE_MODULE: u8 = 7;
 /// A hash as a zipmap.
@@ -112,12 +112,12 @@ pub const TEMPLATE_FIELDS_PLAIN: u64 = 1;
 pub const NO_EXPIRY: i64 = -1;
 
 /// The opcodes within module data: the end marker, and the tag before each field.
-pub const MODULE_OP_EOF: u64 = 0;
-pub const MODULE_OP_SIGNED: u64 = 1;
-pub const MODULE_OP_UNSIGNED: u64 = 2;
-pub const MODULE_OP_FLOAT: u64 = 3;
-pub const MODULE_OP_DOUBLE: u64 = 4;
-pub const MODULE_OP_STRING: u64 = 5;
+pub(crate) const MODULE_OP_EOF: u64 = 0;
+pub(crate) const MODULE_OP_SIGNED: u64 = 1;
+pub(crate) const MODULE_OP_UNSIGNED: u64 = 2;
+pub(crate) const MODULE_OP_FLOAT: u64 = 3;
+pub(crate) const MODULE_OP_DOUBLE: u64 = 4;
+pub(crate) const MODULE_OP_STRING: u64 = 5;
 
 /// A quicklist node that holds one raw element.
 pub const NODE_PLAIN: u64 = 1;
@@ -131,13 +131,13 @@ pub const OP_REDIS_HASH_TEMPLATE: u8 = 242;
 /// Redis only: module metadata for the next key. It can also occur in a `DUMP` payload. Since version 13.
 pub const OP_REDIS_KEY_META: u8 = 243;
 /// Valkey only: a slot import in progress, as two strings and slot ranges.
-pub const OP_SLOT_IMPORT: u8 = 243;
+pub(crate) const OP_SLOT_IMPORT: u8 = 243;
 /// A slot number, its key count and its count of keys with an expiry, as lengths. The slot's keys follow.
 pub const OP_SLOT_INFO: u8 = 244;
 /// A function library, as a string.
 pub const OP_FUNCTION: u8 = 245;
 /// A function library in the format of the Redis 7 prereleases.
-pub const OP_FUNCTION_PRERELEASE: u8 = 246;
+pub(crate) const OP_FUNCTION_PRERELEASE: u8 = 246;
 /// A module's auxiliary data, which is not tied to a key.
 pub const OP_MODULE_AUX: u8 = 247;
 /// The idle time of the next key in seconds, as a length.
@@ -158,13 +158,13 @@ pub const OP_SELECT_DB: u8 = 254;
 pub const OP_EOF: u8 = 255;
 
 /// A 6-bit length, stored in the low bits of this byte.
-pub const LENGTH_6_BITS: u8 = 0x00;
+pub(crate) const LENGTH_6_BITS: u8 = 0x00;
 /// A 14-bit length: the high six bits are in this byte and the rest in the next.
-pub const LENGTH_14_BITS: u8 = 0x40;
+pub(crate) const LENGTH_14_BITS: u8 = 0x40;
 /// A big-endian 32-bit length follows.
-pub const LENGTH_32_BITS: u8 = 0x80;
+pub(crate) const LENGTH_32_BITS: u8 = 0x80;
 /// A big-endian 64-bit length follows.
-pub const LENGTH_64_BITS: u8 = 0x81;
+pub(crate) const LENGTH_64_BITS: u8 = 0x81;
 /// Replaces a string's length: the string is encoded as the 1-byte integer that follows.
 pub const STRING_INT8: u8 = 0xc0;
 /// Like [`STRING_INT8`], with a 2-byte integer.

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use crate::collections::stream::{Group, Producers, Retention, Stream, StreamId};
 
 /// The name of these auxiliary fields.
-pub const STREAM_AUX_FIELD: &str = "pycluster-stream";
+pub(crate) const STREAM_AUX_FIELD: &str = "pycluster-stream";
 
 /// Maximum number of producer entries per field.
 const ENTRIES_PER_FIELD: usize = 1_024;
 
 /// Encodes a group's released entries.
-pub fn encode_released_entries(name: &[u8], group: &Group) -> Vec<u8> {
+pub(crate) fn encode_released_entries(name: &[u8], group: &Group) -> Vec<u8> {
     let mut out = vec![b'r'];
     text(&mut out, name);
     out.push(u8::from(group.find_consumer(b"").is_some()));
@@ -31,18 +31,18 @@ pub fn encode_released_entries(name: &[u8], group: &Group) -> Vec<u8> {
 }
 
 /// Encodes the producers' settings and counters, without their entries.
-pub fn encode_producer_settings(producers: &Producers) -> Vec<u8> {
+pub(crate) fn encode_producer_settings(producers: &Producers) -> Vec<u8> {
     let Retention { duration_s, ids_max } = producers.retention;
     let numbers = [duration_s, ids_max as u64, producers.added, producers.duplicates];
     [b'm'].into_iter().chain(numbers.into_iter().flat_map(u64::to_le_bytes)).collect()
 }
 
 /// A producer entry: its stream ID and its producer.
-pub type ProducerEntry = (StreamId, Arc<[u8]>);
+pub(super) type ProducerEntry = (StreamId, Arc<[u8]>);
 
 /// Encodes a batch of producer entries that follow `after`. Returns the field and its last entry, or `None`
 /// if there are no more.
-pub fn encode_producer_entries(
+pub(crate) fn encode_producer_entries(
     producers: &Producers,
     after: Option<&ProducerEntry>,
 ) -> Option<(Vec<u8>, ProducerEntry)> {
@@ -67,7 +67,7 @@ fn push_id(out: &mut Vec<u8>, id: StreamId) {
 }
 
 /// Applies an auxiliary field to a stream. Returns `None` if the field is malformed.
-pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
+pub(super) fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
     let (kind, rest) = field.split_first()?;
     let mut rest = FieldReader(rest);
     match kind {

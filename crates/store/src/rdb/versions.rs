@@ -10,11 +10,11 @@ const VALKEY_VERSION_MAX: u32 = 81;
 const NO_CHECKSUM_VERSION_MIN: u32 = 15;
 
 /// The hint in error messages about an unknown version.
-pub const SUPPORTED_VERSIONS_HINT: &str =
+pub(crate) const SUPPORTED_VERSIONS_HINT: &str =
     "the latest supported versions are 17 (Redis 8.12) and 81 (Valkey 9.2)";
 
 /// Returns true if all types and opcodes of this version are known.
-pub fn is_known(version: u32, valkey: bool) -> bool {
+pub(super) fn is_known(version: u32, valkey: bool) -> bool {
     if valkey {
         (u32::from(VALKEY_VERSION)..=VALKEY_VERSION_MAX).contains(&version)
     } else {
@@ -23,17 +23,17 @@ pub fn is_known(version: u32, valkey: bool) -> bool {
 }
 
 /// Returns true if `version` is newer than every known version.
-pub fn is_newer_than_known(version: u32, valkey: bool) -> bool {
+pub(crate) fn is_newer_than_known(version: u32, valkey: bool) -> bool {
     version > if valkey { VALKEY_VERSION_MAX } else { REDIS_VERSION_MAX }
 }
 
 /// Returns true if a payload of this version may have zeros instead of a checksum.
-pub fn may_lack_checksum(version: u32, valkey: bool) -> bool {
+pub(crate) fn may_lack_checksum(version: u32, valkey: bool) -> bool {
     !valkey && version >= NO_CHECKSUM_VERSION_MIN
 }
 
 /// Describes a known but unsupported type, including the server release that introduced it.
-pub fn describe_unsupported_type(type_code: u8, valkey: bool) -> Option<&'static str> {
+pub(crate) fn describe_unsupported_type(type_code: u8, valkey: bool) -> Option<&'static str> {
     Some(match (type_code, valkey) {
         (23, true) => "a path hash, a type of Valkey 9.2,",
         (24, true) => "a set whose members expire, a type of Valkey 10,",

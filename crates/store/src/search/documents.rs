@@ -15,7 +15,7 @@ const TOUCHED_KEYS_MAX: usize = 128;
 
 /// Calls `visit` with the entry's document, or with `None` for any other type. Hash fields that have expired
 /// at `now_ms` are left out.
-pub fn with_document(entry: EntryRef<'_>, now_ms: i64, visit: impl FnOnce(Option<Document<'_>>)) {
+pub(crate) fn with_document(entry: EntryRef<'_>, now_ms: i64, visit: impl FnOnce(Option<Document<'_>>)) {
     match entry.value_type() {
         ValueType::Hash => visit(Some(Document::Hash(&HashView::new(entry.collection(), now_ms)))),
         ValueType::Extension => visit(root_of(entry.collection()).map(Document::Json)),

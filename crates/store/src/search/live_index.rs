@@ -123,7 +123,7 @@ impl LiveIndex {
     }
 
     /// Starts a slice of the backfill. Returns the SCAN cursor at which it continues.
-    pub fn begin_backfill_slice(&mut self, now_us: u64) -> u64 {
+    pub(crate) fn begin_backfill_slice(&mut self, now_us: u64) -> u64 {
         self.backfill.as_mut().map_or(0, |backfill| {
             backfill.started_us.get_or_insert(now_us);
             backfill.slices += 1;
@@ -132,7 +132,7 @@ impl LiveIndex {
     }
 
     /// Ends a slice at `cursor`. The cursor 0 completes the backfill.
-    pub fn end_backfill_slice(&mut self, cursor: u64, retired: &mut Vec<Index>) {
+    pub(crate) fn end_backfill_slice(&mut self, cursor: u64, retired: &mut Vec<Index>) {
         match &mut self.backfill {
             Some(backfill) if cursor != 0 => backfill.cursor = cursor,
             backfill => retired.extend(backfill.take().and_then(|backfill| backfill.previous)),

@@ -6,8 +6,10 @@
 mod documents;
 mod live_index;
 
-pub use documents::{VisibleDocuments, with_document};
-pub use live_index::{BackfillCause, LiveIndex};
+pub use documents::VisibleDocuments;
+pub(crate) use documents::with_document;
+pub use live_index::BackfillCause;
+pub(crate) use live_index::LiveIndex;
 
 use std::sync::Arc;
 
@@ -97,7 +99,7 @@ impl Search {
     }
 
     /// Drops all indexes if `db` is the indexed database.
-    pub fn on_database_flushed(&mut self, db: usize) {
+    pub(crate) fn on_database_flushed(&mut self, db: usize) {
         if db == INDEXED_DB && !self.catalog.is_unused() {
             let mut catalog = self.catalog.clone();
             catalog.drop_all();
@@ -106,13 +108,13 @@ impl Search {
     }
 
     /// Drops all indexes without leaving tombstones. Returns the previous catalog.
-    pub fn take_catalog(&mut self) -> Catalog {
+    pub(crate) fn take_catalog(&mut self) -> Catalog {
         std::mem::take(&mut self.indexes).into_iter().for_each(|index| index.retire(&mut self.retired));
         std::mem::take(&mut self.catalog)
     }
 
     /// Builds all indexes again, because all keys have been replaced.
-    pub fn rebuild(&mut self) {
+    pub(crate) fn rebuild(&mut self) {
         let catalog = self.take_catalog();
         self.set_catalog(catalog, BackfillCause::ReplacedKeys);
     }
@@ -123,13 +125,13 @@ impl Search {
 
     /// Returns the index whose backfill has had the least time, so that a large index does not delay a small
     /// one, and the list of retired indexes.
-    pub fn next_to_backfill(&mut self) -> Option<(&mut LiveIndex, &mut Vec<Index>)> {
+    pub(crate) fn next_to_backfill(&mut self) -> Option<(&mut LiveIndex, &mut Vec<Index>)> {
         let pending = self.indexes.iter_mut().filter(|index| index.is_backfilling());
         Some((pending.min_by_key(|index| index.backfill_slices())?, &mut self.retired))
     }
 
     #[inline]
-    pub fn has_retired(&self) -> bool {
+    pub(crate) fn has_retired(&self) -> bool {
         !self.retired.is_empty()
     }
 

@@ -13,13 +13,13 @@ const DESCENT_EF: usize = 16;
 
 impl Graph {
     /// Add the last vector of `store` to the graph.
-    pub fn push(&mut self, store: &impl Space) {
+    pub(crate) fn push(&mut self, store: &impl Space) {
         self.insertion_count += 1;
         self.push_at_level(store, self.draw_level(self.insertion_count), self.ef_construction);
     }
 
     /// Add the last vector of `store` to the layers up to `level`, with the best of `ef` candidates as links.
-    pub fn push_at_level(&mut self, store: &impl Space, mut level: usize, ef: usize) {
+    pub(crate) fn push_at_level(&mut self, store: &impl Space, mut level: usize, ef: usize) {
         let node = store.len() as u32 - 1;
         let candidates = self.find_candidates(store, node, level, ef.max(self.m));
         // Duplicates stay in the bottom layer. In an upper layer, they would form a plateau that stops the
@@ -41,7 +41,7 @@ impl Graph {
 
     /// Add the last vector of `store` with known links to earlier nodes: one list per layer, from the bottom
     /// layer up. A link is dropped if it is invalid or if either end is full.
-    pub fn push_linked(&mut self, store: &impl Space, links: &[Vec<u32>]) {
+    pub(crate) fn push_linked(&mut self, store: &impl Space, links: &[Vec<u32>]) {
         let node = store.len() as u32 - 1;
         self.add_layers(links.len() - 1);
         for (layer, targets) in self.layers.iter_mut().zip(links) {
@@ -71,7 +71,7 @@ impl Graph {
 
     /// The highest layer of the node with this sequence number. Each layer has one in `m` of the nodes of the
     /// layer below it.
-    pub fn draw_level(&self, sequence_number: u64) -> usize {
+    pub(crate) fn draw_level(&self, sequence_number: u64) -> usize {
         let bits = Rng::output_at(sequence_number);
         ((u64::MAX / bits.max(1)).ilog(self.m as u64) as usize).min(LEVEL_MAX)
     }

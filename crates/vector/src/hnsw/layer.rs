@@ -32,30 +32,30 @@ enum Nodes {
 
 impl Layer {
     /// A layer for all positions.
-    pub fn bottom(degree_max: usize, link_order: LinkOrder) -> Self {
+    pub(super) fn bottom(degree_max: usize, link_order: LinkOrder) -> Self {
         Self { nodes: Nodes::Dense(Rows::new(1 + degree_max)), degree_max, link_order }
     }
 
     /// A layer for a small share of the positions.
-    pub fn upper(degree_max: usize, link_order: LinkOrder) -> Self {
+    pub(super) fn upper(degree_max: usize, link_order: LinkOrder) -> Self {
         Self { nodes: Nodes::Sparse(BTreeMap::new()), degree_max, link_order }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         match &self.nodes {
             Nodes::Dense(rows) => rows.memory_bytes(),
             Nodes::Sparse(rows) => rows.len() * (TREE_ENTRY_BYTES + (1 + self.degree_max) * size_of::<u32>()),
         }
     }
 
-    pub fn first_node(&self) -> Option<u32> {
+    pub(super) fn first_node(&self) -> Option<u32> {
         match &self.nodes {
             Nodes::Dense(rows) => (rows.len() > 0).then_some(0),
             Nodes::Sparse(rows) => rows.keys().next().copied(),
         }
     }
 
-    pub fn contains(&self, node: u32) -> bool {
+    pub(super) fn contains(&self, node: u32) -> bool {
         match &self.nodes {
             Nodes::Dense(rows) => (node as usize) < rows.len(),
             Nodes::Sparse(rows) => rows.contains_key(&node),
@@ -63,7 +63,7 @@ impl Layer {
     }
 
     #[inline]
-    pub fn links(&self, node: u32) -> &[u32] {
+    pub(super) fn links(&self, node: u32) -> &[u32] {
         let row = match &self.nodes {
             Nodes::Dense(rows) => rows.get(node),
             Nodes::Sparse(rows) => &rows[&node],
@@ -72,24 +72,24 @@ impl Layer {
     }
 
     #[inline]
-    pub fn prefetch_links(&self, node: u32) {
+    pub(super) fn prefetch_links(&self, node: u32) {
         if let Nodes::Dense(rows) = &self.nodes {
             prefetch(rows.get(node));
         }
     }
 
     /// The number of links that `node` can still accept.
-    pub fn spare_links(&self, node: u32) -> usize {
+    pub(super) fn spare_links(&self, node: u32) -> usize {
         self.degree_max - self.links(node).len()
     }
 
     /// The degree that a node needs to be found reliably.
-    pub fn degree_min(&self) -> usize {
+    pub(super) fn degree_min(&self) -> usize {
         self.degree_max.div_ceil(4).min(16)
     }
 
     /// Add a node without links. It must have the highest position.
-    pub fn push(&mut self, node: u32) {
+    pub(super) fn push(&mut self, node: u32) {
         match &mut self.nodes {
             Nodes::Dense(rows) => _ = rows.push(),
             Nodes::Sparse(rows) => _ = rows.insert(node, vec![0; 1 + self.degree_max].into()),
@@ -97,7 +97,7 @@ impl Layer {
     }
 
     /// Link two nodes that are not linked yet and both have a spare link.
-    pub fn link(&mut self, a: u32, b: u32) {
+    pub(super) fn link(&mut self, a: u32, b: u32) {
         for (from, to) in [(a, b), (b, a)] {
             let row = self.row_mut(from);
             row[0] += 1;
@@ -106,7 +106,7 @@ impl Layer {
         }
     }
 
-    pub fn unlink(&mut self, a: u32, b: u32) {
+    pub(super) fn unlink(&mut self, a: u32, b: u32) {
         for (from, to) in [(a, b), (b, a)] {
             let index = self.index_in_row(from, to);
             let row = self.row_mut(from);
@@ -117,7 +117,7 @@ impl Layer {
     }
 
     /// Remove `node`, which has no links, and give its position to `last`. Either may be absent from this layer.
-    pub fn swap_remove(&mut self, node: u32, last: u32) {
+    pub(super) fn swap_remove(&mut self, node: u32, last: u32) {
         if self.contains(last) {
             for neighbour in self.links(last).to_vec() {
                 let index = self.index_in_row(neighbour, last);
@@ -137,7 +137,7 @@ impl Layer {
     }
 
     /// Free the nodes from position `len` on, and leave the links to them dangling.
-    pub fn discard_from(&mut self, len: usize) {
+    pub(super) fn discard_from(&mut self, len: usize) {
         match &mut self.nodes {
             Nodes::Dense(rows) => rows.truncate(len),
             Nodes::Sparse(rows) => drop(rows.split_off(&(len as u32))),

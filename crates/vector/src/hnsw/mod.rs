@@ -45,7 +45,7 @@ pub(crate) struct Graph {
 }
 
 impl Graph {
-    pub fn new(m: usize, ef_construction: usize, link_order: LinkOrder) -> Self {
+    pub(crate) fn new(m: usize, ef_construction: usize, link_order: LinkOrder) -> Self {
         Self {
             layers: vec![Layer::bottom(2 * m, link_order)],
             m,
@@ -55,23 +55,23 @@ impl Graph {
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.layers.iter().map(Layer::memory_bytes).sum::<usize>()
             + self.layers.capacity() * size_of::<Layer>()
     }
 
     /// Free the nodes from position `len` on, without any repair. The graph cannot be searched afterwards.
-    pub fn discard_from(&mut self, len: usize) {
+    pub(crate) fn discard_from(&mut self, len: usize) {
         self.layers.iter_mut().for_each(|layer| layer.discard_from(len));
     }
 
     /// The index of the highest layer.
-    pub fn top_level(&self) -> usize {
+    pub(crate) fn top_level(&self) -> usize {
         self.layers.len() - 1
     }
 
     /// The links of `node` in each of its layers, from the bottom layer up.
-    pub fn links(&self, node: u32) -> impl Iterator<Item = &[u32]> {
+    pub(crate) fn links(&self, node: u32) -> impl Iterator<Item = &[u32]> {
         self.layers.iter().take_while(move |layer| layer.contains(node)).map(move |layer| layer.links(node))
     }
 
@@ -83,7 +83,7 @@ impl Graph {
     /// Panics unless all links are bidirectional and each layer is a subset of the layer below it. Returns
     /// the number of nodes that cannot be reached in the bottom layer.
     #[cfg(test)]
-    pub fn check(&self, len: usize) -> usize {
+    pub(crate) fn check(&self, len: usize) -> usize {
         for (level, layer) in self.layers.iter().enumerate() {
             assert!(!layer.contains(len as u32) && (level == 0 || layer.first_node().is_some()));
             for node in (0..len as u32).filter(|&node| layer.contains(node)) {

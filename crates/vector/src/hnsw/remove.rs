@@ -10,7 +10,7 @@ const PARTNERS_MAX: usize = 32;
 
 impl Graph {
     /// Remove `node` and move the last node to its position. The caller then does the same in `store`.
-    pub fn swap_remove(&mut self, store: &impl Space, node: u32) {
+    pub(crate) fn swap_remove(&mut self, store: &impl Space, node: u32) {
         for layer in &mut self.layers {
             if layer.contains(node) {
                 let orphans = layer.links(node).to_vec();

@@ -34,7 +34,7 @@ pub(crate) struct Search<'a, P> {
 
 impl Graph {
     /// The positions that `search` finds, nearest first.
-    pub fn search(
+    pub(crate) fn search(
         &self,
         search: &Search<'_, impl Distances>,
         keep_going: &mut dyn FnMut(usize) -> bool,

@@ -37,13 +37,13 @@ pub(super) fn kernels(element_type: ElementType) -> Option<Kernels> {
 
 mod floats {
     use std::arch::x86_64::*;
-    pub use std::arch::x86_64::{
+    pub(super) use std::arch::x86_64::{
         _mm256_add_ps as add, _mm256_fmadd_ps as mul_add, _mm256_setzero_ps as zero, _mm256_sub_ps as sub,
     };
 
     #[inline]
     #[target_feature(enable = "avx2")]
-    pub fn total(sums: __m256) -> f32 {
+    pub(super) fn total(sums: __m256) -> f32 {
         let four = _mm_add_ps(_mm256_castps256_ps128(sums), _mm256_extractf128_ps::<1>(sums));
         let two = _mm_add_ps(four, _mm_movehl_ps(four, four));
         _mm_cvtss_f32(_mm_add_ss(two, _mm_movehdup_ps(two)))
@@ -52,13 +52,13 @@ mod floats {
 
 mod doubles {
     use std::arch::x86_64::*;
-    pub use std::arch::x86_64::{
+    pub(super) use std::arch::x86_64::{
         _mm256_add_pd as add, _mm256_fmadd_pd as mul_add, _mm256_setzero_pd as zero, _mm256_sub_pd as sub,
     };
 
     #[inline]
     #[target_feature(enable = "avx2")]
-    pub fn total(sums: __m256d) -> f64 {
+    pub(super) fn total(sums: __m256d) -> f64 {
         let two = _mm_add_pd(_mm256_castpd256_pd128(sums), _mm256_extractf128_pd::<1>(sums));
         _mm_cvtsd_f64(_mm_add_sd(two, _mm_unpackhi_pd(two, two)))
     }
@@ -67,19 +67,19 @@ mod doubles {
 /// 16-bit elements and 32-bit sums.
 mod integers {
     use std::arch::x86_64::*;
-    pub use std::arch::x86_64::{
+    pub(super) use std::arch::x86_64::{
         _mm256_add_epi32 as add, _mm256_setzero_si256 as zero, _mm256_sub_epi16 as sub,
     };
 
     #[inline]
     #[target_feature(enable = "avx2")]
-    pub fn mul_add(x: __m256i, y: __m256i, sum: __m256i) -> __m256i {
+    pub(super) fn mul_add(x: __m256i, y: __m256i, sum: __m256i) -> __m256i {
         add(sum, _mm256_madd_epi16(x, y))
     }
 
     #[inline]
     #[target_feature(enable = "avx2")]
-    pub fn total(sums: __m256i) -> i32 {
+    pub(super) fn total(sums: __m256i) -> i32 {
         let four = _mm_add_epi32(_mm256_castsi256_si128(sums), _mm256_extracti128_si256::<1>(sums));
         let two = _mm_add_epi32(four, _mm_unpackhi_epi64(four, four));
         _mm_cvtsi128_si32(two) + _mm_extract_epi32::<1>(two)

@@ -36,14 +36,14 @@ pub(super) fn kernels(element_type: ElementType) -> Option<Kernels> {
 }
 
 mod floats {
-    pub use std::arch::x86_64::{
+    pub(super) use std::arch::x86_64::{
         _mm512_add_ps as add, _mm512_fmadd_ps as mul_add, _mm512_reduce_add_ps as total,
         _mm512_setzero_ps as zero, _mm512_sub_ps as sub,
     };
 }
 
 mod doubles {
-    pub use std::arch::x86_64::{
+    pub(super) use std::arch::x86_64::{
         _mm512_add_pd as add, _mm512_fmadd_pd as mul_add, _mm512_reduce_add_pd as total,
         _mm512_setzero_pd as zero, _mm512_sub_pd as sub,
     };
@@ -52,14 +52,14 @@ mod doubles {
 /// 16-bit elements and 32-bit sums.
 mod integers {
     use std::arch::x86_64::*;
-    pub use std::arch::x86_64::{
+    pub(super) use std::arch::x86_64::{
         _mm512_add_epi32 as add, _mm512_reduce_add_epi32 as total, _mm512_setzero_si512 as zero,
         _mm512_sub_epi16 as sub,
     };
 
     #[inline]
     #[target_feature(enable = "avx512bw")]
-    pub fn mul_add(x: __m512i, y: __m512i, sum: __m512i) -> __m512i {
+    pub(super) fn mul_add(x: __m512i, y: __m512i, sum: __m512i) -> __m512i {
         add(sum, _mm512_madd_epi16(x, y))
     }
 }

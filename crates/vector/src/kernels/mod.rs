@@ -33,12 +33,12 @@ pub(crate) struct Kernels {
 
 impl Kernels {
     /// The fastest kernels that this CPU supports.
-    pub fn fastest(element_type: ElementType) -> Self {
+    pub(crate) fn fastest(element_type: ElementType) -> Self {
         Self::supported(element_type).next().unwrap_or_else(|| scalar::kernels(element_type))
     }
 
     /// All SIMD kernels that this CPU supports, the fastest first.
-    pub fn supported(element_type: ElementType) -> impl Iterator<Item = Self> {
+    pub(crate) fn supported(element_type: ElementType) -> impl Iterator<Item = Self> {
         let instruction_sets: &[fn(ElementType) -> Option<Self>] = &[
             #[cfg(has_avx512)]
             avx512::kernels,
@@ -51,13 +51,13 @@ impl Kernels {
     }
 
     #[inline]
-    pub fn dot(&self, a: &[u8], b: &[u8]) -> f64 {
+    pub(crate) fn dot(&self, a: &[u8], b: &[u8]) -> f64 {
         // SAFETY: each `kernels` function returns only kernels whose CPU features it has detected.
         unsafe { (self.dot)(a, b) }
     }
 
     #[inline]
-    pub fn squared_l2(&self, a: &[u8], b: &[u8]) -> f64 {
+    pub(crate) fn squared_l2(&self, a: &[u8], b: &[u8]) -> f64 {
         // SAFETY: each `kernels` function returns only kernels whose CPU features it has detected.
         unsafe { (self.squared_l2)(a, b) }
     }

@@ -30,38 +30,42 @@ struct Element {
 }
 
 impl Elements {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.positions.len()
     }
 
-    pub fn attributes_count(&self) -> usize {
+    pub(super) fn attributes_count(&self) -> usize {
         self.attributes_count
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.len() * OVERHEAD_BYTES + self.string_bytes
     }
 
-    pub fn position(&self, name: &[u8]) -> Option<u32> {
+    pub(super) fn position(&self, name: &[u8]) -> Option<u32> {
         self.positions.get(name).copied()
     }
 
-    pub fn name(&self, position: u32) -> &[u8] {
+    pub(super) fn name(&self, position: u32) -> &[u8] {
         &self.get(position).name
     }
 
-    pub fn attributes(&self, position: u32) -> &[u8] {
+    pub(super) fn attributes(&self, position: u32) -> &[u8] {
         &self.get(position).attributes
     }
 
-    pub fn names<'a>(&'a self, start: Bound<&[u8]>, end: Bound<&'a [u8]>) -> impl Iterator<Item = &'a [u8]> {
+    pub(super) fn names<'a>(
+        &'a self,
+        start: Bound<&[u8]>,
+        end: Bound<&'a [u8]>,
+    ) -> impl Iterator<Item = &'a [u8]> {
         // `BTreeMap::range` panics if the bounds are reversed.
         let names = self.positions.range::<[u8], _>((start, Bound::Unbounded)).map(|(name, _)| &**name);
         names.take_while(move |name| RangeBounds::<[u8]>::contains(&(Bound::Unbounded, end), *name))
     }
 
     /// Append an element with a new name.
-    pub fn push(&mut self, name: &[u8], attributes: Box<[u8]>) {
+    pub(super) fn push(&mut self, name: &[u8], attributes: Box<[u8]>) {
         let (position, name) = (self.len(), Arc::<[u8]>::from(name));
         if position % CHUNK_ELEMENTS == 0 {
             self.chunks.push(Vec::new());
@@ -73,7 +77,7 @@ impl Elements {
     }
 
     /// Store an element's attributes, and return the previous ones.
-    pub fn replace_attributes(&mut self, position: u32, attributes: Box<[u8]>) -> Box<[u8]> {
+    pub(super) fn replace_attributes(&mut self, position: u32, attributes: Box<[u8]>) -> Box<[u8]> {
         self.string_bytes += allocated_bytes(&attributes);
         self.attributes_count += usize::from(!attributes.is_empty());
         let old = std::mem::replace(&mut self.get_mut(position).attributes, attributes);
@@ -83,7 +87,7 @@ impl Elements {
     }
 
     /// Remove an element by moving the last element to its position, and return its attributes.
-    pub fn swap_remove(&mut self, position: u32) -> Box<[u8]> {
+    pub(super) fn swap_remove(&mut self, position: u32) -> Box<[u8]> {
         let attributes = self.replace_attributes(position, Box::default());
         let mut removed = self.pop();
         if position as usize + 1 < self.len() {
@@ -96,7 +100,7 @@ impl Elements {
     }
 
     /// Free all but `len` elements. The lookup by name is invalid afterwards.
-    pub fn discard_from(&mut self, len: usize) {
+    pub(super) fn discard_from(&mut self, len: usize) {
         while self.len() > len {
             let Element { name, attributes } = self.pop();
             self.string_bytes -= allocated_bytes(&name) + allocated_bytes(&attributes);

@@ -24,7 +24,7 @@ pub(super) struct Signature([u64; BITS / 64]);
 
 impl Signature {
     /// The signature of a vector with these 8-bit components.
-    pub fn new(components: &[u8]) -> Self {
+    pub(super) fn new(components: &[u8]) -> Self {
         let mut values: Vec<f32> = components.iter().map(|&byte| f32::from(byte as i8)).collect();
         values.resize(components.len().next_power_of_two().max(BITS), 0.0);
         let mut random_bits = 0x9e37_79b9_7f4a_7c15_u64;
@@ -45,7 +45,7 @@ impl Signature {
 
     /// Remove the positions whose vectors are unlikely to be within the cosine distance `bound` of this one.
     #[inline]
-    pub fn discard_distant(&self, signatures: &Rows<Self>, positions: &mut Vec<u32>, bound: f64) {
+    pub(super) fn discard_distant(&self, signatures: &Rows<Self>, positions: &mut Vec<u32>, bound: f64) {
         // This instruction saves 8 % of the time of a query on 30,000 x 384 vectors.
         #[cfg(target_arch = "x86_64")]
         if is_x86_feature_detected!("popcnt") {

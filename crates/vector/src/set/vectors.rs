@@ -51,7 +51,7 @@ pub(super) struct Probe<'a, const IS_LINKING: bool> {
 }
 
 impl Vectors {
-    pub fn new(quantization: Quantization, dimensions: usize) -> Self {
+    pub(super) fn new(quantization: Quantization, dimensions: usize) -> Self {
         let trailer_bytes = if quantization == Quantization::Int8 { TRAILER_BYTES } else { 0 };
         let has_codes = quantization == Quantization::Float32 && dimensions >= CODE_DIMENSIONS_MIN;
         let has_signatures = quantization != Quantization::Binary && dimensions >= SIGNATURE_DIMENSIONS_MIN;
@@ -67,14 +67,14 @@ impl Vectors {
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.rows.memory_bytes()
             + self.codes.as_ref().map_or(0, Rows::memory_bytes)
             + self.signatures.as_ref().map_or(0, Rows::memory_bytes)
             + self.norms.memory_bytes()
     }
 
-    pub fn embedding(&self, position: u32) -> Embedding<'_> {
+    pub(super) fn embedding(&self, position: u32) -> Embedding<'_> {
         let (row, norm) = (self.rows.get(position), self.norms.get(position)[0]);
         if self.quantization != Quantization::Int8 {
             return Embedding { bytes: row, norm, range: 0.0 };
@@ -83,7 +83,7 @@ impl Vectors {
         Embedding { bytes, norm, range }
     }
 
-    pub fn encode(&self, embedding: Embedding<'_>) -> Encoded {
+    pub(super) fn encode(&self, embedding: Embedding<'_>) -> Encoded {
         let mut row = Vec::with_capacity(self.rows.width());
         row.extend(embedding.bytes);
         if self.quantization == Quantization::Int8 {
@@ -100,7 +100,7 @@ impl Vectors {
         Encoded { row, code, signature }
     }
 
-    pub fn push(&mut self, embedding: Embedding<'_>) {
+    pub(super) fn push(&mut self, embedding: Embedding<'_>) {
         let Encoded { row, code, signature } = self.encode(embedding);
         self.rows.push().copy_from_slice(&row);
         self.norms.push()[0] = embedding.norm;
@@ -112,14 +112,14 @@ impl Vectors {
         }
     }
 
-    pub fn swap_remove(&mut self, position: u32) {
+    pub(super) fn swap_remove(&mut self, position: u32) {
         self.rows.swap_remove(position);
         self.norms.swap_remove(position);
         self.codes.iter_mut().for_each(|codes| codes.swap_remove(position));
         self.signatures.iter_mut().for_each(|signatures| signatures.swap_remove(position));
     }
 
-    pub fn truncate(&mut self, len: usize) {
+    pub(super) fn truncate(&mut self, len: usize) {
         self.rows.truncate(len);
         self.norms.truncate(len);
         self.codes.iter_mut().for_each(|codes| codes.truncate(len));
@@ -127,17 +127,17 @@ impl Vectors {
     }
 
     /// The reported distances from a stored vector.
-    pub fn stored_probe(&self, position: u32) -> Probe<'_, false> {
+    pub(super) fn stored_probe(&self, position: u32) -> Probe<'_, false> {
         Probe { vectors: self, row: self.rows.get(position), code: None, signature: None }
     }
 
     /// The reported distances from `query`.
-    pub fn exact_probe<'a>(&'a self, query: &'a Encoded) -> Probe<'a, false> {
+    pub(super) fn exact_probe<'a>(&'a self, query: &'a Encoded) -> Probe<'a, false> {
         Probe { vectors: self, row: &query.row, code: None, signature: query.signature.as_ref() }
     }
 
     /// Estimates of the reported distances from `query`, if they are cheaper than the exact ones.
-    pub fn estimating_probe<'a>(&'a self, query: &'a Encoded) -> Option<Probe<'a, false>> {
+    pub(super) fn estimating_probe<'a>(&'a self, query: &'a Encoded) -> Option<Probe<'a, false>> {
         Some(Probe { code: Some(query.code.as_ref()?), ..self.exact_probe(query) })
     }
 

@@ -38,7 +38,7 @@ struct Trailer {
 
 impl Codes {
     /// Empty codes, or `None` if an index with these parameters would not benefit from them.
-    pub fn new(params: &VectorParams) -> Option<Self> {
+    pub(super) fn new(params: &VectorParams) -> Option<Self> {
         let is_useful = params.algorithm != Algorithm::Flat
             && params.element_type.size_bytes() >= 4
             && params.dimensions >= DIMENSIONS_MIN;
@@ -49,7 +49,7 @@ impl Codes {
     }
 
     /// Quantize a row. For the cosine metric, the code represents the normalized vector.
-    pub fn encode(&self, distance: &Distance, row: &[u8]) -> Vec<u8> {
+    pub(super) fn encode(&self, distance: &Distance, row: &[u8]) -> Vec<u8> {
         let (elements, inverse_norm) = split_row(row);
         let values: Vec<f64> = distance.element_type.values(elements).collect();
         let step =
@@ -72,7 +72,7 @@ impl Codes {
 
     /// Compare two codes. Returns `None` if the vectors are too close to each other for 8 bits to resolve.
     #[inline]
-    pub fn estimate(&self, a_code: &[u8], b_code: &[u8]) -> Option<Estimate> {
+    pub(super) fn estimate(&self, a_code: &[u8], b_code: &[u8]) -> Option<Estimate> {
         let ((a_elements, a), (b_elements, b)) = (split_code(a_code), split_code(b_code));
         let dot = self.kernels.dot(a_elements, b_elements) * (a.scale * b.scale);
         let squared_l2 = a.squared_norm + b.squared_norm - 2.0 * dot;

@@ -26,7 +26,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub fn new(params: &VectorParams) -> Self {
+    pub(crate) fn new(params: &VectorParams) -> Self {
         Self {
             distance: Distance::new(params),
             vectors: Rows::new(params.blob_bytes() + TRAILER_BYTES),
@@ -36,15 +36,15 @@ impl Store {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.vectors.len()
     }
 
-    pub fn row_bytes(&self) -> usize {
+    pub(crate) fn row_bytes(&self) -> usize {
         self.vectors.width()
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.vectors.memory_bytes()
             + self.codes.as_ref().map_or(0, |codes| codes.rows.memory_bytes())
             + self.labels.memory_bytes()
@@ -52,27 +52,27 @@ impl Store {
     }
 
     #[inline]
-    pub fn position(&self, label: u32) -> Option<u32> {
+    pub(crate) fn position(&self, label: u32) -> Option<u32> {
         self.positions.get(label)
     }
 
     #[inline]
-    pub fn label(&self, position: u32) -> u32 {
+    pub(crate) fn label(&self, position: u32) -> u32 {
         self.labels.get(position)[0]
     }
 
     #[inline]
-    pub fn row(&self, position: u32) -> &[u8] {
+    pub(crate) fn row(&self, position: u32) -> &[u8] {
         self.vectors.get(position)
     }
 
     /// The code of `row`, if this store has codes.
-    pub fn encode(&self, row: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn encode(&self, row: &[u8]) -> Option<Vec<u8>> {
         Some(self.codes.as_ref()?.encode(&self.distance, row))
     }
 
     /// Append a vector under a new label.
-    pub fn push(&mut self, label: u32, row: &[u8]) {
+    pub(crate) fn push(&mut self, label: u32, row: &[u8]) {
         self.positions.set(label, self.len() as u32);
         self.labels.push()[0] = label;
         self.vectors.push().copy_from_slice(row);
@@ -83,7 +83,7 @@ impl Store {
     }
 
     /// Remove the vector at `position` by moving the last vector there.
-    pub fn swap_remove(&mut self, position: u32) {
+    pub(crate) fn swap_remove(&mut self, position: u32) {
         self.positions.set(self.label(self.len() as u32 - 1), position);
         self.positions.remove(self.label(position));
         self.labels.swap_remove(position);
@@ -94,7 +94,7 @@ impl Store {
     }
 
     /// Keep the first `len` vectors.
-    pub fn truncate(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         for position in len..self.len() {
             self.positions.remove(self.label(position as u32));
         }

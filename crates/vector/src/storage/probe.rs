@@ -29,13 +29,13 @@ enum Measure {
 
 impl<'a> Probe<'a> {
     /// A probe for a query. Distances are estimates if `code` is present, and exact otherwise.
-    pub fn for_query(store: &'a Store, row: &'a [u8], code: Option<&'a [u8]>) -> Self {
+    pub(crate) fn for_query(store: &'a Store, row: &'a [u8], code: Option<&'a [u8]>) -> Self {
         Self { store, row, code, measure: Measure::Metric(store.distance.metric) }
     }
 
     /// A probe for choosing the links of the vector at `position`. Its distance to an equal vector is 0.
     #[inline]
-    pub fn for_linking(store: &'a Store, position: u32) -> Self {
+    pub(crate) fn for_linking(store: &'a Store, position: u32) -> Self {
         let measure = match store.distance.metric {
             Metric::InnerProduct => Measure::InvertedL2,
             metric => Measure::Metric(metric),

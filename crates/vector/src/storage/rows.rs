@@ -17,20 +17,20 @@ pub(crate) struct Rows<T> {
 }
 
 impl<T: Copy + Default> Rows<T> {
-    pub fn new(width: usize) -> Self {
+    pub(crate) fn new(width: usize) -> Self {
         let shift = (CHUNK_BYTES_MAX / width.saturating_mul(size_of::<T>())).max(1).ilog2();
         Self { chunks: Vec::new(), width, shift, len: 0 }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn width(&self) -> usize {
+    pub(crate) fn width(&self) -> usize {
         self.width
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let items = self
             .chunks
             .last()
@@ -39,20 +39,20 @@ impl<T: Copy + Default> Rows<T> {
     }
 
     #[inline]
-    pub fn get(&self, index: u32) -> &[T] {
+    pub(crate) fn get(&self, index: u32) -> &[T] {
         let (chunk, start) = self.locate(index);
         &self.chunks[chunk][start..start + self.width]
     }
 
     #[inline]
-    pub fn get_mut(&mut self, index: u32) -> &mut [T] {
+    pub(crate) fn get_mut(&mut self, index: u32) -> &mut [T] {
         let (chunk, start) = self.locate(index);
         &mut self.chunks[chunk][start..start + self.width]
     }
 
     /// Call `visit` with each of `indexes`, while the next `lookahead` rows load.
     #[inline]
-    pub fn for_each_prefetched(&self, indexes: &[u32], lookahead: usize, mut visit: impl FnMut(u32)) {
+    pub(crate) fn for_each_prefetched(&self, indexes: &[u32], lookahead: usize, mut visit: impl FnMut(u32)) {
         indexes.iter().take(lookahead).for_each(|&index| prefetch(self.get(index)));
         for (count, &index) in indexes.iter().enumerate() {
             if let Some(&ahead) = indexes.get(count + lookahead) {
@@ -63,7 +63,7 @@ impl<T: Copy + Default> Rows<T> {
     }
 
     /// Append a row of default items, and return it.
-    pub fn push(&mut self) -> &mut [T] {
+    pub(crate) fn push(&mut self) -> &mut [T] {
         let (chunk, start) = self.locate(self.len as u32);
         if chunk == self.chunks.len() {
             self.chunks.push(Vec::new());
@@ -79,7 +79,7 @@ impl<T: Copy + Default> Rows<T> {
     }
 
     /// Remove the row at `index` by moving the last row there.
-    pub fn swap_remove(&mut self, index: u32) {
+    pub(crate) fn swap_remove(&mut self, index: u32) {
         let last = self.len - 1;
         let ((from_chunk, from), (to_chunk, to)) = (self.locate(last as u32), self.locate(index));
         match self.chunks.get_disjoint_mut([from_chunk, to_chunk]) {
@@ -90,7 +90,7 @@ impl<T: Copy + Default> Rows<T> {
     }
 
     /// Keep the first `len` rows, and free the memory of the rest.
-    pub fn truncate(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);
         self.chunks.truncate(self.len.div_ceil(1 << self.shift));
         let full_chunks = self.chunks.len().saturating_sub(1);

@@ -12,23 +12,23 @@ use crate::{Algorithm, ElementType, Filter, Metric, VectorIndex, VectorParams};
 pub(crate) struct Random(u64);
 
 impl Random {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    pub fn bits(&mut self) -> u32 {
+    pub(crate) fn bits(&mut self) -> u32 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
         (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 32) as u32
     }
 
-    pub fn below(&mut self, limit: usize) -> usize {
+    pub(crate) fn below(&mut self, limit: usize) -> usize {
         self.bits() as usize % limit
     }
 
     /// Numbers between -1 and 1.
-    pub fn numbers(&mut self, count: usize) -> Vec<f64> {
+    pub(crate) fn numbers(&mut self, count: usize) -> Vec<f64> {
         (0..count).map(|_| f64::from(self.bits() as i32) / f64::from(i32::MAX)).collect()
     }
 

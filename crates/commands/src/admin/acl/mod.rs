@@ -18,7 +18,7 @@ const fn row(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> 
     Command::new(name, arity, Group::Server, handler).flags(flags)
 }
 
-pub const TABLES: &[&[Command]] = &[TABLE];
+pub(crate) const TABLES: &[&[Command]] = &[TABLE];
 
 const TABLE: &[Command] = &[Command::container(
     "acl",

@@ -44,7 +44,7 @@ pub(super) struct ClientFilter<'a> {
 
 impl<'a> ClientFilter<'a> {
     /// Creates the filter for the legacy form `CLIENT KILL ip:port`.
-    pub fn by_address(address: &'a [u8]) -> Self {
+    pub(crate) fn by_address(address: &'a [u8]) -> Self {
         Self { conditions: vec![(true, Condition::Address(address))], skip_me: false }
     }
 
@@ -52,7 +52,7 @@ impl<'a> ClientFilter<'a> {
     ///
     /// # Errors
     /// A filter is unknown or has an invalid value.
-    pub fn parse(call: &Call<'a>, first: usize, skip_me: bool) -> Result<Self, CommandError> {
+    pub(super) fn parse(call: &Call<'a>, first: usize, skip_me: bool) -> Result<Self, CommandError> {
         let mut filter = Self { conditions: Vec::new(), skip_me };
         let mut index = first;
         while index < call.args.len() {
@@ -81,7 +81,7 @@ impl<'a> ClientFilter<'a> {
     }
 
     /// Returns whether a client meets all conditions. With `SKIPME`, the calling client never matches.
-    pub fn matches(&self, session: &Session, is_caller: bool, now: Now) -> bool {
+    pub(super) fn matches(&self, session: &Session, is_caller: bool, now: Now) -> bool {
         !(is_caller && self.skip_me)
             && self
                 .conditions

@@ -43,7 +43,7 @@ const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> 
     Command::new(name, arity, Group::Connection, handler).flags(flags)
 }
 
-pub const TABLES: &[&[Command]] = &[TABLE];
+pub(crate) const TABLES: &[&[Command]] = &[TABLE];
 
 const TABLE: &[Command] = &[Command::container(
     "client",

@@ -41,7 +41,7 @@ const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> 
     Command::new(name, arity, Group::Cluster, handler).flags(flags)
 }
 
-pub const TABLES: &[&[Command]] = &[TABLE, readonly::TABLE, scan::TABLE];
+pub(crate) const TABLES: &[&[Command]] = &[TABLE, readonly::TABLE, scan::TABLE];
 
 const TABLE: &[Command] = &[Command::container(
     "cluster",

@@ -19,4 +19,4 @@ const fn row(name: &'static str, arity: i32, handler: crate::Handler, flags: Fla
     Command::new(name, arity, Group::Connection, handler).flags(flags)
 }
 
-pub const TABLES: &[&[Command]] = &[hello::TABLE, ping::TABLE, reset::TABLE, select::TABLE];
+pub(crate) const TABLES: &[&[Command]] = &[hello::TABLE, ping::TABLE, reset::TABLE, select::TABLE];

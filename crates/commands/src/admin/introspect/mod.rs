@@ -28,7 +28,7 @@ const fn row(name: &'static str, arity: i32, since: &'static str, handler: Handl
         .with_docs(since, "")
 }
 
-pub const TABLES: &[&[Command]] = &[TABLE];
+pub(crate) const TABLES: &[&[Command]] = &[TABLE];
 
 const TABLE: &[Command] = &[
     Command::container(

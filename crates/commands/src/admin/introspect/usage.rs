@@ -19,10 +19,10 @@ pub(super) struct Argument {
     pub kind: Kind,
     /// The keyword that precedes the argument, or the keyword itself for `Kind::Token`.
     pub token: Option<&'static str>,
-    pub optional: bool,
-    pub multiple: bool,
+    pub(crate) optional: bool,
+    pub(crate) multiple: bool,
     /// The keyword is repeated with every repetition of the argument.
-    pub multiple_token: bool,
+    pub(crate) multiple_token: bool,
 }
 
 impl Argument {
@@ -31,7 +31,7 @@ impl Argument {
     }
 
     /// Returns the nested arguments of a choice or a block.
-    pub fn parts(&self) -> &[Argument] {
+    pub(super) fn parts(&self) -> &[Argument] {
         match &self.kind {
             Kind::OneOf(parts) | Kind::Block(parts) => parts,
             Kind::Token | Kind::Value(_) => &[],

@@ -9,7 +9,7 @@ use pycluster_protocol::{Category, Flags, Group};
 
 use crate::Command;
 
-pub const TABLES: &[&[Command]] = &[TABLE];
+pub(crate) const TABLES: &[&[Command]] = &[TABLE];
 
 const TABLE: &[Command] = &[
     Command::new("psync", -3, Group::Server, psync::psync)

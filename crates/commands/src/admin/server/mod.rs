@@ -24,7 +24,7 @@ use crate::Command;
 
 const LOADING_STALE_FLAGS: Flags = Flags::LOADING.union(Flags::STALE);
 
-pub const TABLES: &[&[Command]] = &[
+pub(crate) const TABLES: &[&[Command]] = &[
     append_only::TABLE,
     command_log::TABLE,
     config::TABLE,

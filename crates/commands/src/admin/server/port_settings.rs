@@ -37,7 +37,7 @@ pub(super) fn record_config_set(call: &mut Call<'_>, previous: Values) {
 
 /// Applies the overrides, if any, in the argument of a PING from the primary.
 #[cold]
-pub fn apply(call: &mut Call<'_>) {
+pub(crate) fn apply(call: &mut Call<'_>) {
     let overrides = &call.server.replication.port_settings;
     let Some(received) = overrides.parse(call.args.get(1)) else { return };
     let is_received = |name: &str| received.iter().any(|(other, _)| *other == name);

@@ -8,7 +8,7 @@ const MERCATOR_MAX_M: f64 = 20_037_726.37;
 
 /// A search shape around a center point. Lengths are in metres.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Shape {
+pub(crate) enum Shape {
     Circle {
         radius_m: f64,
     },
@@ -22,7 +22,7 @@ pub enum Shape {
 
 impl Shape {
     /// Returns the distance of `point` from `center`, or `None` if the point is outside the shape.
-    pub fn distance_within(&self, center: Point, point: Point) -> Option<f64> {
+    pub(crate) fn distance_within(&self, center: Point, point: Point) -> Option<f64> {
         match *self {
             Self::Circle { radius_m } => {
                 Some(center.distance_m(point)).filter(|distance| *distance <= radius_m)
@@ -104,7 +104,7 @@ const NEIGHBOUR_OFFSETS: [(i32, i32); 9] =
 
 /// Returns the cells that cover `shape`, in the order in which Redis searches them. That determines the order
 /// of unsorted results.
-pub fn covering_cells(shape: &Shape, center: Point) -> Vec<Cell> {
+pub(crate) fn covering_cells(shape: &Shape, center: Point) -> Vec<Cell> {
     let bounds = shape.bounds(center);
     let mut steps = estimated_steps(shape.radius_m(), center.latitude);
     let mut middle = Cell::containing(center, steps);

@@ -3,11 +3,11 @@
 use super::Point;
 
 /// The largest absolute longitude and latitude that can be encoded, in degrees.
-pub const LONGITUDE_MAX: f64 = 180.0;
-pub const LATITUDE_MAX: f64 = 85.051_128_78;
+pub(crate) const LONGITUDE_MAX: f64 = 180.0;
+pub(crate) const LATITUDE_MAX: f64 = 85.051_128_78;
 
 /// The precision of a score: the number of times each axis is bisected.
-pub const STEPS_MAX: u32 = 26;
+pub(crate) const STEPS_MAX: u32 = 26;
 
 const LONGITUDE_BITS: u64 = 0xaaaa_aaaa_aaaa_aaaa;
 const LATITUDE_BITS: u64 = 0x5555_5555_5555_5555;
@@ -15,21 +15,21 @@ const LATITUDE_BITS: u64 = 0x5555_5555_5555_5555;
 /// A geohash cell: the rectangle left after bisecting each axis `steps` times. `bits` has two bits per step,
 /// longitude first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cell {
+pub(crate) struct Cell {
     pub bits: u64,
     pub steps: u32,
 }
 
 /// A bounding box, as (minimum, maximum) pairs in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Bounds {
-    pub longitude: (f64, f64),
-    pub latitude: (f64, f64),
+pub(crate) struct Bounds {
+    pub(crate) longitude: (f64, f64),
+    pub(crate) latitude: (f64, f64),
 }
 
 impl Cell {
     /// Returns the cell that contains `point`.
-    pub fn containing(point: Point, steps: u32) -> Self {
+    pub(crate) fn containing(point: Point, steps: u32) -> Self {
         Self::containing_with_limits(point, steps, LONGITUDE_MAX, LATITUDE_MAX)
     }
 
@@ -49,7 +49,7 @@ impl Cell {
     }
 
     /// Returns the cell's bounding box.
-    pub fn bounds(self) -> Bounds {
+    pub(crate) fn bounds(self) -> Bounds {
         let side = f64::from(1u32 << self.steps);
         let range = |grid_index: u32, max: f64| {
             let edge = |grid_index: f64| -max + (grid_index / side) * (max + max);
@@ -62,7 +62,7 @@ impl Cell {
     }
 
     /// Returns the cell's center.
-    pub fn center(self) -> Point {
+    pub(crate) fn center(self) -> Point {
         let Bounds { longitude, latitude } = self.bounds();
         let middle = |(from, to): (f64, f64), max: f64| ((from + to) / 2.0).clamp(-max, max);
         Point { longitude: middle(longitude, LONGITUDE_MAX), latitude: middle(latitude, LATITUDE_MAX) }
@@ -70,7 +70,7 @@ impl Cell {
 
     /// Returns the cell `x` columns to the east and `y` rows to the north, each -1, 0 or 1. Wraps around at
     /// the edges of the map.
-    pub fn neighbour(self, x: i32, y: i32) -> Self {
+    pub(crate) fn neighbour(self, x: i32, y: i32) -> Self {
         let used = u64::MAX >> (64 - 2 * self.steps);
         let step = |own: u64, others: u64, by: i32| match by {
             0 => self.bits & own,
@@ -83,7 +83,7 @@ impl Cell {
     }
 
     /// Returns the half-open range of scores of the points in this cell.
-    pub fn score_range(self) -> (f64, f64) {
+    pub(crate) fn score_range(self) -> (f64, f64) {
         let unused = 2 * (STEPS_MAX - self.steps);
         ((self.bits << unused) as f64, ((self.bits + 1) << unused) as f64)
     }

@@ -4,41 +4,42 @@ mod area;
 mod hash;
 mod polygon;
 
-pub use area::{Shape, covering_cells};
-pub use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, STEPS_MAX};
-pub use polygon::Polygon;
+pub(crate) use area::{Shape, covering_cells};
+pub(crate) use hash::Cell;
+pub(crate) use hash::{LATITUDE_MAX, LONGITUDE_MAX, STEPS_MAX};
+pub(crate) use polygon::Polygon;
 
 /// The Earth radius used for distances, in metres.
 const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 
 /// A longitude and latitude, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Point {
-    pub longitude: f64,
-    pub latitude: f64,
+pub(crate) struct Point {
+    pub(crate) longitude: f64,
+    pub(crate) latitude: f64,
 }
 
 impl Point {
     /// Returns `None` if a geohash cannot encode the point. Latitudes within about five degrees of a pole are
     /// out of range.
-    pub fn new(longitude: f64, latitude: f64) -> Option<Self> {
+    pub(crate) fn new(longitude: f64, latitude: f64) -> Option<Self> {
         let inside = (-LONGITUDE_MAX..=LONGITUDE_MAX).contains(&longitude)
             && (-LATITUDE_MAX..=LATITUDE_MAX).contains(&latitude);
         inside.then_some(Self { longitude, latitude })
     }
 
     /// Decodes a member's score into a point, accurate to within a metre.
-    pub fn from_score(score: f64) -> Self {
+    pub(crate) fn from_score(score: f64) -> Self {
         Cell { bits: score as u64, steps: STEPS_MAX }.center()
     }
 
     /// Encodes the point as a sorted set score.
-    pub fn score(self) -> f64 {
+    pub(crate) fn score(self) -> f64 {
         Cell::containing(self, STEPS_MAX).bits as f64
     }
 
     /// Returns the standard 11-character geohash string. The last character is always `0`.
-    pub fn geohash(self) -> String {
+    pub(crate) fn geohash(self) -> String {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         // Standard geohashes cover latitudes up to 90 degrees.
         let bits = Cell::containing_with_limits(self, STEPS_MAX, LONGITUDE_MAX, 90.0).bits;
@@ -47,7 +48,7 @@ impl Point {
     }
 
     /// Returns the great-circle distance to `other` in metres, by the haversine formula.
-    pub fn distance_m(self, other: Self) -> f64 {
+    pub(crate) fn distance_m(self, other: Self) -> f64 {
         let v = ((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin();
         if v == 0.0 {
             return self.latitude_distance_m(other);

@@ -6,21 +6,21 @@ use super::hash::Bounds;
 
 /// A polygon of at least three vertices, in boundary order. The last vertex connects to the first.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Polygon {
+pub(crate) struct Polygon {
     vertices: Vec<Point>,
 }
 
 impl Polygon {
     /// The minimum number of vertices.
-    pub const VERTICES_MIN: usize = 3;
+    pub(crate) const VERTICES_MIN: usize = 3;
 
     /// Returns `None` if there are fewer than three vertices.
-    pub fn new(vertices: Vec<Point>) -> Option<Self> {
+    pub(crate) fn new(vertices: Vec<Point>) -> Option<Self> {
         (vertices.len() >= Self::VERTICES_MIN).then_some(Self { vertices })
     }
 
     /// Returns the centroid of the vertices on the sphere. Distances are measured from this point.
-    pub fn center(&self) -> Point {
+    pub(crate) fn center(&self) -> Point {
         let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
         for vertex in &self.vertices {
             let (longitude, latitude) = (vertex.longitude.to_radians(), vertex.latitude.to_radians());

@@ -11,7 +11,7 @@ mod sparse;
 
 use pycluster_hashing::murmur64a;
 
-pub use self_test::self_test;
+pub(crate) use self_test::self_test;
 
 const REGISTER_COUNT: usize = 1 << INDEX_BITS;
 /// Number of hash bits that select the register.
@@ -32,7 +32,7 @@ const DENSE_BYTES: usize = HEADER_BYTES + dense::PACKED_BYTES;
 
 /// The encoding of the registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     Dense = 0,
     Sparse = 1,
 }
@@ -42,10 +42,10 @@ pub enum Encoding {
 pub struct CorruptHll;
 
 /// All registers, unpacked to one byte each.
-pub type Registers = [u8; REGISTER_COUNT];
+pub(crate) type Registers = [u8; REGISTER_COUNT];
 
 /// Returns the encoding of a HyperLogLog, or `None` if `bytes` is not one.
-pub fn encoding(bytes: &[u8]) -> Option<Encoding> {
+pub(crate) fn encoding(bytes: &[u8]) -> Option<Encoding> {
     if bytes.len() < HEADER_BYTES || !bytes.starts_with(MAGIC) {
         return None;
     }
@@ -57,7 +57,7 @@ pub fn encoding(bytes: &[u8]) -> Option<Encoding> {
 }
 
 /// Returns an empty HyperLogLog.
-pub fn empty() -> Vec<u8> {
+pub(crate) fn empty() -> Vec<u8> {
     let mut bytes = header(Encoding::Sparse);
     bytes.extend(sparse::encode_all_zeros());
     bytes
@@ -71,24 +71,24 @@ fn header(encoding: Encoding) -> Vec<u8> {
 }
 
 /// Returns the cached cardinality, unless it is stale.
-pub fn cached_count(bytes: &[u8]) -> Option<u64> {
+pub(crate) fn cached_count(bytes: &[u8]) -> Option<u64> {
     let count =
         bytes[COUNT_OFFSET..HEADER_BYTES].try_into().expect("the cached cardinality is eight bytes long");
     (bytes[HEADER_BYTES - 1] & STALE_CACHE_FLAG == 0).then(|| u64::from_le_bytes(count))
 }
 
 /// Caches the cardinality in the header.
-pub fn set_cached_count(bytes: &mut [u8], count: u64) {
+pub(crate) fn set_cached_count(bytes: &mut [u8], count: u64) {
     bytes[COUNT_OFFSET..HEADER_BYTES].copy_from_slice(&count.to_le_bytes());
 }
 
 /// Marks the cached cardinality as stale.
-pub fn invalidate_cached_count(bytes: &mut [u8]) {
+pub(crate) fn invalidate_cached_count(bytes: &mut [u8]) {
     bytes[HEADER_BYTES - 1] |= STALE_CACHE_FLAG;
 }
 
 /// Estimates the cardinality.
-pub fn count(bytes: &[u8]) -> Result<u64, CorruptHll> {
+pub(crate) fn count(bytes: &[u8]) -> Result<u64, CorruptHll> {
     let registers = &bytes[HEADER_BYTES..];
     let histogram = match bytes[ENCODING_OFFSET] {
         0 => dense::histogram(registers),
@@ -105,14 +105,14 @@ fn register_of(element: &[u8]) -> (usize, u8) {
 }
 
 /// Adds an element to a dense HyperLogLog. Returns whether a register changed.
-pub fn add_dense(bytes: &mut [u8], element: &[u8]) -> bool {
+pub(crate) fn add_dense(bytes: &mut [u8], element: &[u8]) -> bool {
     let (index, value) = register_of(element);
     dense::raise_register(&mut bytes[HEADER_BYTES..], index, value)
 }
 
 /// Adds an element to a HyperLogLog in either encoding and returns whether a register changed. A sparse
 /// HyperLogLog is converted to dense if it would exceed `sparse_bytes_max`.
-pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_bytes_max: usize) -> Result<bool, CorruptHll> {
+pub(crate) fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_bytes_max: usize) -> Result<bool, CorruptHll> {
     let (index, value) = register_of(element);
     raise_register(bytes, index, value, sparse_bytes_max)
 }
@@ -140,7 +140,7 @@ fn raise_register(
 }
 
 /// Unpacks all registers.
-pub fn unpack_registers(bytes: &[u8]) -> Result<Box<Registers>, CorruptHll> {
+pub(crate) fn unpack_registers(bytes: &[u8]) -> Result<Box<Registers>, CorruptHll> {
     let mut union = Union::default();
     union.add(bytes)?;
     Ok(union.registers)
@@ -148,12 +148,12 @@ pub fn unpack_registers(bytes: &[u8]) -> Result<Box<Registers>, CorruptHll> {
 
 /// Formats the runs of a sparse HyperLogLog, even if it is corrupt: `z:` and `Z:` for short and long runs of
 /// zeros, `v:value,length` for other values.
-pub fn format_runs(bytes: &[u8]) -> String {
+pub(crate) fn format_runs(bytes: &[u8]) -> String {
     sparse::format_runs(&bytes[HEADER_BYTES..])
 }
 
 /// Converts a HyperLogLog to the dense encoding.
-pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), CorruptHll> {
+pub(crate) fn make_dense(bytes: &mut Vec<u8>) -> Result<(), CorruptHll> {
     if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
         return Ok(());
     }
@@ -166,7 +166,7 @@ pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), CorruptHll> {
 }
 
 /// The union of several HyperLogLogs.
-pub struct Union {
+pub(crate) struct Union {
     registers: Box<Registers>,
     /// True if any of the inputs is dense.
     dense: bool,
@@ -180,7 +180,7 @@ impl Default for Union {
 
 impl Union {
     /// Merges a HyperLogLog into the union.
-    pub fn add(&mut self, bytes: &[u8]) -> Result<(), CorruptHll> {
+    pub(crate) fn add(&mut self, bytes: &[u8]) -> Result<(), CorruptHll> {
         let registers = &bytes[HEADER_BYTES..];
         if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
             self.dense = true;
@@ -191,7 +191,7 @@ impl Union {
     }
 
     /// Estimates the cardinality of the union.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         let mut histogram = [0; estimate::VALUE_COUNT];
         for value in self.registers.iter() {
             histogram[usize::from(*value)] += 1;
@@ -200,7 +200,7 @@ impl Union {
     }
 
     /// Writes the union into `bytes`, which must be one of the inputs or an empty HyperLogLog.
-    pub fn write_to(&self, bytes: &mut Vec<u8>, sparse_bytes_max: usize) -> Result<(), CorruptHll> {
+    pub(crate) fn write_to(&self, bytes: &mut Vec<u8>, sparse_bytes_max: usize) -> Result<(), CorruptHll> {
         if self.dense {
             make_dense(bytes)?;
             bytes.truncate(HEADER_BYTES);

@@ -12,7 +12,7 @@ const STANDARD_ERRORS_MAX: f64 = 6.0;
 ///
 /// # Errors
 /// Returns a description of the failed check.
-pub fn self_test() -> Result<(), String> {
+pub(crate) fn self_test() -> Result<(), String> {
     let (mut sparse, mut dense) = (empty(), empty());
     make_dense(&mut dense).map_err(|_| "an empty HyperLogLog is corrupt".to_owned())?;
     for number in 1..=ELEMENT_COUNT {

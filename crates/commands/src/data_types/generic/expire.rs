@@ -26,7 +26,7 @@ impl ExpireConditions {
     ///
     /// # Errors
     /// Fails if an option is unknown or conflicts with another.
-    pub fn parse(call: &Call<'_>, end: usize) -> Result<Self, CommandError> {
+    pub(crate) fn parse(call: &Call<'_>, end: usize) -> Result<Self, CommandError> {
         let mut conditions = Self::default();
         for index in 3..end {
             let flag = match index {
@@ -56,7 +56,7 @@ impl ExpireConditions {
 
     /// Returns whether a key or field with expiry `current_ms` may get expiry `new_ms`. A missing expiry
     /// counts as infinitely late.
-    pub fn are_met(self, current_ms: Option<i64>, new_ms: i64) -> bool {
+    pub(crate) fn are_met(self, current_ms: Option<i64>, new_ms: i64) -> bool {
         !(self.nx && current_ms.is_some()
             || self.xx && current_ms.is_none()
             || self.gt && current_ms.is_none_or(|current_ms| new_ms <= current_ms)

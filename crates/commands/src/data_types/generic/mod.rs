@@ -24,7 +24,7 @@ const READ_AND_DELETE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS)
 const MULTI_SHARD_SUM_TIPS: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] = &[
+pub(crate) const TABLES: &[&[Command]] = &[
     copy::TABLE,
     delete::TABLE,
     dump::TABLE,

@@ -25,10 +25,10 @@ const GET_ACL_DENIED_ERROR: CommandError =
 pub(super) struct SortOptions<'a> {
     pub by: Option<Pattern<'a>>,
     /// The BY pattern has no `*`, so the elements keep their current order.
-    pub unsorted: bool,
+    pub(crate) unsorted: bool,
     pub get: Vec<Pattern<'a>>,
-    pub descending: bool,
-    pub alpha: bool,
+    pub(crate) descending: bool,
+    pub(crate) alpha: bool,
     /// Index of the destination argument.
     pub store: Option<usize>,
     offset: i64,
@@ -41,7 +41,7 @@ impl<'a> SortOptions<'a> {
     /// # Errors
     /// Fails on a syntax error, a non-integer LIMIT, or a pattern that the ACL denies. In cluster mode, also
     /// fails on a pattern whose keys may be in other slots.
-    pub fn parse(call: &Call<'a>, may_store: bool) -> Result<Self, CommandError> {
+    pub(super) fn parse(call: &Call<'a>, may_store: bool) -> Result<Self, CommandError> {
         let mut options = Self {
             by: None,
             unsorted: false,
@@ -107,14 +107,14 @@ impl<'a> SortOptions<'a> {
     /// Returns whether a replica with the same data could produce a different result. Elements whose string
     /// sort keys are equal keep the set's iteration order, and hash fields may have expired on one node but
     /// not on the other.
-    pub fn is_nondeterministic(&self) -> bool {
+    pub(crate) fn is_nondeterministic(&self) -> bool {
         let by_field = |pattern: &Pattern<'_>| matches!(pattern, Pattern::Key { field: Some(_), .. });
         let by_string_keys = self.alpha && matches!(self.by, Some(Pattern::Key { .. }));
         by_string_keys || self.by.iter().chain(&self.get).any(by_field)
     }
 
     /// Returns the range that LIMIT selects out of `length` elements.
-    pub fn limit_range(&self, length: usize) -> Range<usize> {
+    pub(crate) fn limit_range(&self, length: usize) -> Range<usize> {
         let start = usize::try_from(self.offset.max(0)).map_or(length, |start| start.min(length));
         let count = usize::try_from(self.count).unwrap_or(length);
         start..start.saturating_add(count).min(length)

@@ -20,7 +20,7 @@ pub(super) enum Pattern<'a> {
 impl<'a> Pattern<'a> {
     /// Parses `prefix*suffix` or `prefix*suffix->field`. As in Redis, `*` and `->` are only recognized before
     /// the first NUL.
-    pub fn parse(text: &'a [u8]) -> Self {
+    pub(super) fn parse(text: &'a [u8]) -> Self {
         let searchable = truncate_at_nul(text);
         if searchable == b"#" {
             return Self::Element;
@@ -36,7 +36,7 @@ impl<'a> Pattern<'a> {
     }
 
     /// Returns the key name for `element`.
-    pub fn key_of(self, element: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn key_of(self, element: &[u8]) -> Option<Vec<u8>> {
         match self {
             Self::Key { prefix, suffix, .. } => Some([prefix, element, suffix].concat()),
             Self::Element | Self::NoWildcard => None,
@@ -45,7 +45,7 @@ impl<'a> Pattern<'a> {
 
     /// Looks up the value for `element`; returns `None` for `#`. Counts as a keyspace hit or miss and as an
     /// access.
-    pub fn read<'k>(self, keys: &'k mut Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
+    pub(super) fn read<'k>(self, keys: &'k mut Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
         let key = keys.hash_key(&name);
         let now_ms = keys.expiry_now_ms();
@@ -53,7 +53,7 @@ impl<'a> Pattern<'a> {
     }
 
     /// Repeats a successful [`read`](Self::read) without side effects.
-    pub fn peek<'k>(self, keys: &'k Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
+    pub(super) fn peek<'k>(self, keys: &'k Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
         let key = keys.hash_key(&name);
         self.value_in(keys.database().find(&key)?, keys.expiry_now_ms())

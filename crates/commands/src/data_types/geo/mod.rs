@@ -22,7 +22,7 @@ impl Unit {
     ///
     /// # Errors
     /// Fails if the unit is unknown.
-    pub fn parse(call: &Call<'_>, index: usize) -> Result<Self, CommandError> {
+    pub(crate) fn parse(call: &Call<'_>, index: usize) -> Result<Self, CommandError> {
         let units = [("M", 1.0), ("KM", 1_000.0), ("FT", 0.3048), ("MI", 1_609.34)];
         let unit = units.into_iter().find(|(name, _)| call.is_keyword(index, name));
         unit.map(|(_, metres)| Self(metres))
@@ -73,4 +73,4 @@ fn reply_distance(reply: &mut Reply, distance: f64) {
 }
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] = &[add::TABLE, position::TABLE, radius::TABLE, search::TABLE];
+pub(crate) const TABLES: &[&[Command]] = &[add::TABLE, position::TABLE, radius::TABLE, search::TABLE];

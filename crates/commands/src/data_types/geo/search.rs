@@ -27,7 +27,7 @@ pub(super) struct Query {
     /// Maximum number of results; 0 means unlimited.
     count: usize,
     any: bool,
-    pub store_distance: bool,
+    pub(crate) store_distance: bool,
 }
 
 impl Query {
@@ -56,7 +56,11 @@ impl Query {
 
     /// Parses an option that orders or limits the results or adds details to them. Returns the number of
     /// arguments consumed, or `None` if argument `index` is not such an option.
-    pub fn parse_option(&mut self, call: &Call<'_>, index: usize) -> Result<Option<usize>, CommandError> {
+    pub(crate) fn parse_option(
+        &mut self,
+        call: &Call<'_>,
+        index: usize,
+    ) -> Result<Option<usize>, CommandError> {
         let is = |word| call.is_keyword(index, word);
         if is("WITHDIST") {
             self.with_distance = true;
@@ -84,7 +88,12 @@ impl Query {
     ///
     /// # Errors
     /// Fails if the member is not in the set.
-    pub fn center_on_member(&mut self, call: &Call<'_>, index: usize, set: ZsetRef<'_>) -> CommandResult {
+    pub(crate) fn center_on_member(
+        &mut self,
+        call: &Call<'_>,
+        index: usize,
+        set: ZsetRef<'_>,
+    ) -> CommandResult {
         let member = call.args.get(index);
         let score = set.score(member).ok_or_else(|| {
             // As in Redis, the member name in the error is cut at the first NUL.
@@ -98,7 +107,7 @@ impl Query {
     ///
     /// # Errors
     /// Fails if the radius is not a number or is negative, or if the unit is unknown.
-    pub fn parse_radius(&mut self, call: &Call<'_>, index: usize) -> CommandResult {
+    pub(crate) fn parse_radius(&mut self, call: &Call<'_>, index: usize) -> CommandResult {
         let radius = parse_length(call, index, "ERR need numeric radius")?;
         if radius < 0.0 {
             return Err(CommandError::from_static("ERR radius cannot be negative"));
@@ -109,7 +118,7 @@ impl Query {
     }
 
     /// Returns whether WITHDIST, WITHHASH or WITHCOORD was given.
-    pub fn wants_details(&self) -> bool {
+    pub(crate) fn wants_details(&self) -> bool {
         self.with_distance || self.with_hash || self.with_coordinates
     }
 
@@ -117,7 +126,7 @@ impl Query {
     ///
     /// # Errors
     /// Fails if ANY was given without COUNT.
-    pub fn check_any_option(&self) -> CommandResult {
+    pub(crate) fn check_any_option(&self) -> CommandResult {
         if self.any && self.count == 0 {
             return Err(CommandError::from_static("ERR the ANY argument requires COUNT argument"));
         }
@@ -199,7 +208,7 @@ impl Query {
     }
 
     /// Returns the members inside the shape.
-    pub fn search<'s>(&self, set: ZsetRef<'s>) -> Vec<GeoMatch<'s>> {
+    pub(super) fn search<'s>(&self, set: ZsetRef<'s>) -> Vec<GeoMatch<'s>> {
         let (Some(center), Some(shape)) = (self.center, &self.shape) else { return Vec::new() };
         let limit = if self.any { self.count } else { usize::MAX };
         let mut found: Vec<GeoMatch<'s>> = Vec::new();
@@ -237,7 +246,7 @@ impl Query {
     }
 
     /// Copies the members to store, each with its score or, for STOREDIST, its distance.
-    pub fn members_to_store(&self, found: &[GeoMatch<'_>]) -> Vec<(Vec<u8>, f64)> {
+    pub(crate) fn members_to_store(&self, found: &[GeoMatch<'_>]) -> Vec<(Vec<u8>, f64)> {
         let score = |found: &GeoMatch<'_>| {
             if self.store_distance { found.distance_m / self.unit_m } else { found.scored.score }
         };

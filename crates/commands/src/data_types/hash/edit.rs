@@ -35,7 +35,11 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     /// # Errors
     /// WRONGTYPE if the key holds another type.
     #[inline]
-    pub fn begin(keys: &'k mut Keys<'a>, key: HashedKey<'k>, config: &Config) -> Result<Self, CommandError> {
+    pub(super) fn begin(
+        keys: &'k mut Keys<'a>,
+        key: HashedKey<'k>,
+        config: &Config,
+    ) -> Result<Self, CommandError> {
         let now_ms = keys.expiry_now_ms();
         let limits = HashLimits {
             entries: config.packed.hash_max_listpack_entries as usize,
@@ -46,7 +50,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
 
     /// Switches to the `hashtable` encoding if `count` incoming fields exceed the listpack limit. Fields that
     /// already exist count too.
-    pub fn prepare_for_fields(&mut self, count: usize) {
+    pub(crate) fn prepare_for_fields(&mut self, count: usize) {
         if count > self.limits.entries {
             match self.edit.representation() {
                 Representation::Packed(hash) => hash.set_hashtable_encoding(),
@@ -57,7 +61,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
 
     /// Returns the field `name`, unless it is missing or expired.
     #[inline]
-    pub fn field(&mut self, name: &[u8]) -> Option<Field<'_>> {
+    pub(super) fn field(&mut self, name: &[u8]) -> Option<Field<'_>> {
         let now_ms = self.now_ms;
         match self.edit.representation() {
             Representation::Packed(hash) => hash.view().field(name),
@@ -68,7 +72,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     /// Returns whether the field has expired but is still stored. Replicas keep such a field until its
     /// removal is replicated.
     #[inline]
-    pub fn has_expired_field(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn has_expired_field(&mut self, name: &[u8]) -> bool {
         let now_ms = self.now_ms;
         match self.edit.representation() {
             Representation::Packed(_) => false,
@@ -82,7 +86,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
 
     /// Sets a field and returns true if it is new. `expiry` must not be in the past.
     #[inline]
-    pub fn put(&mut self, name: &[u8], value: &[u8], expiry: NewExpiry) -> bool {
+    pub(super) fn put(&mut self, name: &[u8], value: &[u8], expiry: NewExpiry) -> bool {
         if let NewExpiry::At(_) = expiry {
             self.edit.convert_to_object();
         }
@@ -101,7 +105,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
 
     /// Removes a field. Returns false if it does not exist.
     #[inline]
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         match self.edit.representation() {
             Representation::Packed(hash) => hash.remove(name),
             Representation::Object(object) => {
@@ -113,7 +117,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
 
     /// Sets a field's expiry to a Unix time in milliseconds, or clears it. Returns false if the field does
     /// not exist.
-    pub fn set_expiry(&mut self, name: &[u8], expiry_ms: Option<i64>) -> bool {
+    pub(super) fn set_expiry(&mut self, name: &[u8], expiry_ms: Option<i64>) -> bool {
         if self.field(name).is_none() {
             return false;
         }
@@ -133,7 +137,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     /// Writes the changes back to the keyspace.
     #[inline]
     #[must_use]
-    pub fn finish(mut self) -> EditOutcome {
+    pub(super) fn finish(mut self) -> EditOutcome {
         let expires = match self.edit.representation() {
             Representation::Packed(_) => false,
             Representation::Object(object) => {

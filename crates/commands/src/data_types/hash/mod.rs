@@ -12,5 +12,5 @@ mod set;
 use crate::Command;
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] =
+pub(crate) const TABLES: &[&[Command]] =
     &[counter::TABLE, delete::TABLE, expire::TABLE, get::TABLE, iterate::TABLE, hsetex::TABLE, set::TABLE];

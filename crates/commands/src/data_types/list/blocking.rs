@@ -1,7 +1,7 @@
 //! Blocking list commands: BLPOP, BRPOP, BLMPOP, BLMOVE and BRPOPLPUSH.
 //!
-//! When `server/changed_keys.rs` reports a change to the key, `reactor/blocked.rs` runs the blocked command
-//! again.
+//! When the server's `changed_keys.rs` reports a change to the key, the reactor's `blocked.rs` runs the
+//! blocked command again.
 
 use std::ops::Range;
 

@@ -39,7 +39,11 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// # Errors
     /// WRONGTYPE if the key holds another type.
     #[inline]
-    pub fn open(keys: &'c mut Keys<'a>, config: &Config, key: &HashedKey<'c>) -> Result<Self, CommandError> {
+    pub(super) fn open(
+        keys: &'c mut Keys<'a>,
+        config: &Config,
+        key: &HashedKey<'c>,
+    ) -> Result<Self, CommandError> {
         let fill = Fill::new(config.packed.list_max_listpack_size);
         let (form, len) =
             match keys.collection_for_write(key, ValueType::List)?.and_then(ListRef::from_collection) {
@@ -52,12 +56,12 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Returns the number of elements; 0 means that the key does not exist.
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns a read-only view of the list's current contents.
-    pub fn get(&mut self) -> Option<ListRef<'_>> {
+    pub(super) fn get(&mut self) -> Option<ListRef<'_>> {
         match self.keys.peek(&self.key) {
             Some(entry) if self.form != ListRepresentation::Missing => {
                 ListRef::from_collection(entry.collection())
@@ -73,7 +77,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Pushes `values` one by one onto `end`, creating the key if needed.
     #[inline]
-    pub fn push(&mut self, end: End, values: &[&[u8]]) {
+    pub(super) fn push(&mut self, end: End, values: &[&[u8]]) {
         let bytes = values.iter().map(|value| value.len()).sum();
         if self.form != ListRepresentation::Object && !self.push_packed(end, values, bytes) {
             self.convert_to_object();
@@ -175,7 +179,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Converts the encoding as needed to accept one more element of size `bytes`. Commands call this before
     /// they know whether the element will be stored.
-    pub fn prepare_insert(&mut self, bytes: usize) {
+    pub(crate) fn prepare_insert(&mut self, bytes: usize) {
         if self.form == ListRepresentation::Packed && !self.stays_packed(bytes, 1) {
             self.convert_to_object();
         }
@@ -189,7 +193,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Inserts an element on the given `side` of the element at `index`. Call
     /// [`prepare_insert`](Self::prepare_insert) first.
-    pub fn insert(&mut self, index: usize, side: End, value: &[u8]) {
+    pub(super) fn insert(&mut self, index: usize, side: End, value: &[u8]) {
         let encoded = EncodedElement::new(value);
         if self.can_splice(encoded.size()) {
             let index = index + usize::from(side == End::Right);
@@ -206,7 +210,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Replaces the element at `index`, which must be less than `len()`. Call
     /// [`prepare_insert`](Self::prepare_insert) first.
-    pub fn replace(&mut self, index: usize, value: &[u8]) {
+    pub(super) fn replace(&mut self, index: usize, value: &[u8]) {
         let encoded = EncodedElement::new(value);
         if self.can_splice(encoded.size()) {
             if let (Some(from), Some(to)) = (self.packed_offset(index), self.packed_offset(index + 1)) {
@@ -243,7 +247,13 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// Like [`remove_range`](Self::remove_range), but first passes each element to `visit`, iterating in the
     /// direction `towards`.
     #[inline]
-    pub fn take_range(&mut self, start: usize, count: usize, towards: End, visit: impl FnMut(Element<'_>)) {
+    pub(crate) fn take_range(
+        &mut self,
+        start: usize,
+        count: usize,
+        towards: End,
+        visit: impl FnMut(Element<'_>),
+    ) {
         let first = if towards == End::Right { start } else { start + count.max(1) - 1 };
         self.remove_range_with(start, count, |list| list.iter(first, towards).take(count).for_each(visit));
     }
@@ -251,7 +261,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// Removes `count` elements starting at `start`; the range must be in bounds. The elements are not
     /// visited, so the cost does not depend on `count`. Removing the last element deletes the key. Call
     /// [`repack_if_small`](Self::repack_if_small) afterwards.
-    pub fn remove_range(&mut self, start: usize, count: usize) {
+    pub(super) fn remove_range(&mut self, start: usize, count: usize) {
         self.remove_range_with(start, count, |_| ());
     }
 
@@ -300,7 +310,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// Removes up to `limit` elements equal to `value`, starting at the end `from`, and returns how many were
     /// removed. Removing the last element deletes the key. Call [`repack_if_small`](Self::repack_if_small)
     /// afterwards.
-    pub fn remove_equal(&mut self, value: &[u8], from: End, limit: usize) -> usize {
+    pub(super) fn remove_equal(&mut self, value: &[u8], from: End, limit: usize) -> usize {
         self.may_have_shrunk = true;
         let removed = if self.form == ListRepresentation::Object {
             self.object_mut().map_or(0, |(list, slabs)| list.remove_equal(slabs, value, from, limit))
@@ -329,7 +339,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// After removals or replacements, converts a list that has become small back to the `listpack` encoding,
     /// and packs it if it fits.
     #[inline]
-    pub fn repack_if_small(&mut self) {
+    pub(crate) fn repack_if_small(&mut self) {
         if self.form != ListRepresentation::Object || !self.may_have_shrunk {
             return;
         }

@@ -37,5 +37,5 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
 }
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] =
+pub(crate) const TABLES: &[&[Command]] =
     &[blocking::TABLE, lmove::TABLE, pop::TABLE, push::TABLE, range::TABLE, search::TABLE];

@@ -12,7 +12,7 @@ use crate::call::{Call, CommandResult};
 
 /// Stores `values` as a list at the key in argument `index` and replies with their count. If `values` is
 /// empty, deletes the key.
-pub fn store(
+pub(crate) fn store(
     call: &mut Call<'_>,
     index: usize,
     values: &[Cow<'_, [u8]>],

@@ -15,7 +15,7 @@ pub(crate) enum ListRef<'a> {
 impl<'a> ListRef<'a> {
     /// Views `collection` as a list.
     #[inline]
-    pub fn from_collection(collection: Collection<'a>) -> Option<Self> {
+    pub(crate) fn from_collection(collection: Collection<'a>) -> Option<Self> {
         match collection {
             Collection::Packed { bytes, .. } => Some(Self::Packed(PackedList::new(bytes))),
             Collection::Object(object) => object.as_list().map(Self::Object),
@@ -27,12 +27,12 @@ impl<'a> ListRef<'a> {
     /// # Errors
     /// WRONGTYPE if the key holds another type.
     #[inline]
-    pub fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
+    pub(crate) fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
         Ok(keys.collection(key, ValueType::List)?.and_then(Self::from_collection))
     }
 
     #[inline]
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self {
             Self::Packed(list) => list.len(),
             Self::Object(list) => list.len(),
@@ -41,7 +41,7 @@ impl<'a> ListRef<'a> {
 
     /// Iterates from `index` in the direction `towards`.
     #[inline]
-    pub fn iter(self, index: usize, towards: End) -> Iter<'a> {
+    pub(crate) fn iter(self, index: usize, towards: End) -> Iter<'a> {
         match self {
             Self::Packed(list) => list.iter(index, towards),
             Self::Object(list) => list.iter(index, towards),

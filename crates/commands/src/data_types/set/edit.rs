@@ -41,14 +41,18 @@ impl<'k, 'a> SetEdit<'k, 'a> {
     /// # Errors
     /// WRONGTYPE if the key holds another type.
     #[inline]
-    pub fn begin(keys: &'k mut Keys<'a>, key: HashedKey<'k>, config: &Config) -> Result<Self, CommandError> {
+    pub(super) fn begin(
+        keys: &'k mut Keys<'a>,
+        key: HashedKey<'k>,
+        config: &Config,
+    ) -> Result<Self, CommandError> {
         let edit = CollectionEdit::begin(keys, key, || PackedSet::new(SetEncoding::IntSet))?;
         Ok(Self { edit, limits: limits(config) })
     }
 
     /// Chooses the encoding for `count` incoming members, including `first`. Members that already exist count
     /// too.
-    pub fn prepare_for_members(&mut self, first: &[u8], count: usize) {
+    pub(crate) fn prepare_for_members(&mut self, first: &[u8], count: usize) {
         match self.edit.representation() {
             Representation::Packed(set) if set.view().is_empty() => {
                 set.set_encoding(SetEncoding::for_new_set(first, count, &self.limits));
@@ -64,14 +68,14 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         }
     }
 
-    pub fn len(&mut self) -> usize {
+    pub(super) fn len(&mut self) -> usize {
         match self.edit.representation() {
             Representation::Packed(set) => set.view().len(),
             Representation::Object(object) => object.expect_set().0.len(),
         }
     }
 
-    pub fn contains(&mut self, member: &[u8]) -> bool {
+    pub(super) fn contains(&mut self, member: &[u8]) -> bool {
         match self.edit.representation() {
             Representation::Packed(set) => set.view().contains(member),
             Representation::Object(object) => object.expect_set().0.contains(member),
@@ -79,13 +83,13 @@ impl<'k, 'a> SetEdit<'k, 'a> {
     }
 
     /// Returns the set's underlying representation.
-    pub fn representation(&mut self) -> &mut Representation<'k, PackedSet> {
+    pub(super) fn representation(&mut self) -> &mut Representation<'k, PackedSet> {
         self.edit.representation()
     }
 
     /// Adds a member. Returns false if it is already present.
     #[inline]
-    pub fn add(&mut self, member: &[u8]) -> bool {
+    pub(super) fn add(&mut self, member: &[u8]) -> bool {
         match self.edit.representation() {
             Representation::Packed(set) => {
                 let new = set.add(member, &self.limits);
@@ -101,7 +105,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
 
     /// Removes a member. Returns false if it is not present.
     #[inline]
-    pub fn remove(&mut self, member: &[u8]) -> bool {
+    pub(super) fn remove(&mut self, member: &[u8]) -> bool {
         match self.edit.representation() {
             Representation::Packed(set) => set.remove(member),
             Representation::Object(object) => {
@@ -114,7 +118,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
     /// Writes the changes back to the keyspace.
     #[inline]
     #[must_use]
-    pub fn finish(self) -> EditOutcome {
+    pub(super) fn finish(self) -> EditOutcome {
         if self.edit.finish() { EditOutcome::Emptied } else { EditOutcome::NonEmpty }
     }
 }

@@ -29,4 +29,5 @@ const METADATA_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
 const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] = &[algebra::TABLE, members::TABLE, random::TABLE, scan::TABLE, smove::TABLE];
+pub(crate) const TABLES: &[&[Command]] =
+    &[algebra::TABLE, members::TABLE, random::TABLE, scan::TABLE, smove::TABLE];

@@ -13,14 +13,14 @@ const NAN_SCORE_ERROR: CommandError = CommandError::from_static("ERR resulting s
 /// The ZADD options.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ZaddOptions {
-    pub only_new: bool,
-    pub only_existing: bool,
-    pub only_greater: bool,
-    pub only_less: bool,
+    pub(crate) only_new: bool,
+    pub(crate) only_existing: bool,
+    pub(crate) only_greater: bool,
+    pub(crate) only_less: bool,
     /// INCR: add to the current score instead of replacing it.
     pub increment: bool,
     /// CH: the reply counts updated members as well as new ones.
-    pub count_changed: bool,
+    pub(crate) count_changed: bool,
 }
 
 impl ZaddOptions {

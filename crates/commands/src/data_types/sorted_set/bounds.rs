@@ -21,7 +21,7 @@ impl ScoreRange {
     ///
     /// # Errors
     /// Returns Redis's error if a bound is not a number.
-    pub fn parse(min: &[u8], max: &[u8]) -> Result<Self, CommandError> {
+    pub(super) fn parse(min: &[u8], max: &[u8]) -> Result<Self, CommandError> {
         let end = |text: &[u8]| {
             let (excluded, text) = match text {
                 [b'(', rest @ ..] => (true, rest),
@@ -39,7 +39,7 @@ impl ScoreRange {
     }
 
     /// Returns the first rank and the number of members in the range.
-    pub fn resolve(&self, set: ZsetRef<'_>) -> (usize, usize) {
+    pub(crate) fn resolve(&self, set: ZsetRef<'_>) -> (usize, usize) {
         if self.min > self.max || (self.min == self.max && (self.min_excluded || self.max_excluded)) {
             return (0, 0);
         }
@@ -107,7 +107,7 @@ impl<'a> LexRange<'a> {
     ///
     /// # Errors
     /// Returns Redis's error for any other form.
-    pub fn parse(min: &'a [u8], max: &'a [u8]) -> Result<Self, CommandError> {
+    pub(super) fn parse(min: &'a [u8], max: &'a [u8]) -> Result<Self, CommandError> {
         let (min, max) = (LexBound::parse(min), LexBound::parse(max));
         let (Some(min), Some(max)) = (min, max) else {
             return Err(CommandError::from_static("ERR min or max not valid string range item"));
@@ -117,7 +117,7 @@ impl<'a> LexRange<'a> {
 
     /// Returns the first rank and the number of members in the range. If the scores differ, the range is
     /// ill-defined and the result depends on the set's representation, as in Redis.
-    pub fn resolve(&self, set: ZsetRef<'_>, direction: Direction) -> (usize, usize) {
+    pub(crate) fn resolve(&self, set: ZsetRef<'_>, direction: Direction) -> (usize, usize) {
         match set {
             ZsetRef::Packed(bytes) => self.resolve_packed(bytes, direction),
             ZsetRef::Object(set) => {
@@ -192,13 +192,13 @@ impl Range<'_> {
     ///
     /// # Errors
     /// Fails if a rank is not an integer.
-    pub fn parse_ranks(start: &[u8], end: &[u8]) -> Result<Self, CommandError> {
+    pub(crate) fn parse_ranks(start: &[u8], end: &[u8]) -> Result<Self, CommandError> {
         let number = |text| parse_i64(text).ok_or(CommandError::NOT_AN_INTEGER);
         Ok(Self::Ranks(number(start)?, number(end)?))
     }
 
     /// Returns the first rank, counted from the lowest score, and the number of members in the range.
-    pub fn resolve(&self, set: ZsetRef<'_>, direction: Direction) -> (usize, usize) {
+    pub(crate) fn resolve(&self, set: ZsetRef<'_>, direction: Direction) -> (usize, usize) {
         match self {
             Self::Ranks(start, end) => {
                 let length = set.len();

@@ -56,7 +56,7 @@ pub(super) struct Query<'a> {
     sources: Vec<Option<HashedKey<'a>>>,
     weights: Vec<f64>,
     aggregate: Aggregate,
-    pub with_scores: bool,
+    pub(crate) with_scores: bool,
     /// The LIMIT of ZINTERCARD; 0 means unlimited.
     limit: usize,
 }
@@ -71,7 +71,7 @@ pub(super) enum OutputMode {
 
 impl<'a> Query<'a> {
     /// Parses the arguments, starting with `numkeys` at index `first`.
-    pub fn parse(
+    pub(super) fn parse(
         call: &mut Call<'a>,
         first: usize,
         operation: Operation,
@@ -166,7 +166,11 @@ impl<'a> Query<'a> {
     }
 
     /// Returns the members of the result, in no particular order.
-    pub fn evaluate<'d>(&self, database: &'d Database, operation: Operation) -> Vec<(Cow<'d, [u8]>, f64)> {
+    pub(super) fn evaluate<'d>(
+        &self,
+        database: &'d Database,
+        operation: Operation,
+    ) -> Vec<(Cow<'d, [u8]>, f64)> {
         let inputs = self.inputs(database, operation);
         match operation {
             Operation::Union => self.union(&inputs),
@@ -183,12 +187,12 @@ impl<'a> Query<'a> {
     }
 
     /// Returns whether every server supports this query. AGGREGATE COUNT requires Redis 8.8 or later.
-    pub fn is_backward_compatible(&self) -> bool {
+    pub(crate) fn is_backward_compatible(&self) -> bool {
         !matches!(self.aggregate, Aggregate::Count)
     }
 
     /// Counts the members of the intersection, stopping at the limit.
-    pub fn count_intersection(&self, database: &Database) -> usize {
+    pub(crate) fn count_intersection(&self, database: &Database) -> usize {
         let mut count = 0;
         self.intersect(&self.inputs(database, Operation::Intersection), |_, _| {
             count += 1;

@@ -20,7 +20,7 @@ pub(super) struct ZsetLimits {
 
 impl ZsetLimits {
     /// Reads the limits from the configuration.
-    pub fn from_config(config: &Config) -> Self {
+    pub(crate) fn from_config(config: &Config) -> Self {
         Self {
             entries: usize::try_from(config.packed.zset_max_listpack_entries).unwrap_or(0),
             value_bytes: usize::try_from(config.packed.zset_max_listpack_value).unwrap_or(usize::MAX),
@@ -49,7 +49,11 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     /// # Errors
     /// WRONGTYPE if the key holds another type.
     #[inline]
-    pub fn open(keys: &'c mut Keys<'a>, config: &Config, key: &HashedKey<'c>) -> Result<Self, CommandError> {
+    pub(crate) fn open(
+        keys: &'c mut Keys<'a>,
+        config: &Config,
+        key: &HashedKey<'c>,
+    ) -> Result<Self, CommandError> {
         let form = match keys.collection_for_write(key, ValueType::SortedSet)? {
             None => ZsetRepresentation::Missing,
             Some(Collection::Packed { .. }) => ZsetRepresentation::Packed,
@@ -59,12 +63,12 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     /// Returns whether the key does not exist.
-    pub fn is_missing(&self) -> bool {
+    pub(crate) fn is_missing(&self) -> bool {
         self.form == ZsetRepresentation::Missing
     }
 
     /// Returns a read-only view of the set's current contents.
-    pub fn get(&mut self) -> Option<ZsetRef<'_>> {
+    pub(crate) fn get(&mut self) -> Option<ZsetRef<'_>> {
         match self.keys.peek(&self.key) {
             Some(entry) if self.form != ZsetRepresentation::Missing => {
                 ZsetRef::from_collection(entry.collection())
@@ -80,7 +84,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
 
     /// Chooses the encoding for `count` incoming members, one of which is `value_bytes` long. If the members
     /// exceed the listpack limits, the set switches to `skiplist`, even if it already contains those members.
-    pub fn prepare_for_members(&mut self, count: usize, value_bytes: usize) {
+    pub(crate) fn prepare_for_members(&mut self, count: usize, value_bytes: usize) {
         let exceeds = count > self.limits.entries
             || (self.form == ZsetRepresentation::Missing && value_bytes > self.limits.value_bytes);
         if exceeds {
@@ -91,7 +95,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     /// Calls `decide` with the member's current score and stores the score that it returns. `None` leaves the
     /// set unchanged.
     #[inline]
-    pub fn update(&mut self, member: &[u8], decide: impl FnOnce(Option<f64>) -> Option<f64>) {
+    pub(crate) fn update(&mut self, member: &[u8], decide: impl FnOnce(Option<f64>) -> Option<f64>) {
         if self.form != ZsetRepresentation::Object {
             return self.update_packed(member, decide);
         }
@@ -169,7 +173,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     /// Permanently switches to the `skiplist` encoding, regardless of size.
-    pub fn convert_to_skiplist(&mut self) {
+    pub(crate) fn convert_to_skiplist(&mut self) {
         if self.form == ZsetRepresentation::Object {
             if let Some((set, _)) = self.object_mut() {
                 set.skiplist = true;
@@ -196,7 +200,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
 
     /// Removes a member. Returns false if it is not present. Call [`delete_if_empty`](Self::delete_if_empty)
     /// afterwards.
-    pub fn remove(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         if self.form == ZsetRepresentation::Object {
             return self.object_mut().is_some_and(|(set, slabs)| set.remove(slabs, member).is_some());
         }
@@ -212,7 +216,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
 
     /// Removes `count` members starting at `rank`; the range must be in bounds. Each member is first passed
     /// to `visit`, in `direction` order. Call [`delete_if_empty`](Self::delete_if_empty) afterwards.
-    pub fn remove_range(
+    pub(crate) fn remove_range(
         &mut self,
         rank: usize,
         count: usize,
@@ -240,7 +244,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     /// Deletes the key if the set is empty, and returns whether it did.
-    pub fn delete_if_empty(&mut self) -> bool {
+    pub(crate) fn delete_if_empty(&mut self) -> bool {
         let empty = match self.get() {
             Some(ZsetRef::Packed(bytes)) => bytes.is_empty(),
             Some(ZsetRef::Object(set)) => set.is_empty(),

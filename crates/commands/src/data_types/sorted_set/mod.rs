@@ -34,7 +34,7 @@ fn write_pairs_header(reply: &mut Reply, count: usize) {
 }
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] = &[
+pub(crate) const TABLES: &[&[Command]] = &[
     add::TABLE,
     algebra::TABLE,
     blocking::TABLE,

@@ -10,7 +10,7 @@ use crate::call::{Call, CommandResult};
 
 /// Stores `members` at the key in argument `index` and replies with their count. The members must be distinct
 /// but need not be sorted. If there are none, deletes the key.
-pub fn store<'m>(
+pub(crate) fn store<'m>(
     call: &mut Call<'_>,
     index: usize,
     members: impl Iterator<Item = ScoredMember<'m>>,

@@ -16,7 +16,7 @@ pub(crate) enum ZsetRef<'a> {
 impl<'a> ZsetRef<'a> {
     /// Views `collection` as a sorted set.
     #[inline]
-    pub fn from_collection(collection: Collection<'a>) -> Option<Self> {
+    pub(crate) fn from_collection(collection: Collection<'a>) -> Option<Self> {
         match collection {
             Collection::Packed { bytes, .. } => Some(Self::Packed(bytes)),
             Collection::Object(object) => object.as_sorted_set().map(Self::Object),
@@ -28,11 +28,11 @@ impl<'a> ZsetRef<'a> {
     /// # Errors
     /// WRONGTYPE if the key holds another type.
     #[inline]
-    pub fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
+    pub(crate) fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
         Ok(keys.collection(key, ValueType::SortedSet)?.and_then(Self::from_collection))
     }
 
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self {
             Self::Packed(bytes) => packed::count(bytes),
             Self::Object(set) => set.len(),
@@ -40,13 +40,13 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns whether the set reports the `skiplist` encoding.
-    pub fn is_skiplist(self) -> bool {
+    pub(crate) fn is_skiplist(self) -> bool {
         matches!(self, Self::Object(set) if set.skiplist)
     }
 
     /// Returns the score of `member`, or `None` if it is not in the set.
     #[inline]
-    pub fn score(self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn score(self, member: &[u8]) -> Option<f64> {
         match self {
             Self::Packed(bytes) => packed::find(bytes, member).map(|found| found.scored.score),
             Self::Object(set) => set.score(member),
@@ -54,7 +54,7 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns the number of members that sort before `position`.
-    pub fn rank(self, position: &Boundary<'_>) -> usize {
+    pub(crate) fn rank(self, position: &Boundary<'_>) -> usize {
         match self {
             Self::Packed(bytes) => packed::locate(bytes, position).0,
             Self::Object(set) => set.rank(position),
@@ -62,7 +62,7 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Iterates from `rank` in the given direction.
-    pub fn iter(self, rank: usize, direction: Direction) -> ZsetIter<'a> {
+    pub(crate) fn iter(self, rank: usize, direction: Direction) -> ZsetIter<'a> {
         match (self, direction) {
             (Self::Packed(bytes), Direction::Ascending) => {
                 let mut members = packed::members(bytes);

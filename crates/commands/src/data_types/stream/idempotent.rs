@@ -37,7 +37,7 @@ pub(super) struct IdempotencyKey<'a> {
 
 impl<'a> IdempotencyKey<'a> {
     /// Parses the IDMP or IDMPAUTO option at argument `index`, if present.
-    pub fn parse(call: &Call<'a>, index: usize) -> Result<Option<Self>, CommandError> {
+    pub(super) fn parse(call: &Call<'a>, index: usize) -> Result<Option<Self>, CommandError> {
         let (name, count) = if call.is_keyword(index, "idmp") {
             ("IDMP", 2)
         } else if call.is_keyword(index, "idmpauto") {
@@ -60,7 +60,7 @@ impl<'a> IdempotencyKey<'a> {
     }
 
     /// Returns the idempotent ID: the explicit one, or a hash of the entry's field-value pairs.
-    pub fn idempotent_id<'w>(&self, mut args: impl Iterator<Item = &'w [u8]>) -> Vec<u8> {
+    pub(crate) fn idempotent_id<'w>(&self, mut args: impl Iterator<Item = &'w [u8]>) -> Vec<u8> {
         if let Some(idempotent_id) = self.idempotent_id {
             return idempotent_id.to_vec();
         }
@@ -78,7 +78,10 @@ impl<'a> IdempotencyKey<'a> {
 
     /// For IDMPAUTO, returns the idempotent ID that Redis derives from the same pairs. A stream that was loaded from
     /// Redis has such IDs. New entries do not use them, because nodes of earlier releases would not find them.
-    pub fn redis_idempotent_id<'w>(&self, mut args: impl Iterator<Item = &'w [u8]>) -> Option<[u8; 16]> {
+    pub(crate) fn redis_idempotent_id<'w>(
+        &self,
+        mut args: impl Iterator<Item = &'w [u8]>,
+    ) -> Option<[u8; 16]> {
         if self.idempotent_id.is_some() {
             return None;
         }

@@ -60,7 +60,7 @@ const STORE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST)
 const UPDATE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] = &[
+pub(crate) const TABLES: &[&[Command]] = &[
     add::TABLE,
     claim::TABLE,
     delete::TABLE,

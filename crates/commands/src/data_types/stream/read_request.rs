@@ -10,15 +10,15 @@ use crate::call::Call;
 /// A parsed XREAD or XREADGROUP. Arguments are validated in the same order as in Redis.
 pub(super) struct ReadRequest<'a> {
     /// Index of the first key. The keys are followed by the same number of IDs.
-    pub first_key: usize,
-    pub stream_count: usize,
+    pub(crate) first_key: usize,
+    pub(crate) stream_count: usize,
     /// Maximum number of entries per stream.
     pub limit: usize,
     /// The group name and consumer name, for XREADGROUP.
-    pub group_and_consumer: Option<(&'a [u8], &'a [u8])>,
-    pub no_ack: bool,
+    pub(crate) group_and_consumer: Option<(&'a [u8], &'a [u8])>,
+    pub(crate) no_ack: bool,
     /// CLAIM: also claim pending entries that have been idle for this long.
-    pub min_idle_ms: Option<i64>,
+    pub(crate) min_idle_ms: Option<i64>,
     /// The BLOCK timeout; `None` means that the command does not block.
     pub timeout: Option<Timeout>,
 }
@@ -36,7 +36,7 @@ impl<'a> ReadRequest<'a> {
     ///
     /// # Errors
     /// Returns Redis's errors for invalid arguments, and for XREADGROUP options given to XREAD.
-    pub fn parse(call: &Call<'a>, is_xreadgroup: bool) -> Result<Self, CommandError> {
+    pub(super) fn parse(call: &Call<'a>, is_xreadgroup: bool) -> Result<Self, CommandError> {
         let args = call.args;
         let mut request = Self {
             first_key: 0,

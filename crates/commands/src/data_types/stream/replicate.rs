@@ -29,7 +29,7 @@ pub(super) struct GroupChanges {
 
 impl GroupChanges {
     /// Starts recording changes to `group`. Records no entries unless `is_replicated` is true.
-    pub fn begin(is_replicated: bool, group: &Group, consumer_is_new: bool) -> Self {
+    pub(super) fn begin(is_replicated: bool, group: &Group, consumer_is_new: bool) -> Self {
         Self {
             is_replicated,
             claimed: Vec::new(),
@@ -43,7 +43,7 @@ impl GroupChanges {
     }
 
     /// Records that the entry was delivered to, or claimed by, the consumer.
-    pub fn record_claimed(&mut self, group: &Group, id: StreamId) {
+    pub(crate) fn record_claimed(&mut self, group: &Group, id: StreamId) {
         if self.is_replicated
             && let Some(pending) = group.pending(id)
         {
@@ -52,19 +52,19 @@ impl GroupChanges {
     }
 
     /// Records that the entry was removed from the pending entries list.
-    pub fn record_dropped(&mut self, id: StreamId) {
+    pub(crate) fn record_dropped(&mut self, id: StreamId) {
         if self.is_replicated {
             self.dropped.push(id);
         }
     }
 
     /// Records the group's final position.
-    pub fn end(&mut self, group: &Group) {
+    pub(super) fn end(&mut self, group: &Group) {
         (self.last_id, self.entries_read) = (group.last_id, group.entries_read);
     }
 
     /// Replicates the recorded changes instead of the command.
-    pub fn replicate(&self, call: &mut Call<'_>, names: ConsumerNames<'_>) {
+    pub(crate) fn replicate(&self, call: &mut Call<'_>, names: ConsumerNames<'_>) {
         call.suppress_verbatim_replication();
         if !self.is_replicated {
             return;

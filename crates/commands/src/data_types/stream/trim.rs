@@ -30,7 +30,7 @@ pub(super) struct TrimOptions {
     approximate: bool,
     limit: Option<i64>,
     /// KEEPREF, DELREF or ACKED.
-    pub references: Option<ReferencePolicy>,
+    pub(crate) references: Option<ReferencePolicy>,
 }
 
 /// Parses KEEPREF, DELREF or ACKED, which control what happens to consumer groups' references to a deleted
@@ -50,7 +50,11 @@ impl TrimOptions {
     ///
     /// # Errors
     /// Returns Redis's errors for invalid or negative numbers, and for a second MAXLEN or MINID.
-    pub fn parse_option(&mut self, call: &Call<'_>, index: usize) -> Result<Option<usize>, CommandError> {
+    pub(crate) fn parse_option(
+        &mut self,
+        call: &Call<'_>,
+        index: usize,
+    ) -> Result<Option<usize>, CommandError> {
         if self.references.is_none()
             && let Some(references) = parse_reference_policy(call.args.get(index))
         {
@@ -102,7 +106,11 @@ impl TrimOptions {
     /// # Errors
     /// Returns Redis's errors for LIMIT without approximate trimming, and for a missing MAXLEN or MINID if
     /// one is `required`.
-    pub fn finish(mut self, call: &Call<'_>, required: bool) -> Result<Option<TrimRequest>, CommandError> {
+    pub(super) fn finish(
+        mut self,
+        call: &Call<'_>,
+        required: bool,
+    ) -> Result<Option<TrimRequest>, CommandError> {
         let block_entries = call.server.config.packed.stream_node_max_entries;
         if !self.approximate && !call.keys.expires_by_own_clock() {
             // Valkey replicates a limited trim with an exact threshold but keeps the LIMIT. Ignore it on
@@ -152,7 +160,7 @@ pub(super) struct TrimResult {
     /// Number of entries that were removed.
     pub removed: u64,
     /// The detached entries, to be freed with [`dispose`].
-    pub detached: Option<Log>,
+    pub(crate) detached: Option<Log>,
     /// Entries removed from pending entries lists, each with its group's name.
     acknowledged: Vec<(Vec<u8>, StreamId)>,
     /// Entries deleted individually because they follow an entry that a group still needs.
@@ -168,7 +176,7 @@ pub(super) struct TrimResult {
 impl TrimResult {
     /// Returns the option and threshold of an equivalent exact trim, not counting the entries in `deleted`.
     /// Approximate trimming cannot be replicated, because block boundaries differ between nodes.
-    pub fn exact_bound(&self) -> (&'static [u8], Vec<u8>) {
+    pub(crate) fn exact_bound(&self) -> (&'static [u8], Vec<u8>) {
         if self.by_length || self.length == 0 {
             (b"MAXLEN", self.length.to_string().into_bytes())
         } else {
@@ -178,7 +186,7 @@ impl TrimResult {
 
     /// Replicates the effects that the exact threshold does not cover, using commands that every server with
     /// streams supports.
-    pub fn replicate_references(&self, call: &mut Call<'_>, key: &[u8]) {
+    pub(crate) fn replicate_references(&self, call: &mut Call<'_>, key: &[u8]) {
         replicate_acks(call, key, &self.acknowledged);
         if self.deleted.is_empty() {
             return;

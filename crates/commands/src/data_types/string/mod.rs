@@ -25,7 +25,7 @@ const READ_AND_UPDATE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS)
 const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 /// The command tables of all submodules.
-pub const TABLES: &[&[Command]] = &[
+pub(crate) const TABLES: &[&[Command]] = &[
     bitmap::TABLE,
     bitfield::TABLE,
     bitop::TABLE,

@@ -4,22 +4,22 @@ use pycluster_json::{Path, PathError};
 use pycluster_protocol::CommandError;
 use pycluster_resp::Args;
 
-pub const MISSING_KEY: CommandError =
+pub(crate) const MISSING_KEY: CommandError =
     CommandError::from_static("ERR could not perform this operation on a key that doesn't exist");
-pub const NOT_AT_ROOT: CommandError =
+pub(crate) const NOT_AT_ROOT: CommandError =
     CommandError::from_static("ERR new objects must be created at the root");
 /// Maximum number of characters of a path that an error message quotes.
 const QUOTED_CHARACTERS_MAX: usize = 128;
 
 /// A parsed path with its original text.
-pub struct PathArg<'a> {
+pub(super) struct PathArg<'a> {
     pub path: Path,
     pub text: &'a str,
 }
 
 impl<'a> PathArg<'a> {
     #[inline]
-    pub fn parse(bytes: &'a [u8]) -> Result<Self, CommandError> {
+    pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, CommandError> {
         let text = match bytes {
             b"$" => "$",
             b"." => ".",
@@ -32,24 +32,24 @@ impl<'a> PathArg<'a> {
     }
 
     /// Parses the optional last argument, at `index`. The default is the legacy root.
-    pub fn optional(args: Args<'a>, index: usize, command: &str) -> Result<Self, CommandError> {
+    pub(crate) fn optional(args: Args<'a>, index: usize, command: &str) -> Result<Self, CommandError> {
         if args.len() > index + 1 {
             return Err(CommandError::wrong_arity(command));
         }
         Self::parse(if index < args.len() { args.get(index) } else { b"." })
     }
 
-    pub fn is_legacy(&self) -> bool {
+    pub(crate) fn is_legacy(&self) -> bool {
         self.path.is_legacy()
     }
 
     /// Returns the error for a legacy path that matches nothing.
-    pub fn missing(&self) -> CommandError {
+    pub(super) fn missing(&self) -> CommandError {
         self.error("does not exist")
     }
 
     /// Returns the error for a legacy path that matches no value of the `expected` type, such as "an array".
-    pub fn missing_or_not(&self, expected: &str) -> CommandError {
+    pub(crate) fn missing_or_not(&self, expected: &str) -> CommandError {
         self.error(&format!("does not exist or not {expected}"))
     }
 
@@ -65,6 +65,6 @@ impl<'a> PathArg<'a> {
 }
 
 /// Returns the error for a value of the wrong JSON type.
-pub fn wrong_kind(expected: &str, found: &str) -> CommandError {
+pub(crate) fn wrong_kind(expected: &str, found: &str) -> CommandError {
     CommandError::new(format!("WRONGTYPE wrong type of path value - expected {expected} but found {found}"))
 }

@@ -151,7 +151,7 @@ fn write_documents(call: &mut Call<'_>, path: &PathArg<'_>) -> CommandResult {
     Ok(())
 }
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     read_command("json.get", -2, get)
         .usage("key [INDENT indent] [NEWLINE newline] [SPACE space] [path [path ...]]")
         .with_docs("1.0.0", "Return the values at one or more paths as JSON text."),

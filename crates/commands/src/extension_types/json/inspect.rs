@@ -123,7 +123,7 @@ fn write_resp(reply: &mut Reply, value: ValueRef<'_>) {
 }
 
 /// Writes a RESP integer if the number is one, and otherwise a double.
-pub fn write_number(reply: &mut Reply, number: Number) {
+pub(crate) fn write_number(reply: &mut Reply, number: Number) {
     match number {
         Number::Integer(value) if value <= i64::MAX.into() => reply.integer(value as i64),
         _ => reply.double(number.to_f64()),
@@ -178,7 +178,7 @@ fn write_each(
     Ok(())
 }
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     read_command("json.type", -2, type_names)
         .usage("key [path]")
         .with_docs("1.0.0", "Return the types of the JSON values at a path."),

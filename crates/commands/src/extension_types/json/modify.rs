@@ -194,7 +194,7 @@ fn write_count(reply: &mut Reply, count: usize) {
     reply.integer(count as i64);
 }
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     write_command("json.del", -2, Flags::WRITE, delete)
         .usage("key [path]")
         .with_docs("1.0.0", "Delete the JSON values at a path, or the entire key."),

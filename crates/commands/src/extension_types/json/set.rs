@@ -149,7 +149,7 @@ fn stage(
     Ok(Staged::Document(copy))
 }
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     write_command("json.set", -4, GROWS, set)
         .usage("key path json [NX | XX]")
         .with_docs("1.0.0", "Create a JSON document, or set the values at a path."),

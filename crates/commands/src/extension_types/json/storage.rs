@@ -18,13 +18,16 @@ thread_local! {
 
 /// Looks up a document for reading.
 #[inline]
-pub fn read<'k>(keys: &'k mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<ValueRef<'k>>, WrongType> {
+pub(super) fn read<'k>(
+    keys: &'k mut Keys<'_>,
+    key: &HashedKey<'_>,
+) -> Result<Option<ValueRef<'k>>, WrongType> {
     keys.collection(key, ValueType::Extension)?.map(|value| root_of(value).ok_or(WrongType)).transpose()
 }
 
 /// Looks up a document that the command may modify.
 #[inline]
-pub fn read_for_write<'k>(
+pub(crate) fn read_for_write<'k>(
     keys: &'k mut Keys<'_>,
     key: &HashedKey<'_>,
 ) -> Result<Option<ValueRef<'k>>, WrongType> {
@@ -35,7 +38,12 @@ pub fn read_for_write<'k>(
 
 /// Parses `json` and stores it as the entire document. `exists` is the result of [`read_for_write`].
 #[inline]
-pub fn store_json(call: &mut Call<'_>, key: &HashedKey<'_>, json: &[u8], exists: bool) -> CommandResult {
+pub(crate) fn store_json(
+    call: &mut Call<'_>,
+    key: &HashedKey<'_>,
+    json: &[u8],
+    exists: bool,
+) -> CommandResult {
     if json.len() >= PACKED_BYTES_MAX {
         let document = Document::parse(json)?;
         let bytes = document.memory_bytes() as u64;
@@ -59,7 +67,7 @@ pub fn store_json(call: &mut Call<'_>, key: &HashedKey<'_>, json: &[u8], exists:
 }
 
 /// Stores an entire document. `exists` is the result of [`read_for_write`].
-pub fn store(keys: &mut Keys<'_>, key: &HashedKey<'_>, document: Document, exists: bool) {
+pub(super) fn store(keys: &mut Keys<'_>, key: &HashedKey<'_>, document: Document, exists: bool) {
     store_value(keys, key, NewValue::from_extension(Box::new(document), &mut Vec::new()), exists);
 }
 
@@ -71,7 +79,7 @@ fn store_value(keys: &mut Keys<'_>, key: &HashedKey<'_>, value: NewValue<'_>, ex
 
 /// Applies a patch to the document of `old_len` bytes for which it was planned, and records the change. An
 /// empty patch has no effect.
-pub fn commit(
+pub(crate) fn commit(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
     old_len: usize,
@@ -90,6 +98,6 @@ pub fn commit(
 }
 
 /// Applies a patch to the document for which it was planned.
-pub fn apply(keys: &mut Keys<'_>, key: &HashedKey<'_>, patch: &Patch) -> Result<(), WrongType> {
+pub(super) fn apply(keys: &mut Keys<'_>, key: &HashedKey<'_>, patch: &Patch) -> Result<(), WrongType> {
     keys.edit_extension(key, &TYPE, |document: &mut Document| document.apply(patch)).map(drop)
 }

@@ -3,10 +3,10 @@
 //!
 //! All writes are deterministic, so they are replicated verbatim.
 
-pub mod count_min;
+pub(crate) mod count_min;
 mod storage;
-pub mod t_digest;
-pub mod top_k;
+pub(crate) mod t_digest;
+pub(crate) mod top_k;
 
 use std::ops::Range;
 

@@ -14,7 +14,7 @@ const TOO_LARGE: CommandError =
     CommandError::from_static("ERR the sketch would exceed 256 MiB; reduce its width or depth");
 
 /// A sketch type, with Redis's errors for its keys.
-pub trait Sketch: ExtensionValue + Sized {
+pub(super) trait Sketch: ExtensionValue + Sized {
     const MISSING_KEY: CommandError;
     const EXISTING_KEY: CommandError;
 
@@ -23,7 +23,7 @@ pub trait Sketch: ExtensionValue + Sized {
 
 /// Stores the result of `new`, which needs `bytes`, at the command's first key, and replies. The key must not
 /// exist.
-pub fn create<T: Sketch>(
+pub(super) fn create<T: Sketch>(
     call: &mut Call<'_>,
     event: &'static str,
     bytes: usize,
@@ -46,7 +46,10 @@ pub fn create<T: Sketch>(
 
 /// Looks up a sketch that must exist, for reading.
 #[inline]
-pub fn read<'k, T: Sketch>(keys: &'k mut Keys<'_>, key: &HashedKey<'_>) -> Result<&'k T, CommandError> {
+pub(super) fn read<'k, T: Sketch>(
+    keys: &'k mut Keys<'_>,
+    key: &HashedKey<'_>,
+) -> Result<&'k T, CommandError> {
     match keys.extension(key, T::extension_type())? {
         Some(ExtensionRef::Object(sketch)) => Ok(sketch),
         _ => Err(T::MISSING_KEY),
@@ -55,7 +58,7 @@ pub fn read<'k, T: Sketch>(keys: &'k mut Keys<'_>, key: &HashedKey<'_>) -> Resul
 
 /// Modifies a sketch that must exist.
 #[inline]
-pub fn edit<T: Sketch, R>(
+pub(super) fn edit<T: Sketch, R>(
     keys: &mut Keys<'_>,
     key: &HashedKey<'_>,
     edit: impl FnOnce(&mut T) -> R,
@@ -64,7 +67,7 @@ pub fn edit<T: Sketch, R>(
 }
 
 /// Looks up several sketches that must exist, by the indexes of their keys among the arguments.
-pub fn read_all<'c, T: Sketch>(
+pub(crate) fn read_all<'c, T: Sketch>(
     call: &'c mut Call<'_>,
     indexes: impl Iterator<Item = usize>,
 ) -> Result<Vec<&'c T>, CommandError> {

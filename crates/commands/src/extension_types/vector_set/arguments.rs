@@ -6,12 +6,12 @@ use pycluster_vector::set::{DIMENSIONS_MAX, Projection};
 
 use crate::call::Call;
 
-pub const INVALID_VECTOR: CommandError = CommandError::from_static("ERR invalid vector specification");
-pub const EF_MAX: usize = 1_000_000;
+pub(crate) const INVALID_VECTOR: CommandError = CommandError::from_static("ERR invalid vector specification");
+pub(crate) const EF_MAX: usize = 1_000_000;
 
 /// Parses `FP32 blob` or `VALUES count value...` at argument `index`. Returns the vector and the index of the
 /// next argument.
-pub fn parse_vector(call: &Call<'_>, index: usize) -> Result<(Vec<f32>, usize), CommandError> {
+pub(crate) fn parse_vector(call: &Call<'_>, index: usize) -> Result<(Vec<f32>, usize), CommandError> {
     let (values, next) = read_vector(call, index).ok_or(INVALID_VECTOR)?;
     // Redis accepts infinity and NaN, so the replication stream of a Redis primary can contain them.
     let is_finite = values.iter().fold(true, |is_finite, value| is_finite & value.is_finite());
@@ -39,15 +39,15 @@ fn read_vector(call: &Call<'_>, index: usize) -> Option<(Vec<f32>, usize)> {
 }
 
 /// Parses the value of the option `name`, which must be from `min` to `max`.
-pub fn parse_option(name: &str, text: &[u8], min: usize, max: usize) -> Result<usize, CommandError> {
+pub(crate) fn parse_option(name: &str, text: &[u8], min: usize, max: usize) -> Result<usize, CommandError> {
     parse_in_range(text, min, max).ok_or_else(|| CommandError::new(format!("ERR invalid {name}")))
 }
 
-pub fn parse_in_range(text: &[u8], min: usize, max: usize) -> Option<usize> {
+pub(crate) fn parse_in_range(text: &[u8], min: usize, max: usize) -> Option<usize> {
     usize::try_from(parse_i64(text)?).ok().filter(|number| (min..=max).contains(number))
 }
 
-pub fn project(projection: &Projection, values: &[f32]) -> Result<Vec<f32>, CommandError> {
+pub(crate) fn project(projection: &Projection, values: &[f32]) -> Result<Vec<f32>, CommandError> {
     let (actual, expected) = (values.len(), projection.input_dimensions());
     if actual != expected {
         return Err(CommandError::new(format!(
@@ -57,6 +57,6 @@ pub fn project(projection: &Projection, values: &[f32]) -> Result<Vec<f32>, Comm
     Ok(projection.apply(values))
 }
 
-pub fn dimension_mismatch(actual: usize, expected: usize) -> CommandError {
+pub(crate) fn dimension_mismatch(actual: usize, expected: usize) -> CommandError {
     CommandError::new(format!("ERR Vector dimension mismatch - got {actual} but set has {expected}"))
 }

@@ -9,7 +9,7 @@ use crate::call::{Call, CommandResult};
 
 const FAST_READ: Flags = Flags::READONLY.union(Flags::FAST);
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     command("vcard", 2, FAST_READ, vcard)
         .usage("key")
         .with_docs("8.0.0", "Return the number of elements in a vector set."),

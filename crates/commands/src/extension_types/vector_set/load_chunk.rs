@@ -10,9 +10,10 @@ use crate::call::{Call, CommandResult};
 
 const WRONG_POSITION: Malformed = "the position must equal the number of elements in the set";
 
-pub const TABLE: &[Command] = &[command("vloadchunk", 4, Flags::WRITE.union(Flags::DENYOOM), vloadchunk)
-    .usage("key position data")
-    .with_docs("8.0.0", "Recreate a part of a vector set. Internal.")];
+pub(crate) const TABLE: &[Command] =
+    &[command("vloadchunk", 4, Flags::WRITE.union(Flags::DENYOOM), vloadchunk)
+        .usage("key position data")
+        .with_docs("8.0.0", "Recreate a part of a vector set. Internal.")];
 
 fn vloadchunk(call: &mut Call<'_>) -> CommandResult {
     let (key, position, chunk) = (call.key(1), call.parse_integer(2)?, call.args.get(3));

@@ -10,7 +10,7 @@ use crate::Command;
 use crate::call::{Call, CommandResult};
 use crate::shared::sampling::{checked_sample_count, sample};
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     command("vismember", 3, Flags::READONLY, vismember)
         .usage("key element")
         .with_docs("8.2.0", "Return whether a vector set has an element."),

@@ -16,7 +16,7 @@ use crate::call::{Call, CommandResult};
 /// This gives the graph the recall that Redis's has with its default of 200.
 const EF_DEFAULT: usize = 128;
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     command("vadd", -5, Flags::WRITE.union(Flags::DENYOOM), vadd).usage(
         "key [REDUCE dim] <FP32 vector | VALUES num value [value ...]> element [CAS] [NOQUANT | Q8 | BIN] \
          [EF effort] [SETATTR attributes] [M numlinks]",

@@ -20,7 +20,7 @@ const TIMED_OUT: CommandError = CommandError::from_static(
     "ERR VSIM exceeded search-timeout; lower COUNT, EF or FILTER-EF, or raise the setting",
 );
 
-pub const TABLE: &[Command] = &[command("vsim", -4, Flags::READONLY, vsim)
+pub(crate) const TABLE: &[Command] = &[command("vsim", -4, Flags::READONLY, vsim)
     .usage(
         "key <ELE element | FP32 vector | VALUES num value [value ...]> [WITHSCORES] [WITHATTRIBS] \
      [COUNT count] [EPSILON distance] [EF effort] [FILTER expression] [FILTER-EF effort] [TRUTH] [NOTHREAD]",

@@ -15,15 +15,15 @@ use super::{Verb, VerbHandler, connection, stats};
 use crate::call::{Call, CommandResult};
 
 /// The implementation of an operation.
-pub struct Command {
-    pub verb: Verb,
+pub(crate) struct Command {
+    pub(crate) verb: Verb,
     /// The name of the equivalent text command, which MONITOR and the logs show.
     pub name: Arg,
 }
 
 /// Returns the command for an operation, or `None` for logins, which the dispatcher runs as AUTH.
 #[inline]
-pub fn command(operation: Operation) -> Option<&'static Command> {
+pub(crate) fn command(operation: Operation) -> Option<&'static Command> {
     static COMMANDS: LazyLock<Vec<Option<Command>>> = LazyLock::new(|| {
         let mut commands = Vec::new();
         for (operation, verb) in verbs() {

@@ -30,39 +30,39 @@ pub(super) const OPAQUE_TOO_LONG_ERROR: CommandError =
 #[derive(Debug, Default)]
 pub(super) struct Options {
     /// `N`: on a miss, create the item with this TTL.
-    pub vivify: Option<i64>,
+    pub(crate) vivify: Option<i64>,
     /// `T`: set the TTL.
     pub ttl: Option<i64>,
     /// `R`: win the right to recompute the value if its remaining TTL is below this.
-    pub recache: Option<i64>,
+    pub(crate) recache: Option<i64>,
     /// `C`: compare with this CAS token.
-    pub compare_cas: Option<u64>,
+    pub(crate) compare_cas: Option<u64>,
     /// `E`: the CAS token to assign to the new value.
-    pub new_cas: Option<u64>,
+    pub(crate) new_cas: Option<u64>,
     /// `F`: the client flags to store.
-    pub client_flags: u32,
+    pub(crate) client_flags: u32,
     /// `M`: the mode of `ms` or `ma`.
     pub mode: Option<u8>,
     /// `J`: the initial value of a counter created on a miss.
-    pub initial: u64,
+    pub(crate) initial: u64,
     /// `D`: the amount to add or subtract.
     pub delta: Option<u64>,
     /// `h` or `l`: return whether or when the item was last accessed.
-    pub wants_access_info: bool,
+    pub(crate) wants_access_info: bool,
     /// `c`: return the CAS token.
-    pub wants_cas: bool,
+    pub(crate) wants_cas: bool,
     /// `b`: the key is base64-encoded.
-    pub is_base64_key: bool,
+    pub(crate) is_base64_key: bool,
     /// `v`: return the value.
-    pub wants_value: bool,
+    pub(crate) wants_value: bool,
     /// `q`: quiet mode, which suppresses the response in the common case.
-    pub quiet: bool,
+    pub(crate) quiet: bool,
     /// `I`: mark the item as stale (`md`), or store it as stale if the CAS token is outdated (`ms`).
     pub stale: bool,
     /// `u`: do not count this request as an access.
-    pub no_touch: bool,
+    pub(crate) no_touch: bool,
     /// `x`: remove the value but keep the key.
-    pub remove_value: bool,
+    pub(crate) remove_value: bool,
 }
 
 impl Options {
@@ -70,7 +70,7 @@ impl Options {
     ///
     /// # Errors
     /// A flag is unknown or repeated, or its numeric argument is invalid.
-    pub fn parse(extra_args: Args<'_>, first: usize) -> Result<Self, CommandError> {
+    pub(super) fn parse(extra_args: Args<'_>, first: usize) -> Result<Self, CommandError> {
         if extra_args.len() > ARGS_MAX {
             return Err(TOO_MANY_FLAGS_ERROR);
         }

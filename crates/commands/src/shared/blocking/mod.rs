@@ -15,7 +15,7 @@ use crate::call::{Call, CommandResult};
 
 impl Call<'_> {
     /// Returns whether the client may block. Commands inside a transaction never block.
-    pub fn may_block(&self) -> bool {
+    pub(crate) fn may_block(&self) -> bool {
         !self.session.flags.contains(SessionFlags::IN_EXEC)
     }
 
@@ -24,7 +24,7 @@ impl Call<'_> {
     ///
     /// Replies with a null array if the timeout has elapsed or the client may not block. `memo` is saved for
     /// the next attempt; see [`Call::memo`].
-    pub fn block_on_keys(
+    pub(crate) fn block_on_keys(
         &mut self,
         keys: Range<usize>,
         waited_for: WakeCondition,
@@ -56,7 +56,7 @@ impl Call<'_> {
 
     /// Returns the state that the command passed to [`Call::block_on_keys`] on its first attempt, or `None`
     /// during the first attempt.
-    pub fn saved_blocking_state(&self) -> Option<&[u64]> {
+    pub(crate) fn saved_blocking_state(&self) -> Option<&[u64]> {
         Some(&self.session.blocked.as_ref()?.memo)
     }
 }

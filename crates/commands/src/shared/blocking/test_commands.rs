@@ -39,7 +39,7 @@ fn wait_gone(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Test-only blocking commands.
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     Command::new("waitgetdel", -3, Group::String, wait_getdel)
         .flags(Flags::WRITE.union(Flags::BLOCKING))
         .keys(&[KeySpec::range(1, -2, 1, KeyFlags::RW)]),

@@ -26,7 +26,7 @@ const INPUT_RETAINED_BYTES_MAX: usize = 4 * READ_BYTES_MAX;
 pub(super) struct IncomingLink {
     pub socket: OwnedFd,
     /// The sender's node id. It is empty until the hello frame arrives.
-    pub sender: String,
+    pub(crate) sender: String,
     /// Received bytes that have not been delivered yet.
     pub input: Vec<u8>,
 }
@@ -36,7 +36,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the socket cannot be made non-blocking or added to epoll.
-    pub fn add_incoming_link(&mut self, socket: OwnedFd) -> io::Result<()> {
+    pub(crate) fn add_incoming_link(&mut self, socket: OwnedFd) -> io::Result<()> {
         rustix::io::ioctl_fionbio(&socket, true)?;
         let link_id = self.links.next_id();
         self.poll.add(&socket, Source::Link(link_id), true, false)?;

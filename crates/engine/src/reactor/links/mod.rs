@@ -37,7 +37,7 @@ impl Links {
 
     /// Returns whether any link has undelivered messages.
     #[inline]
-    pub fn has_unread(&self) -> bool {
+    pub(crate) fn has_unread(&self) -> bool {
         !self.unread.is_empty()
     }
 }

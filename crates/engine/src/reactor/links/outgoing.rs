@@ -15,7 +15,7 @@ use crate::reactor::poll::Source;
 pub(super) struct OutgoingLink {
     pub socket: OwnedFd,
     /// Whether the socket is registered with epoll for writability.
-    pub awaits_writable: bool,
+    pub(crate) awaits_writable: bool,
 }
 
 impl Reactor {
@@ -24,7 +24,12 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the socket cannot be made non-blocking, written to or added to epoll.
-    pub fn add_outgoing_link(&mut self, core: &mut Core, socket: OwnedFd, name: &str) -> io::Result<()> {
+    pub(crate) fn add_outgoing_link(
+        &mut self,
+        core: &mut Core,
+        socket: OwnedFd,
+        name: &str,
+    ) -> io::Result<()> {
         rustix::io::ioctl_fionbio(&socket, true)?;
         let Some(link) = core.server.peers.find(name) else {
             // Those nodes have left or have no subscriptions.
@@ -46,7 +51,7 @@ impl Reactor {
     }
 
     /// Removes a node that has left. Returns true if its link was closed because no other node uses it.
-    pub fn remove_peer(&mut self, core: &mut Core, node_id: &str) -> bool {
+    pub(crate) fn remove_peer(&mut self, core: &mut Core, node_id: &str) -> bool {
         let Some(link) = core.server.peers.remove(node_id) else { return false };
         if let LinkState::Up(link_id) = link.state {
             self.close_outgoing_link(link_id);

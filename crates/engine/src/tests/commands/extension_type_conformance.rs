@@ -18,10 +18,10 @@ use pycluster_store::rdb::modules::{loadable_type, module_id};
 use crate::testing::TestServer;
 
 /// The arguments of one command.
-pub type CommandArgs = Vec<Vec<u8>>;
+pub(super) type CommandArgs = Vec<Vec<u8>>;
 
 /// The commands with which the tests use a type. Each function takes the key first.
-pub struct Sample {
+pub(super) struct Sample {
     /// Returns commands that create a value that uses at least this many bytes.
     pub create: fn(&str, usize) -> Vec<CommandArgs>,
     /// Returns a short command that changes an existing value, differently in each round.
@@ -31,7 +31,7 @@ pub struct Sample {
 }
 
 /// Splits a command at single spaces.
-pub fn args(command: &str) -> CommandArgs {
+pub(super) fn args(command: &str) -> CommandArgs {
     command.split(' ').map(Vec::from).collect()
 }
 

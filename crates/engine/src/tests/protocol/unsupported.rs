@@ -1,8 +1,7 @@
 //! Tests of `unsupported` on a running node.
 
 use pycluster_commands::registry;
-use pycluster_protocol::CATEGORY_NAMES;
-use pycluster_protocol::unsupported::{is_category_unsupported, unsupported_feature};
+use pycluster_protocol::{CATEGORY_NAMES, is_category_unsupported, unsupported_feature};
 
 #[test]
 fn unsupported_commands_and_categories_are_not_registered() {

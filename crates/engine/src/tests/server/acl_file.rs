@@ -1,9 +1,8 @@
 //! Tests of `acl::file` on a running node.
 
 use pycluster_commands::registry;
-use pycluster_server::acl::file::{ERROR_TEXT_BYTES_MAX, format_user};
-use pycluster_server::acl::rules::RuleContext;
-use pycluster_server::acl::users::Users;
+use pycluster_server::acl::file::ERROR_TEXT_BYTES_MAX;
+use pycluster_server::acl::{RuleContext, Users, format_user};
 
 fn context() -> RuleContext {
     RuleContext { commands: registry(), all_channels: false }

@@ -2,10 +2,7 @@
 
 use pycluster_commands::registry;
 use pycluster_resp::{Arg, Args};
-use pycluster_server::acl::denial::Denial;
-use pycluster_server::acl::request::Request;
-use pycluster_server::acl::rules::RuleContext;
-use pycluster_server::acl::user::User;
+use pycluster_server::acl::{Denial, Request, RuleContext, User};
 
 fn user(rules: &str) -> User {
     let mut user = User::new(b"ada", false);

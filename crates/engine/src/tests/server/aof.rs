@@ -272,7 +272,7 @@ fn run_persistence_step(node: &mut Node) {
     core.server.flush_aof();
 }
 
-pub fn rewrite(node: &mut Node) {
+pub(crate) fn rewrite(node: &mut Node) {
     run_persistence_step(node);
     while node.core.server.persistence.aof.rewrites.is_running() {
         run_persistence_step(node);

@@ -2,8 +2,7 @@
 
 use pycluster_commands::testing::Node;
 use pycluster_protocol::Flags;
-use pycluster_server::clients::WritePause;
-use pycluster_server::clients::pause::ClientPause;
+use pycluster_server::clients::{ClientPause, WritePause};
 
 #[test]
 fn each_pause_reason_is_lifted_independently() {

@@ -14,7 +14,7 @@ use pycluster_store::keyspace::Keyspace;
 use crate::testing::{TestClient, TestServer};
 
 /// Two nodes. The source owns the lower half of the slots and migrates the slot of `{moved}` to the target.
-pub struct NodePair {
+pub(crate) struct NodePair {
     pub source: TestServer,
     pub target: TestServer,
 }
@@ -35,7 +35,7 @@ fn topology(own_shard: usize, is_moved: bool, is_importing: bool) -> Topology {
 }
 
 impl NodePair {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::with_databases(1, 1)
     }
 
@@ -58,7 +58,7 @@ impl NodePair {
         wire
     }
 
-    pub fn begin_export(&mut self) {
+    pub(crate) fn begin_export(&mut self) {
         let socket = self.open_import_link(1).into_socket();
         let waker = self.source.waker();
         let Core { keyspace, server, .. } = &mut self.source.core;
@@ -69,7 +69,7 @@ impl NodePair {
     }
 
     /// Runs both nodes until the export's state satisfies `is_reached`.
-    pub fn run_until(&mut self, is_reached: impl Fn(&ExportState) -> bool) -> ExportState {
+    pub(crate) fn run_until(&mut self, is_reached: impl Fn(&ExportState) -> bool) -> ExportState {
         for _ in 0..1_000_000 {
             self.source.run_until_idle();
             self.target.run_until_idle();
@@ -82,7 +82,7 @@ impl NodePair {
         panic!("the export is stuck at {:?}", self.source.core.server.export_state());
     }
 
-    pub fn pause_slots(&mut self) {
+    pub(crate) fn pause_slots(&mut self) {
         let Core { keyspace, server, .. } = &mut self.source.core;
         server.pause_exported_slots(keyspace);
     }
@@ -94,7 +94,7 @@ impl NodePair {
     }
 
     /// Applies a cluster map in which the target owns the slot.
-    pub fn transfer_ownership(&mut self) {
+    pub(crate) fn transfer_ownership(&mut self) {
         self.target.set_topology(topology(1, true, false));
         self.source.set_topology(topology(0, true, false));
     }

@@ -1,7 +1,7 @@
 //! Tests of `server::housekeeping` on a running node.
 
 use pycluster_commands::testing::Node;
-use pycluster_server::server::housekeeping::NextTick;
+use pycluster_server::server::NextTick;
 
 /// Ticks until no work remains, and returns the number of ticks.
 fn tick_until_idle(node: &mut Node) -> usize {

@@ -2,7 +2,7 @@
 
 use pycluster_commands::testing::Node;
 use pycluster_server::Core;
-use pycluster_server::server::loading::{Job, LoadError, Progress};
+use pycluster_server::server::{Job, LoadError, Progress};
 use pycluster_store::keyspace::{NewExpiry, NewValue};
 
 /// A job that stores one key per step, for the given number of steps.

@@ -10,7 +10,7 @@ mod clients_output_limit;
 mod clients_pause;
 mod clients_permission_replication;
 mod defragmentation;
-pub mod export;
+pub(super) mod export;
 mod housekeeping;
 mod loading;
 mod notify;

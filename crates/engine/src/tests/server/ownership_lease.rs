@@ -4,7 +4,8 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use pycluster_commands::testing::Node;
-use pycluster_server::cluster::ownership::lease::{ERROR_TEXT_BYTES, Lease, NEVER_EXPIRES, PAGE_BYTES};
+use pycluster_server::cluster::ownership::Lease;
+use pycluster_server::cluster::ownership::lease::{ERROR_TEXT_BYTES, NEVER_EXPIRES, PAGE_BYTES};
 use pycluster_system::clock::boottime_ms;
 use rustix::fs::{MemfdFlags, memfd_create};
 

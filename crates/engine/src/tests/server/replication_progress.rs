@@ -1,7 +1,7 @@
 //! Tests of `replication::progress` on a running node.
 
 use pycluster_server::Core;
-use pycluster_server::replication::upstream::ReplicationEvent;
+use pycluster_server::replication::ReplicationEvent;
 use pycluster_system::clock::Now;
 
 use crate::testing::{TestClient, TestServer};

@@ -4,8 +4,7 @@ use pycluster_commands::registry;
 use pycluster_protocol::{Flags, first_key_position};
 use pycluster_resp::frames::bulk_strings;
 use pycluster_resp::slot::{SlotIndex, key_slot};
-use pycluster_server::replication::Stream;
-use pycluster_server::replication::tap::Tap;
+use pycluster_server::replication::{Stream, Tap};
 
 fn stream_with(slots: impl IntoIterator<Item = SlotIndex>) -> Stream {
     let mut stream = Stream::default();

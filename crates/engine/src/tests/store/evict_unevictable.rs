@@ -2,8 +2,7 @@
 
 use pycluster_commands::testing::Node;
 use pycluster_hashing::Rng;
-use pycluster_store::evict::policy::Policy;
-use pycluster_store::evict::unevictable::unevictable_bytes;
+use pycluster_store::evict::{Policy, unevictable_bytes};
 
 #[test]
 fn unevictable_bytes_estimate_is_not_skewed_by_one_large_key() {

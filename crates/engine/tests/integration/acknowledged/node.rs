@@ -17,17 +17,17 @@ use pycluster_system::clock::Now;
 
 /// The kind of port that a node's clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Port {
+pub(crate) enum Port {
     Cluster,
     Plain,
 }
 
-pub struct Node {
+pub(crate) struct Node {
     pub core: Core,
 }
 
 /// A replication link: the client at each end, and the stream offset delivered so far.
-pub struct Link {
+pub(crate) struct Link {
     primary_side: ClientKey,
     replica_side: ClientKey,
     position: u64,
@@ -36,7 +36,7 @@ pub struct Link {
 impl Node {
     /// Creates an empty primary with a frozen clock. All nodes use the same hash seeds, so they iterate in
     /// the same order.
-    pub fn new(port: Port, seed: u64) -> Self {
+    pub(crate) fn new(port: Port, seed: u64) -> Self {
         let now = Now { unix_us: 1_700_000_000_000_000, monotonic_us: 1 };
         let cluster = port == Port::Cluster;
         let identity = Identity { node_id: "a".repeat(40), run_id: format!("{seed:040}"), cluster };
@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// Adds a client. Its file descriptor is never used.
-    pub fn connect(&mut self) -> ClientKey {
+    pub(crate) fn connect(&mut self) -> ClientKey {
         let server = &mut self.core.server;
         let id = server.clients.next_id();
         let key = server.clients.reserve(id);
@@ -82,7 +82,7 @@ impl Node {
     }
 
     /// Runs a command, followed by the work that the reactor does after a batch of requests.
-    pub fn run(&mut self, key: ClientKey, raw_args: &[impl AsRef<[u8]>]) {
+    pub(crate) fn run(&mut self, key: ClientKey, raw_args: &[impl AsRef<[u8]>]) {
         let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.as_ref().to_vec())).collect();
         self.dispatch(key, Args::from_owned(&args));
         self.finish_batch();
@@ -95,7 +95,7 @@ impl Node {
         self.core.server.clients.put(client);
     }
 
-    pub fn finish_batch(&mut self) {
+    pub(crate) fn finish_batch(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
         server.dispatch_changes(keyspace);
         server.release_deferred_replies();
@@ -111,7 +111,7 @@ impl Node {
     }
 
     /// Takes the output that may be sent to the client now.
-    pub fn receive(&mut self, key: ClientKey) -> Vec<u8> {
+    pub(crate) fn receive(&mut self, key: ClientKey) -> Vec<u8> {
         let client = self.core.server.clients.get_mut(key).expect("the client should exist");
         let count = client.sendable_bytes();
         let bytes = client
@@ -128,17 +128,17 @@ impl Node {
     }
 
     /// Returns true if the client has a deferred reply.
-    pub fn has_deferred_reply(&self, key: ClientKey) -> bool {
+    pub(crate) fn has_deferred_reply(&self, key: ClientKey) -> bool {
         !self.core.server.clients.get(key).expect("the client should exist").session.deferred.is_empty()
     }
 
-    pub fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.core.server.stream.log.end()
     }
 
     /// Becomes the only in-sync replica of `primary`, by a full sync unless the histories allow a partial
     /// resync.
-    pub fn replicate_from(&mut self, primary: &mut Self) -> Link {
+    pub(crate) fn replicate_from(&mut self, primary: &mut Self) -> Link {
         let is_empty = self.offset() == 0;
         self.core.set_primary("there", 1);
         self.finish_batch();
@@ -178,7 +178,7 @@ impl Node {
 
 impl Link {
     /// Delivers the rest of the stream to the replica, and the replica's acknowledgement to the primary.
-    pub fn catch_up(&mut self, primary: &mut Node, replica: &mut Node) {
+    pub(crate) fn catch_up(&mut self, primary: &mut Node, replica: &mut Node) {
         let bytes = primary.core.server.stream.log.chunks_from(self.position).collect::<Vec<_>>().concat();
         let (mut parser, mut at) = (Parser::default(), 0);
         let limits = RequestLimits { allocates_large_bulks: false, ..RequestLimits::default() };

@@ -5,7 +5,7 @@ use pycluster_commands::registry;
 use pycluster_protocol::CommandSpec;
 
 /// A command as a list of arguments, starting with its name.
-pub type Command = Vec<Vec<u8>>;
+pub(crate) type Command = Vec<Vec<u8>>;
 
 /// Maximum number of arguments appended beyond those in the command's usage line.
 const EXTRA_ARGS_MAX: usize = 3;
@@ -89,23 +89,23 @@ const JSON_VALUES: &[&[u8]] = &[br#"{"x":[1,true,"y",{"x":[]}]}"#, br#"{"x":null
 const LONG_VALUE_BYTES: usize = 40_000;
 
 /// A deterministic source of choices, driven by input bytes.
-pub struct Choices<'a> {
+pub(crate) struct Choices<'a> {
     bytes: &'a [u8],
 }
 
 impl<'a> Choices<'a> {
     /// Creates a source from `bytes`. Once they are exhausted, every choice is the first option.
-    pub fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
     /// Returns true if input bytes remain.
-    pub fn has_remaining(&self) -> bool {
+    pub(crate) fn has_remaining(&self) -> bool {
         !self.bytes.is_empty()
     }
 
     /// Chooses a number in `0..count`.
-    pub fn choose_below(&mut self, count: usize) -> usize {
+    pub(crate) fn choose_below(&mut self, count: usize) -> usize {
         let two = [self.byte(), if count > 256 { self.byte() } else { 0 }];
         usize::from(u16::from_le_bytes(two)) % count.max(1)
     }
@@ -117,12 +117,12 @@ impl<'a> Choices<'a> {
     }
 
     /// Chooses one element of `all`.
-    pub fn choose<T: Copy>(&mut self, all: &[T]) -> T {
+    pub(crate) fn choose<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.choose_below(all.len())]
     }
 
     /// Generates a command from the command table, valid or not.
-    pub fn generate_command(&mut self) -> Command {
+    pub(crate) fn generate_command(&mut self) -> Command {
         // Prefer commands with keys, so that they operate on data from earlier commands.
         let on_keys = self.choose_below(4) > 0;
         let specs = registry().all().filter(|spec| !on_keys || !spec.key_specs.is_empty());
@@ -131,7 +131,7 @@ impl<'a> Choices<'a> {
     }
 
     /// Generates an invocation of `spec`, valid or not.
-    pub fn generate_command_for(&mut self, spec: &CommandSpec) -> Command {
+    pub(crate) fn generate_command_for(&mut self, spec: &CommandSpec) -> Command {
         let mut args: Command = spec.name.split('|').map(|word| word.as_bytes().to_vec()).collect();
         self.generate_arguments(spec.usage, &mut args);
         let extra = self.choose_below(4 * EXTRA_ARGS_MAX);

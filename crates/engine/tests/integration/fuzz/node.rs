@@ -50,7 +50,7 @@ const IRREGULAR_REPLY_COMMANDS: &[&str] = &[
 ];
 
 /// An engine with its port and one client.
-pub struct Node {
+pub(crate) struct Node {
     engine: Engine,
     port: u16,
     /// The port that serves the memcached protocol.
@@ -69,7 +69,7 @@ impl Drop for Node {
 
 impl Node {
     /// Starts an empty standalone node, or a cluster node without a topology.
-    pub fn start(cluster: bool) -> Self {
+    pub(crate) fn start(cluster: bool) -> Self {
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster };
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -95,7 +95,7 @@ impl Node {
     ///
     /// Panics if the engine panics, a reply is not valid RESP, the number of replies is wrong, or memory is
     /// leaked.
-    pub fn check_commands(&mut self, commands: &[Command], resp3: bool) {
+    pub(crate) fn check_commands(&mut self, commands: &[Command], resp3: bool) {
         let hello = if resp3 { vec![to_command(&["HELLO", "3"])] } else { Vec::new() };
         // RESET clears any state that the commands set up: transactions, subscriptions and suppressed
         // replies.
@@ -124,7 +124,7 @@ impl Node {
     /// # Panics
     ///
     /// As for [`Node::check_commands`], except that the number of replies is not checked.
-    pub fn check_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn check_bytes(&mut self, bytes: &[u8]) {
         let received = self.exchange(bytes);
         count_replies(&received.bytes);
         self.client = None;
@@ -137,7 +137,7 @@ impl Node {
     /// # Panics
     ///
     /// As for [`Node::check_bytes`].
-    pub fn check_memcached(&mut self, bytes: &[u8]) {
+    pub(crate) fn check_memcached(&mut self, bytes: &[u8]) {
         self.client = None;
         let port = std::mem::replace(&mut self.port, self.memcached_port);
         let received = self.exchange(bytes);
@@ -157,7 +157,7 @@ impl Node {
     /// # Panics
     ///
     /// Panics if the client is not removed in time.
-    pub fn disconnect(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.client = None;
         let start = Instant::now();
         while start.elapsed() < DISCONNECT_TIME_MAX {
@@ -290,7 +290,7 @@ struct ExchangeResult {
 }
 
 /// Generates a list of commands from `choices`.
-pub fn generate_commands(choices: &mut Choices<'_>) -> Vec<Command> {
+pub(crate) fn generate_commands(choices: &mut Choices<'_>) -> Vec<Command> {
     let mut commands = Vec::new();
     while choices.has_remaining() && commands.len() < COMMANDS_MAX {
         commands.push(choices.generate_command());

@@ -17,7 +17,7 @@ const ALLOWANCE_PER_INPUT_BYTE: u64 = 1_000;
 
 /// The result of loading a snapshot.
 #[derive(Debug, PartialEq)]
-pub struct LoadOutcome {
+pub(crate) struct LoadOutcome {
     pub error: Option<RdbError>,
     pub counts: LoadCounts,
     pub keys: u64,
@@ -25,12 +25,12 @@ pub struct LoadOutcome {
 }
 
 /// Returns the load options that these tests use.
-pub fn load_options(expired_before_ms: i64) -> LoadOptions {
+pub(crate) fn load_options(expired_before_ms: i64) -> LoadOptions {
     Config::default().load_options(expired_before_ms)
 }
 
 /// Loads a snapshot in chunks, cycling through the given sizes.
-pub fn load(
+pub(crate) fn load(
     snapshot: &[u8],
     chunk_sizes: &[usize],
     keyspace: &mut Keyspace,
@@ -78,7 +78,7 @@ fn load_and_check_memory(snapshot: &[u8], chunk_sizes: &[usize]) -> LoadOutcome 
 /// # Panics
 ///
 /// Panics if the loader panics, uses too much memory or leaks memory, or if the results differ.
-pub fn check_chunked_load(snapshot: &[u8], chunk_sizes: &[usize]) -> LoadOutcome {
+pub(crate) fn check_chunked_load(snapshot: &[u8], chunk_sizes: &[usize]) -> LoadOutcome {
     let unchunked = load_and_check_memory(snapshot, &[usize::MAX]);
     let chunked = load_and_check_memory(snapshot, chunk_sizes);
     // Chunking affects when an error is detected, but not which error is reported.

@@ -6,48 +6,48 @@ use pycluster_store::rdb::opcode::{self, EncodedLength};
 
 /// A builder for an RDB snapshot.
 #[derive(Clone, Debug)]
-pub struct RdbBuilder(pub Vec<u8>);
+pub(crate) struct RdbBuilder(pub Vec<u8>);
 
 impl RdbBuilder {
     /// Starts a snapshot with a header such as `REDIS0011`.
-    pub fn new(header: &str) -> Self {
+    pub(crate) fn new(header: &str) -> Self {
         Self(header.as_bytes().to_vec())
     }
 
     /// Appends raw bytes.
-    pub fn raw(mut self, bytes: &[u8]) -> Self {
+    pub(crate) fn raw(mut self, bytes: &[u8]) -> Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
     /// Appends an opcode or a type byte.
-    pub fn opcode(self, number: u8) -> Self {
+    pub(crate) fn opcode(self, number: u8) -> Self {
         self.raw(&[number])
     }
 
     /// Appends a number in RDB length encoding.
-    pub fn length(self, length: u64) -> Self {
+    pub(crate) fn length(self, length: u64) -> Self {
         self.raw(EncodedLength::new(length).as_bytes())
     }
 
     /// Appends a length-prefixed string.
-    pub fn string(self, text: impl AsRef<[u8]>) -> Self {
+    pub(crate) fn string(self, text: impl AsRef<[u8]>) -> Self {
         self.length(text.as_ref().len() as u64).raw(text.as_ref())
     }
 
     /// Appends a type byte and a key, then calls `write` to append the value.
-    pub fn record(self, number: u8, key: &str, write: impl FnOnce(Self) -> Self) -> Self {
+    pub(crate) fn record(self, number: u8, key: &str, write: impl FnOnce(Self) -> Self) -> Self {
         write(self.opcode(number).string(key))
     }
 
     /// Appends a key whose value is a single string holding a packed structure.
-    pub fn blob(self, number: u8, key: &str, blob: &[u8]) -> Self {
+    pub(crate) fn blob(self, number: u8, key: &str, blob: &[u8]) -> Self {
         self.record(number, key, |snapshot| snapshot.string(blob))
     }
 
     /// Appends a key whose value is a count followed by strings. The count is the number of groups of
     /// `group_size` strings.
-    pub fn string_list(self, number: u8, key: &str, elements: &[&str], group_size: usize) -> Self {
+    pub(crate) fn string_list(self, number: u8, key: &str, elements: &[&str], group_size: usize) -> Self {
         self.record(number, key, |snapshot| {
             let snapshot = snapshot.length((elements.len() / group_size) as u64);
             elements.iter().fold(snapshot, |snapshot, item| snapshot.string(item))
@@ -55,7 +55,7 @@ impl RdbBuilder {
     }
 
     /// Appends the EOF opcode and the checksum, and returns the bytes.
-    pub fn finish(self) -> Vec<u8> {
+    pub(crate) fn finish(self) -> Vec<u8> {
         let snapshot = self.opcode(opcode::OP_EOF);
         let checksum = Crc64::of(&snapshot.0);
         snapshot.raw(&checksum.to_le_bytes()).0
@@ -74,7 +74,7 @@ fn min_int_width(value: i64, widths: &[usize]) -> usize {
 }
 
 /// Encodes a listpack.
-pub fn listpack(elements: &[&str]) -> Vec<u8> {
+pub(crate) fn listpack(elements: &[&str]) -> Vec<u8> {
     let mut body = Vec::new();
     for item in elements {
         let mut element = Vec::new();
@@ -122,7 +122,7 @@ pub fn listpack(elements: &[&str]) -> Vec<u8> {
 }
 
 /// Encodes a ziplist.
-pub fn ziplist(elements: &[&str]) -> Vec<u8> {
+pub(crate) fn ziplist(elements: &[&str]) -> Vec<u8> {
     let (mut body, mut previous, mut tail) = (Vec::new(), 0usize, 10usize);
     for item in elements {
         tail = 10 + body.len();
@@ -167,7 +167,7 @@ pub fn ziplist(elements: &[&str]) -> Vec<u8> {
 }
 
 /// Encodes a zipmap from alternating names and values, with `unused` padding bytes after each value.
-pub fn zipmap(elements: &[&str], unused: u8) -> Vec<u8> {
+pub(crate) fn zipmap(elements: &[&str], unused: u8) -> Vec<u8> {
     let mut map = vec![u8::try_from(elements.len() / 2).unwrap_or(254).min(254)];
     for (index, item) in elements.iter().enumerate() {
         if item.len() < 254 {
@@ -188,7 +188,7 @@ pub fn zipmap(elements: &[&str], unused: u8) -> Vec<u8> {
 }
 
 /// Encodes an intset. `values` must be in ascending order.
-pub fn intset(values: &[i64]) -> Vec<u8> {
+pub(crate) fn intset(values: &[i64]) -> Vec<u8> {
     let width = values.iter().map(|value| min_int_width(*value, &[2, 4, 8])).max().unwrap_or(2);
     let mut set = [(width as u32).to_le_bytes(), (values.len() as u32).to_le_bytes()].concat();
     values.iter().for_each(|value| set.extend(&value.to_le_bytes()[..width]));
@@ -196,13 +196,13 @@ pub fn intset(values: &[i64]) -> Vec<u8> {
 }
 
 /// Encodes a stream id as in the key of a stream node.
-pub fn stream_id(ms: u64, seq: u64) -> Vec<u8> {
+pub(crate) fn stream_id(ms: u64, seq: u64) -> Vec<u8> {
     [ms.to_be_bytes(), seq.to_be_bytes()].concat()
 }
 
 /// Appends a stream in format `version` (1 to 5) with a group, a consumer and one pending entry. Version 4
 /// adds a producer, and version 5 adds an entry released by XNACK.
-pub fn append_stream(snapshot: RdbBuilder, version: u8) -> RdbBuilder {
+pub(crate) fn append_stream(snapshot: RdbBuilder, version: u8) -> RdbBuilder {
     let node = listpack(&[
         "2", "1", "1", "name", "0", // Master entry: live count, deleted count, field names.
         "2", "0", "0", "value", "4", // 5-1, with the master entry's field name.
@@ -248,7 +248,7 @@ pub fn append_stream(snapshot: RdbBuilder, version: u8) -> RdbBuilder {
 }
 
 /// Builds a Redis 8.12 snapshot with the record types added after Redis 8.4.
-pub fn redis_8_12_snapshot() -> RdbBuilder {
+pub(crate) fn redis_8_12_snapshot() -> RdbBuilder {
     let snapshot = RdbBuilder::new("REDIS0017")
         .opcode(opcode::OP_REDIS_HASH_TEMPLATE)
         .length(7)
@@ -275,7 +275,7 @@ pub fn redis_8_12_snapshot() -> RdbBuilder {
 }
 
 /// Builds a Redis snapshot with every kind of record.
-pub fn redis_snapshot() -> RdbBuilder {
+pub(crate) fn redis_snapshot() -> RdbBuilder {
     let pairs = ["a", "1", "b", "two", "long", &"x".repeat(300), "-70000", "9223372036854775807"];
     let scores = ["a", "1", "b", "2.5", "c", "-inf"];
     let long = "y".repeat(20_000);
@@ -398,7 +398,7 @@ pub fn redis_snapshot() -> RdbBuilder {
 }
 
 /// Builds a Valkey snapshot with the Valkey-specific record types.
-pub fn valkey_snapshot() -> RdbBuilder {
+pub(crate) fn valkey_snapshot() -> RdbBuilder {
     RdbBuilder::new("VALKEY080").record(opcode::TYPE_HASH_FIELD_EXPIRY, "hash", |snapshot| {
         let snapshot = snapshot.length(3).string("a").string("1").raw(&opcode::NO_EXPIRY.to_le_bytes());
         let snapshot = snapshot.string("b").string("two").raw(&32_503_680_000_000i64.to_le_bytes());

@@ -8,7 +8,7 @@ const BLOCK_BYTES: usize = 1_500;
 
 /// How the blocks of an LZ4 frame are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BlockMode {
+pub(crate) enum BlockMode {
     /// Blocks may reference data in earlier blocks.
     Linked,
     /// Each block is independent and has a checksum.
@@ -18,7 +18,7 @@ pub enum BlockMode {
 }
 
 /// Wraps a snapshot in an LZ4 frame, preceded by Valkey's compression header.
-pub fn compress(snapshot: &[u8], blocks: BlockMode) -> Vec<u8> {
+pub(crate) fn compress(snapshot: &[u8], blocks: BlockMode) -> Vec<u8> {
     let flags = match blocks {
         BlockMode::Linked => 0b0100_0100,
         BlockMode::Independent => 0b0111_0100,

@@ -6,7 +6,7 @@
 /// # Errors
 ///
 /// Returns an error if the bytes are not valid RESP.
-pub fn scan_first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
+pub(crate) fn scan_first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
     let mut at = 0;
     let is_push = bytes.first() == Some(&b'>');
     let mut remaining = 1usize;

@@ -18,7 +18,7 @@ type Parsed = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 /// # Panics
 ///
 /// Panics if the parser panics or uses too much memory, or if the results differ.
-pub fn check_chunked_parse(stream: &[u8], chunk_sizes: &[usize]) {
+pub(crate) fn check_chunked_parse(stream: &[u8], chunk_sizes: &[usize]) {
     let limits = [
         RequestLimits::default(),
         RequestLimits { bulk_bytes_max: 1 << 20, unauthenticated: false, ..RequestLimits::default() },

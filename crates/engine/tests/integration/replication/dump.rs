@@ -11,7 +11,7 @@ use super::peer::Peer;
 
 /// Returns all keys with their types, values and expiry times (including those of fields), in an order
 /// independent of the hash tables. Consumers' seen times are omitted, because they are local to each node.
-pub fn dump(peer: &mut Peer) -> BTreeMap<String, String> {
+pub(crate) fn dump(peer: &mut Peer) -> BTreeMap<String, String> {
     let mut dumped = BTreeMap::new();
     for db in 0..peer.core.keyspace.database_count() {
         let mut keys = Vec::new();

@@ -12,7 +12,7 @@ use pycluster_store::keyspace::{ExpiryMode, Keyspace};
 use pycluster_system::clock::Now;
 
 /// A node, and the session on which it runs commands.
-pub struct Peer {
+pub(crate) struct Peer {
     pub core: Core,
     session: Session,
 }
@@ -20,7 +20,7 @@ pub struct Peer {
 impl Peer {
     /// Creates an empty standalone node with the given time. `seed` determines its hash order and random
     /// numbers.
-    pub fn new(unix_ms: i64, seed: u64) -> Self {
+    pub(crate) fn new(unix_ms: i64, seed: u64) -> Self {
         let now = Now { unix_us: unix_ms * 1_000, monotonic_us: 1 };
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: false };
         let mut core = Core {
@@ -33,7 +33,7 @@ impl Peer {
     }
 
     /// Enables the replication stream.
-    pub fn into_primary(mut self) -> Self {
+    pub(crate) fn into_primary(mut self) -> Self {
         let Core { keyspace, server, .. } = &mut self.core;
         server.set_stream_enabled(keyspace, true);
         server.stream.set_replicates_pubsub(true);
@@ -41,21 +41,21 @@ impl Peer {
     }
 
     /// Makes the node apply a primary's stream, ignoring expiry times.
-    pub fn into_replica(mut self) -> Self {
+    pub(crate) fn into_replica(mut self) -> Self {
         self.core.keyspace.expiry_mode = ExpiryMode::Ignore;
         self.session.flags.insert(SessionFlags::PRIMARY);
         self
     }
 
     /// Makes the node apply the stream of a slot import.
-    pub fn into_importer(mut self) -> Self {
+    pub(crate) fn into_importer(mut self) -> Self {
         self.session.flags.insert(SessionFlags::SLOT_IMPORT);
         self.core.server.ownership.imports.add(self.session.key, 1);
         self
     }
 
     /// Advances the clock.
-    pub fn advance_ms(&mut self, milliseconds: i64) {
+    pub(crate) fn advance_ms(&mut self, milliseconds: i64) {
         let mut now = self.core.server.now;
         now.unix_us += milliseconds * 1_000;
         now.monotonic_us += milliseconds as u64 * 1_000;
@@ -63,7 +63,7 @@ impl Peer {
     }
 
     /// Runs a client command. A command that would block on keys or on Python is cancelled.
-    pub fn run(&mut self, raw_args: &[Vec<u8>]) {
+    pub(crate) fn run(&mut self, raw_args: &[Vec<u8>]) {
         let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.clone())).collect();
         self.run_args(Args::from_owned(&args));
         if self.session.waiting != WaitReason::No {
@@ -81,7 +81,7 @@ impl Peer {
     }
 
     /// Removes all expired keys and fields, as active expiry eventually would.
-    pub fn expire_all(&mut self) {
+    pub(crate) fn expire_all(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
         let now_ms = server.now.unix_ms();
         keyspace.expire_step(now_ms, || true);
@@ -90,7 +90,7 @@ impl Peer {
     }
 
     /// Returns the bytes replicated since the last call.
-    pub fn take_replicated(&mut self) -> Vec<u8> {
+    pub(crate) fn take_replicated(&mut self) -> Vec<u8> {
         let Core { keyspace, server, .. } = &mut self.core;
         server.dispatch_changes(keyspace);
         let log = &mut server.stream.log;
@@ -100,7 +100,7 @@ impl Peer {
     }
 
     /// Returns the commands replicated since the last call, with their arguments separated by spaces.
-    pub fn take_replicated_commands(&mut self) -> Vec<String> {
+    pub(crate) fn take_replicated_commands(&mut self) -> Vec<String> {
         let bytes = self.take_replicated();
         let mut parser = Parser::default();
         let (mut commands, mut at) = (Vec::new(), 0);
@@ -115,7 +115,7 @@ impl Peer {
     }
 
     /// Applies replicated commands. Returns them as text, for failure messages.
-    pub fn run_replicated(&mut self, bytes: &[u8]) -> Vec<String> {
+    pub(crate) fn run_replicated(&mut self, bytes: &[u8]) -> Vec<String> {
         let mut parser = Parser::default();
         let (mut commands, mut at) = (Vec::new(), 0);
         while let Ok(Progress::Complete { consumed }) =
@@ -142,7 +142,7 @@ impl Peer {
     }
 
     /// Runs a read command without side effects and returns the elements of its reply.
-    pub fn query(&mut self, db: usize, raw_args: &[&[u8]]) -> Vec<Vec<u8>> {
+    pub(crate) fn query(&mut self, db: usize, raw_args: &[&[u8]]) -> Vec<Vec<u8>> {
         let mut query_session = session(self.core.server.now);
         query_session.db = db;
         let mode = std::mem::replace(&mut self.core.keyspace.expiry_mode, ExpiryMode::Ignore);
@@ -158,7 +158,7 @@ impl Peer {
     }
 
     /// Returns the open transaction, if any.
-    pub fn transaction(&self) -> Option<&Transaction> {
+    pub(crate) fn transaction(&self) -> Option<&Transaction> {
         self.session.transaction.as_deref()
     }
 }

@@ -134,7 +134,7 @@ const MILLISECOND_ARGS: &[&[u8]] = &[b"0", b"1", b"30", b"800", b"2000", b"10000
 
 /// Generates a command from a template, to be run at `now_ms`. Stream ids approximate those that XADD
 /// assigns.
-pub fn generate_command(choices: &mut Choices<'_>, now_ms: i64, start_ms: i64) -> Command {
+pub(crate) fn generate_command(choices: &mut Choices<'_>, now_ms: i64, start_ms: i64) -> Command {
     let template = TEMPLATES[choices.choose_below(TEMPLATES.len())];
     let mut word = |word: &str| match word {
         "KEY" => choices.choose(KEYS).to_vec(),

@@ -11,23 +11,23 @@ use crate::{Error, Result};
 
 const WEIGHT_MAX: f64 = 1e9;
 
-pub struct Attribute<'a> {
+pub(super) struct Attribute<'a> {
     name: &'a [u8],
     pub value: Cow<'a, [u8]>,
 }
 
 impl Attribute<'_> {
-    pub fn is(&self, name: &str) -> bool {
+    pub(super) fn is(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name.as_bytes())
     }
 
     /// Parses the value, which `is_valid` must accept.
-    pub fn parse<T: FromStr>(&self, is_valid: impl Fn(&T) -> bool) -> Result<T> {
+    pub(super) fn parse<T: FromStr>(&self, is_valid: impl Fn(&T) -> bool) -> Result<T> {
         let value = str::from_utf8(&self.value).ok().and_then(|text| text.parse().ok());
         value.filter(is_valid).ok_or_else(|| self.invalid_value())
     }
 
-    pub fn parse_bool(&self) -> Result<bool> {
+    pub(super) fn parse_bool(&self) -> Result<bool> {
         match &self.value.to_ascii_lowercase()[..] {
             b"true" | b"1" => Ok(true),
             b"false" | b"0" => Ok(false),
@@ -35,11 +35,11 @@ impl Attribute<'_> {
         }
     }
 
-    pub fn invalid_value(&self) -> Error {
+    pub(super) fn invalid_value(&self) -> Error {
         Error::invalid(format!("Invalid value `{}` for `{}`", excerpt(&self.value), excerpt(self.name)))
     }
 
-    pub fn unknown(&self) -> Error {
+    pub(super) fn unknown(&self) -> Error {
         Error::invalid(format!("Invalid or unsupported attribute `{}`", excerpt(self.name)))
     }
 }

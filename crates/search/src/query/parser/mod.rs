@@ -28,7 +28,7 @@ type Clause = Result<Option<Node>>;
 /// The TEXT fields that the enclosing `@field:` modifiers select, if there are any.
 type Scope = Option<TextFields>;
 
-pub fn parse(text: &[u8], definition: &Definition, options: &QueryOptions) -> Result<Query> {
+pub(super) fn parse(text: &[u8], definition: &Definition, options: &QueryOptions) -> Result<Query> {
     let mut parser = Parser {
         scanner: Scanner::new(text),
         definition,

@@ -256,7 +256,7 @@ impl<'a> Parser<'a> {
 }
 
 /// The length of the number at the start of `text`, such as `-20` or `3.14`, which is one term as in Redis.
-pub fn number_len(text: &[u8]) -> Option<usize> {
+pub(super) fn number_len(text: &[u8]) -> Option<usize> {
     let digits_end = |start: usize| {
         let count = text[start..].iter().take_while(|byte| byte.is_ascii_digit()).count();
         (count > 0).then_some(start + count)

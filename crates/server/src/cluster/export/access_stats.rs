@@ -17,7 +17,7 @@ pub(super) struct AccessStats {
 }
 
 impl AccessStats {
-    pub fn for_policy(policy: Policy) -> Self {
+    pub(crate) fn for_policy(policy: Policy) -> Self {
         let kind = match policy {
             policy if policy.is_recency_based() => Some((b"IDLE".as_slice(), 0)),
             policy if policy.access_metric() == AccessMetric::Frequency => {
@@ -30,7 +30,7 @@ impl AccessStats {
     }
 
     /// Records the access statistic of a key that was just sent.
-    pub fn record(&mut self, entry: EntryRef<'_>, clock: &AccessClock) {
+    pub(super) fn record(&mut self, entry: EntryRef<'_>, clock: &AccessClock) {
         let Some((name, default_value)) = self.kind else { return };
         let value = match name {
             b"IDLE" => clock.idle_ms(entry.access_bits()) / 1_000,
@@ -44,7 +44,7 @@ impl AccessStats {
     }
 
     /// Writes the recorded statistics as one command.
-    pub fn write(&mut self, tap: &mut Tap) {
+    pub(super) fn write(&mut self, tap: &mut Tap) {
         let Some((name, _)) = self.kind.filter(|_| self.arg_count > 0) else { return };
         let head: [&[u8]; 4] = [b"CLUSTER", b"IMPORTLINK", b"USED", name];
         write_array_header(&mut tap.current, head.len() + self.arg_count);

@@ -122,7 +122,7 @@ impl Link {
     }
 
     /// Returns the number of queued bytes, excluding the largest piece, which cannot be split.
-    pub fn unsent_bytes_except_largest(&mut self) -> u64 {
+    pub(crate) fn unsent_bytes_except_largest(&mut self) -> u64 {
         let written = self.shared.written.load(Ordering::SeqCst);
         while self.large_pieces.front().is_some_and(|(_, end)| *end <= written) {
             self.large_pieces.pop_front();
@@ -132,18 +132,18 @@ impl Link {
     }
 
     /// Requests a wakeup of the data thread when most of the queue has been sent.
-    pub fn request_drain_wakeup(&self) {
+    pub(crate) fn request_drain_wakeup(&self) {
         self.shared.wants_drain_wakeup.store(true, Ordering::SeqCst);
     }
 
     /// Returns the number of the last mark that the target acknowledged.
-    pub fn acked_mark(&self) -> u64 {
+    pub(crate) fn acked_mark(&self) -> u64 {
         self.shared.acked_mark.load(Ordering::Acquire)
     }
 
     /// Returns true if the last mark must be resent because the target's replicas were lagging, and clears
     /// the flag.
-    pub fn take_mark_resend_flag(&self) -> bool {
+    pub(crate) fn take_mark_resend_flag(&self) -> bool {
         self.shared.is_unconfirmed.swap(false, Ordering::AcqRel)
     }
 

@@ -5,6 +5,11 @@
 //! from the replication stream. Both write to one ordered queue, which a [`Link`] sends from a background
 //! thread. When the target has nearly caught up, writes to the slots are paused. The migration is complete
 //! once the target acknowledges the mark that follows the last write.
+//!
+//! An export can run during a save or a full sync. Effects are sent without MULTI and EXEC, because the keys
+//! are not yet visible on the target. A flush of either node aborts the export, and the target deletes its
+//! keys in the slots before a restarted export. Unlike in Valkey, streams keep their consumers' times and
+//! their deleted pending entries.
 
 mod access_stats;
 mod link;
@@ -12,7 +17,7 @@ mod sending;
 mod walk;
 
 pub use link::Link;
-pub use walk::{ExportWalk, WalkProgress};
+pub(crate) use walk::{ExportWalk, WalkProgress};
 
 use pycluster_resp::slot::{SlotIndex, SlotSet};
 use pycluster_store::evict::Policy;
@@ -30,7 +35,7 @@ pub struct Export {
     link: Option<Link>,
     /// True once sending has stopped. The final state can still be queried.
     is_closed: bool,
-    pub pacer: Pacer,
+    pub(crate) pacer: Pacer,
     keys_total: u64,
     keys_sent: u64,
     /// The number of marks sent. A mark is a numbered progress probe that the target echoes.
@@ -47,9 +52,9 @@ pub struct Export {
     executed_bytes: u64,
     /// The time since which the send queue has exceeded the soft limit.
     over_soft_limit_since_us: Option<u64>,
-    pub was_caught_up: bool,
+    pub(crate) was_caught_up: bool,
     /// The digest of the search catalog that was last sent. An unused catalog has the digest 0.
-    pub sent_catalog_digest: u64,
+    pub(crate) sent_catalog_digest: u64,
     error: Option<String>,
 }
 
@@ -98,7 +103,7 @@ impl Export {
     }
 
     /// Returns true if some keys have not been sent yet.
-    pub fn has_unsent_keys(&self) -> bool {
+    pub(crate) fn has_unsent_keys(&self) -> bool {
         self.walk.is_some()
     }
 
@@ -129,7 +134,7 @@ impl Export {
     }
 
     /// Records that writes to the slots are now paused.
-    pub fn record_pause(&mut self) {
+    pub(crate) fn record_pause(&mut self) {
         self.marks_before_pause = self.marks_sent;
     }
 

@@ -36,12 +36,12 @@ impl Export {
 
     /// Returns true if a slot is partially sent, so write commands must call [`Self::send_key_early`] for
     /// their keys.
-    pub fn is_mid_slot(&self) -> bool {
+    pub(crate) fn is_mid_slot(&self) -> bool {
         self.walk.as_ref().is_some_and(ExportWalk::is_mid_slot)
     }
 
     /// Ensures that a key is sent to the target before a command uses it. See [`ExportWalk::send_key_early`].
-    pub fn send_key_early(
+    pub(crate) fn send_key_early(
         &mut self,
         keyspace: &Keyspace,
         tap: &mut Tap,
@@ -74,7 +74,7 @@ impl Export {
     ///
     /// # Errors
     /// Returns the reason why the export cannot continue.
-    pub fn flush_to_link(
+    pub(crate) fn flush_to_link(
         &mut self,
         tap: &mut Tap,
         limit: OutputLimit,

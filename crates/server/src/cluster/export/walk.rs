@@ -23,7 +23,7 @@ const SHARED_BYTES_MIN: usize = 16 << 10;
 
 /// The state of the iteration.
 #[derive(Debug)]
-pub struct ExportWalk {
+pub(crate) struct ExportWalk {
     /// The slots that have not been started yet.
     remaining_slots: SlotSet,
     current: Option<CurrentSlot>,
@@ -38,7 +38,7 @@ pub struct WalkProgress {
     /// All keys have been sent.
     pub is_complete: bool,
     /// A large value has been sent completely, so commands that wait for it can resume.
-    pub unblocks_clients: bool,
+    pub(crate) unblocks_clients: bool,
 }
 
 /// The slot whose keys are being sent.
@@ -95,7 +95,7 @@ impl CurrentSlot {
 impl ExportWalk {
     /// Creates a walk over `slots`. It also sends idle times or access frequencies if the eviction `policy`
     /// uses them.
-    pub fn new(slots: SlotSet, policy: Policy) -> Self {
+    pub(crate) fn new(slots: SlotSet, policy: Policy) -> Self {
         Self {
             remaining_slots: slots,
             current: None,
@@ -107,12 +107,12 @@ impl ExportWalk {
 
     /// Returns true if a slot is partially sent, so write commands must call [`Self::send_key_early`] for
     /// their keys.
-    pub fn is_mid_slot(&self) -> bool {
+    pub(crate) fn is_mid_slot(&self) -> bool {
         self.current.is_some()
     }
 
     /// Serializes roughly `bytes_max` more bytes.
-    pub fn step(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> WalkProgress {
+    pub(crate) fn step(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> WalkProgress {
         let end = tap.total_bytes() + bytes_max as u64;
         let mut unblocks_clients = false;
         while tap.total_bytes() < end {
@@ -201,7 +201,7 @@ impl ExportWalk {
     ///
     /// Returns false if the value is large: it is then queued next, and the command must wait. With
     /// `cannot_wait`, the value is serialized immediately instead.
-    pub fn send_key_early(
+    pub(crate) fn send_key_early(
         &mut self,
         keyspace: &Keyspace,
         tap: &mut Tap,

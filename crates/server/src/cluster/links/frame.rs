@@ -9,7 +9,7 @@ const HEADER_BYTES: usize = 9;
 /// Maximum combined size of a frame's two strings. Larger messages are only delivered locally.
 pub const FRAME_BYTES_MAX: usize = 32 << 20;
 /// Maximum size of the first frame on a link.
-pub const HELLO_BYTES_MAX: usize = 256;
+pub(crate) const HELLO_BYTES_MAX: usize = 256;
 /// Maximum size of a batch's list of node ids. It exceeds what the largest cluster needs.
 const NODE_IDS_BYTES_MAX: usize = 1 << 20;
 

@@ -52,7 +52,7 @@ struct Batch {
 }
 
 /// A published message, as passed to every link.
-pub struct PublishedMessage<'a> {
+pub(crate) struct PublishedMessage<'a> {
     pub topic: SubscriptionKind,
     /// The hash of the channel name.
     pub hash: u64,
@@ -90,7 +90,7 @@ impl Link {
     /// Marks the peers that subscribe to a message, which must be pushed next. Returns false if there are
     /// none.
     #[inline]
-    pub fn mark_recipients(&mut self, published: &PublishedMessage<'_>) -> bool {
+    pub(crate) fn mark_recipients(&mut self, published: &PublishedMessage<'_>) -> bool {
         let is_subscribed =
             |peer: &Peer| peer.subscriptions.matches(published.topic, published.hash, published.channel);
         let Some(first) = self.peers.iter().position(is_subscribed) else { return false };

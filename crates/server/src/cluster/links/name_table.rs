@@ -1,16 +1,16 @@
 //! A hash table of names, split into many small segments. As a result, growing, iterating or dropping the
 //! table takes only short steps.
 //!
-//! The tables in `segmented/` serve the same purpose, but their segments hold thousands of entries even when
-//! the table is small. Subscriptions are announced one segment at a time, and a segment must fit in one
-//! message even with long names, so these segments are smaller.
+//! The tables in `pycluster_store::segmented` serve the same purpose, but their segments hold thousands of
+//! entries even when the table is small. Subscriptions are announced one segment at a time, and a segment
+//! must fit in one message even with long names, so these segments are smaller.
 
 use hashbrown::HashTable;
 use pycluster_store::keyspace::KeyHasher;
 use pycluster_system::clock::random_seeds;
 
 /// Number of segments. A million names give about a thousand per segment.
-pub const SEGMENT_COUNT: usize = 1_024;
+pub(crate) const SEGMENT_COUNT: usize = 1_024;
 
 #[derive(Debug)]
 struct Entry<T> {
@@ -21,7 +21,7 @@ struct Entry<T> {
 
 /// A map from names to values. A new table does not allocate.
 #[derive(Debug)]
-pub struct NameTable<T> {
+pub(crate) struct NameTable<T> {
     segments: Vec<HashTable<Entry<T>>>,
     len: usize,
 }
@@ -38,24 +38,20 @@ fn segment_of(hash: u64) -> usize {
 }
 
 impl<T> NameTable<T> {
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
         self.len
-    }
-
-    #[inline]
-    pub fn is_empty(&self) -> bool {
-        self.len == 0
     }
 
     /// Returns the value for `name`. `hash` is the hash of `name`, and must always come from the same hasher.
     #[inline]
-    pub fn get(&self, hash: u64, name: &[u8]) -> Option<&T> {
+    pub(crate) fn get(&self, hash: u64, name: &[u8]) -> Option<&T> {
         let segment = self.segments.get(segment_of(hash))?;
         segment.find(hash, |entry| *entry.name == *name).map(|entry| &entry.value)
     }
 
     /// Inserts a name, replacing any previous value.
-    pub fn insert(&mut self, hash: u64, name: &[u8], value: T) {
+    pub(crate) fn insert(&mut self, hash: u64, name: &[u8], value: T) {
         if self.segments.is_empty() {
             self.segments.resize_with(SEGMENT_COUNT, HashTable::new);
         }
@@ -69,7 +65,7 @@ impl<T> NameTable<T> {
     }
 
     /// Removes a name. Returns false if it was not present.
-    pub fn remove(&mut self, hash: u64, name: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, hash: u64, name: &[u8]) -> bool {
         let Some(segment) = self.segments.get_mut(segment_of(hash)) else { return false };
         let Ok(found) = segment.find_entry(hash, |entry| *entry.name == *name) else { return false };
         found.remove();
@@ -78,12 +74,12 @@ impl<T> NameTable<T> {
     }
 
     /// Iterates over the names in one of the [`SEGMENT_COUNT`] segments.
-    pub fn names_in_segment(&self, index: usize) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn names_in_segment(&self, index: usize) -> impl Iterator<Item = &[u8]> {
         self.segments.get(index).into_iter().flatten().map(|entry| &*entry.name)
     }
 
     /// Retains the names in one segment whose value satisfies `keep`.
-    pub fn retain_in_segment(&mut self, index: usize, keep: impl Fn(&T) -> bool) {
+    pub(crate) fn retain_in_segment(&mut self, index: usize, keep: impl Fn(&T) -> bool) {
         if let Some(segment) = self.segments.get_mut(index) {
             let before = segment.len();
             segment.retain(|entry| keep(&entry.value));
@@ -92,7 +88,7 @@ impl<T> NameTable<T> {
     }
 
     /// Drops one segment with all its names. Returns false if none was left.
-    pub fn drop_segment(&mut self) -> bool {
+    pub(crate) fn drop_segment(&mut self) -> bool {
         let segment = self.segments.pop();
         self.len -= segment.as_ref().map_or(0, HashTable::len);
         segment.is_some()
@@ -100,7 +96,7 @@ impl<T> NameTable<T> {
 }
 
 /// Returns a randomly seeded hasher, so that clients cannot force collisions.
-pub fn name_hasher() -> KeyHasher {
+pub(crate) fn name_hasher() -> KeyHasher {
     KeyHasher::new(random_seeds())
 }
 
@@ -128,6 +124,6 @@ mod tests {
         (0..SEGMENT_COUNT).for_each(|segment| table.retain_in_segment(segment, |number| *number < 100));
         assert_eq!(table.len(), 99);
         while table.drop_segment() {}
-        assert!(table.is_empty() && table.get(hasher.hash(b"name:1"), b"name:1").is_none());
+        assert!(table.len() == 0 && table.get(hasher.hash(b"name:1"), b"name:1").is_none());
     }
 }

@@ -6,7 +6,7 @@ use pycluster_resp::glob;
 use super::NameTable;
 use super::name_table::SEGMENT_COUNT;
 
-pub use pycluster_protocol::SubscriptionKind;
+pub(super) use pycluster_protocol::SubscriptionKind;
 
 /// Number of patterns freed per step.
 const PATTERNS_PER_STEP: usize = 1_000;
@@ -69,7 +69,7 @@ impl PeerSubscriptions {
     }
 
     /// Purges stale subscriptions from one segment. Returns false if there was nothing to do.
-    pub fn purge_stale_step(&mut self) -> bool {
+    pub(crate) fn purge_stale_step(&mut self) -> bool {
         let Some(segment) = self.stale_segment else { return false };
         let current = self.generation;
         if segment == 0 {

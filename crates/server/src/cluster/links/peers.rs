@@ -115,7 +115,7 @@ impl Peers {
     }
 
     /// Sets the size limit of each link's send queue. 0 selects [`QUEUE_BYTES_MAX`].
-    pub fn set_queue_limit(&mut self, bytes: u64) {
+    pub(crate) fn set_queue_limit(&mut self, bytes: u64) {
         self.queue_bytes_max =
             if bytes == 0 { QUEUE_BYTES_MAX } else { usize::try_from(bytes).unwrap_or(usize::MAX) };
     }
@@ -141,7 +141,7 @@ impl Peers {
     }
 
     /// Does one step of freeing removed or stale subscriptions. Returns false if there was nothing to do.
-    pub fn cleanup_step(&mut self) -> bool {
+    pub(crate) fn cleanup_step(&mut self) -> bool {
         if let Some(subscriptions) = self.garbage.last_mut() {
             if !subscriptions.free_step() {
                 self.garbage.pop();

@@ -19,7 +19,7 @@ use crate::clients::{ClientKey, Watch};
 pub use transfer::{Outcome, Transfer};
 
 /// Maximum number of concurrent transfers. Each uses a thread and holds its payload in memory.
-pub const MIGRATIONS_MAX: usize = 32;
+pub(crate) const MIGRATIONS_MAX: usize = 32;
 
 /// The state of one `MIGRATE` command.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl Migrations {
     }
 
     /// Sets whether a slot migration has sent only part of a slot.
-    pub fn set_slot_partially_sent(&mut self, is_partial: bool) {
+    pub(crate) fn set_slot_partially_sent(&mut self, is_partial: bool) {
         self.is_slot_partially_sent = is_partial;
         self.update_may_block_writes();
     }

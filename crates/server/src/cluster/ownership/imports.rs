@@ -14,7 +14,7 @@ use crate::clients::{ClientKey, Clients};
 pub struct Imports {
     links: Vec<ImportLink>,
     /// Slots whose keys must be deleted.
-    pub slots_to_purge: SlotSet,
+    pub(crate) slots_to_purge: SlotSet,
 }
 
 /// A connection over which another node sends slots.
@@ -51,7 +51,7 @@ impl Imports {
 
     /// Returns whether any slots have keys that must be deleted.
     #[inline]
-    pub fn has_slots_to_purge(&self) -> bool {
+    pub(crate) fn has_slots_to_purge(&self) -> bool {
         !self.slots_to_purge.is_empty()
     }
 
@@ -97,7 +97,12 @@ impl Imports {
 
     /// Applies the topology to foreign slots: hides their keys, schedules their deletion unless they are
     /// being imported, and closes the links of imports that have ended.
-    pub fn apply_topology(&mut self, clients: &mut Clients, topology: &Topology, keyspace: &mut Keyspace) {
+    pub(crate) fn apply_topology(
+        &mut self,
+        clients: &mut Clients,
+        topology: &Topology,
+        keyspace: &mut Keyspace,
+    ) {
         let foreign = topology.foreign_slots();
         keyspace.hide_slots(foreign.as_ref());
         let needs_purge = |slot: &SlotIndex| {

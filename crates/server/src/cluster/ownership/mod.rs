@@ -7,8 +7,8 @@ mod redirection;
 mod token_horizons;
 mod topology;
 
-pub use imports::Imports;
+pub(crate) use imports::Imports;
 pub use lease::Lease;
 pub use redirection::{check_transaction_slot, cluster_slot};
-pub use token_horizons::TokenHorizons;
+pub(crate) use token_horizons::TokenHorizons;
 pub use topology::Topology;

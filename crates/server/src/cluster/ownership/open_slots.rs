@@ -24,7 +24,7 @@ pub(super) struct OpenSlotRequest<'a> {
     /// The union of the flags of all commands.
     pub flags: Flags,
     /// Whether a replica may serve the request.
-    pub is_replica_read: bool,
+    pub(crate) is_replica_read: bool,
 }
 
 /// Which of the request's keys exist on this node.
@@ -42,7 +42,7 @@ impl OpenSlotRequest<'_> {
     ///
     /// # Errors
     /// ASK if the keys have been migrated, or TRYAGAIN if they are split between the two nodes.
-    pub fn is_served(
+    pub(crate) fn is_served(
         &self,
         topology: &Topology,
         now: Now,

@@ -109,7 +109,7 @@ impl Topology {
     }
 
     /// Returns whether `slot` is being imported.
-    pub fn is_importing_slot(&self, slot: SlotIndex) -> bool {
+    pub(crate) fn is_importing_slot(&self, slot: SlotIndex) -> bool {
         self.importing.as_ref().is_some_and(|importing| importing.contains(slot))
     }
 
@@ -121,7 +121,7 @@ impl Topology {
     /// Returns the slots owned by other shards, or `None` while this shard's slots are unknown. Excludes
     /// unassigned slots, whose keys stay with the previous owner, and open slots, whose keys are migrated one
     /// by one.
-    pub fn foreign_slots(&self) -> Option<SlotSet> {
+    pub(crate) fn foreign_slots(&self) -> Option<SlotSet> {
         self.importing.as_ref()?;
         let slots = SlotIndex::all().zip(&self.owners);
         let foreign = slots.filter(|(_, owner)| {
@@ -164,7 +164,7 @@ impl Topology {
     }
 
     /// Returns the host and port of this node's primary, if this node is a replica.
-    pub fn primary_of_replica(&self) -> Option<(&str, u16)> {
+    pub(crate) fn primary_of_replica(&self) -> Option<(&str, u16)> {
         let mine = self.own_endpoint.filter(|_| self.is_replica)?;
         let (host, port) = self.endpoints.get(usize::from(mine))?;
         Some((host.as_deref().unwrap_or_default(), *port))

@@ -41,10 +41,10 @@ pub struct Credentials {
 }
 
 /// The contents of a simple or bulk string, or the text of an error reply.
-pub type Response = Result<Vec<u8>, Vec<u8>>;
+pub(super) type Response = Result<Vec<u8>, Vec<u8>>;
 
 /// Returns an error if a stalled operation should give up.
-pub type KeepWaiting<'a> = &'a dyn Fn() -> io::Result<()>;
+pub(super) type KeepWaiting<'a> = &'a dyn Fn() -> io::Result<()>;
 
 trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
@@ -79,7 +79,7 @@ impl Write for WatchedSocket {
 }
 
 /// After an I/O error, the connection must be dropped.
-pub struct Connection {
+pub(super) struct Connection {
     stream: Box<dyn Stream>,
     /// The bytes that have been received after the last complete reply.
     input: Vec<u8>,
@@ -87,7 +87,11 @@ pub struct Connection {
 
 impl Connection {
     /// Connects and authenticates. The node must prove that it has the secret too.
-    pub fn open(address: &Address, credentials: &Credentials, wait: KeepWaiting<'_>) -> io::Result<Self> {
+    pub(super) fn open(
+        address: &Address,
+        credentials: &Credentials,
+        wait: KeepWaiting<'_>,
+    ) -> io::Result<Self> {
         let socket = connect(address)?;
         socket.set_nodelay(true)?;
         enable_probes(&socket);
@@ -130,7 +134,7 @@ impl Connection {
         }
     }
 
-    pub fn send(&mut self, mut request: &[u8], wait: KeepWaiting<'_>) -> io::Result<()> {
+    pub(super) fn send(&mut self, mut request: &[u8], wait: KeepWaiting<'_>) -> io::Result<()> {
         while !request.is_empty() {
             match retry_while_stalled(wait, || self.stream.write(request))? {
                 0 => return Err(ErrorKind::WriteZero.into()),
@@ -141,7 +145,7 @@ impl Connection {
     }
 
     /// Reads one reply. A bulk string of more than `bytes_max` bytes fails with [`ErrorKind::FileTooLarge`].
-    pub fn receive(&mut self, bytes_max: usize, wait: KeepWaiting<'_>) -> io::Result<Response> {
+    pub(super) fn receive(&mut self, bytes_max: usize, wait: KeepWaiting<'_>) -> io::Result<Response> {
         let invalid = || io::Error::other("it sent an invalid reply");
         let (kind, length, header_bytes) = loop {
             match split_header(&self.input) {
@@ -187,7 +191,7 @@ impl Connection {
     }
 }
 
-pub fn encode_command(args: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn encode_command(args: &[&[u8]]) -> Vec<u8> {
     let mut request = Reply::default();
     request.array(args.len());
     args.iter().for_each(|arg| request.bulk(arg));

@@ -1,4 +1,7 @@
 //! The steps of each search command that involves all shards.
+//!
+//! For BM25STD.NORM, the shards return plain BM25STD scores and their highest score, and the merge divides by
+//! the highest of all.
 
 use std::collections::BTreeSet;
 use std::fmt;

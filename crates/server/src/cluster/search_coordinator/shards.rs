@@ -1,4 +1,7 @@
 //! One thread's connections to the primaries: fan-out, and retries across failovers and slot migrations.
+//!
+//! A thread stops waiting for a primary as soon as the view no longer lists it, because a lost host closes no
+//! connection.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -23,7 +26,7 @@ const TOO_LARGE_ERROR: CommandError = CommandError::from_static(
 
 /// The reason why an attempt has failed.
 #[derive(Debug)]
-pub enum Failure {
+pub(super) enum Failure {
     /// Another attempt may succeed. The text is the cause.
     Transient(String),
     /// The error to send to the client.
@@ -36,7 +39,7 @@ impl<E: Into<CommandError>> From<E> for Failure {
     }
 }
 
-pub struct Shards<'a> {
+pub(super) struct Shards<'a> {
     latest_primaries: &'a Mutex<Arc<[Address]>>,
     /// The primaries of the current attempt. The first owns the lowest slot.
     primaries: Arc<[Address]>,
@@ -46,7 +49,7 @@ pub struct Shards<'a> {
 }
 
 impl<'a> Shards<'a> {
-    pub fn new(latest_primaries: &'a Mutex<Arc<[Address]>>) -> Self {
+    pub(super) fn new(latest_primaries: &'a Mutex<Arc<[Address]>>) -> Self {
         Self {
             latest_primaries,
             primaries: Arc::default(),
@@ -56,13 +59,13 @@ impl<'a> Shards<'a> {
         }
     }
 
-    pub fn begin_job(&mut self, credentials: Credentials, deadline: Instant) {
+    pub(crate) fn begin_job(&mut self, credentials: Credentials, deadline: Instant) {
         (self.credentials, self.deadline) = (credentials, deadline);
     }
 
     /// Repeats `attempt` with the latest primaries and exponential backoff, until it succeeds, it fails with a
     /// final error, or the job's deadline has passed.
-    pub fn retry<T>(
+    pub(super) fn retry<T>(
         &mut self,
         mut attempt: impl FnMut(&mut Self) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
@@ -81,7 +84,7 @@ impl<'a> Shards<'a> {
     }
 
     /// Sends a command to all primaries, and returns their replies if these cover every slot exactly once.
-    pub fn ask_all(&mut self, request: &[u8]) -> Result<Vec<ShardReply>, Failure> {
+    pub(crate) fn ask_all(&mut self, request: &[u8]) -> Result<Vec<ShardReply>, Failure> {
         let all: Vec<usize> = (0..self.primaries.len()).collect();
         let responses = self.exchange(&all, request, 1)?;
         let decode = |(response, address): (Response, &Address)| {
@@ -96,7 +99,7 @@ impl<'a> Shards<'a> {
 
     /// Sends `request`, which consists of `command_count` commands, to the primaries with these indexes.
     /// Returns the responses in order. An error reply that may be transient fails the attempt.
-    pub fn exchange(
+    pub(super) fn exchange(
         &mut self,
         indexes: &[usize],
         request: &[u8],

@@ -84,14 +84,14 @@ impl BigKeys {
     }
 
     /// Schedules a key of a large command to be measured after the command has run.
-    pub fn schedule_measurement(&mut self, db: usize, name: &[u8]) {
+    pub(crate) fn schedule_measurement(&mut self, db: usize, name: &[u8]) {
         if self.pending.len() < PENDING_KEYS_MAX && name.len() <= NAME_BYTES_MAX {
             self.pending.push(KeyName { db, name: name.to_vec() });
         }
     }
 
     /// Runs `measure` if any keys are pending or the measurement interval has elapsed.
-    pub fn measure_if_due(&mut self, keyspace: &Keyspace, now_ms: i64) {
+    pub(crate) fn measure_if_due(&mut self, keyspace: &Keyspace, now_ms: i64) {
         // The clock may have been set back.
         if !self.pending.is_empty() || (now_ms - self.measured_ms).unsigned_abs() >= MEASURE_INTERVAL_MS {
             self.measure(keyspace, now_ms);

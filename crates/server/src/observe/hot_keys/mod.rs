@@ -6,8 +6,9 @@ mod sampler;
 mod session;
 mod top_k;
 
-pub use big_keys::{BigKey, BigKeys, memory_usage};
-pub use sampler::Sampler;
+pub(crate) use big_keys::BigKeys;
+pub use big_keys::memory_usage;
+pub(crate) use sampler::Sampler;
 pub use session::{ExecutedCommand, HotKeysOptions, HotKeysSession, Metrics, Totals};
 pub use top_k::KeyName;
 

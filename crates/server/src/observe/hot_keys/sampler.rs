@@ -1,4 +1,7 @@
 //! Adaptive request sampling: every request at low rates, and one in N at higher rates.
+//!
+//! Unsampled requests cost one subtraction and one branch per batch. If a sampled request has many keys, a
+//! few of them represent the rest.
 
 use pycluster_hashing::Rng;
 
@@ -65,7 +68,7 @@ impl Sampler {
     }
 
     /// Adapts the sampling interval to the request rate. Call this several times per second.
-    pub fn update_rate(&mut self, now_us: u64) {
+    pub(crate) fn update_rate(&mut self, now_us: u64) {
         let (requests, elapsed_us) =
             (self.intervals_sum - self.countdown, now_us.saturating_sub(self.last_update_us));
         let per_s = (requests - self.requests_at_update) as f64 * 1e6 / elapsed_us.max(1) as f64;

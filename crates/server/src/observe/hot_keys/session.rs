@@ -58,7 +58,7 @@ pub struct ExecutedCommand<'a> {
     pub keys: &'a [&'a [u8]],
     /// The slot of the command's keys, if slots apply.
     pub slot: Option<SlotIndex>,
-    pub duration_us: f64,
+    pub(crate) duration_us: f64,
     /// Network bytes of the request and its reply.
     pub bytes: u64,
 }
@@ -126,7 +126,7 @@ impl HotKeysSession {
     }
 
     /// Records a command, dividing its cost equally among its keys.
-    pub fn record_command(&mut self, command: &ExecutedCommand<'_>, rng: &mut Rng) {
+    pub(crate) fn record_command(&mut self, command: &ExecutedCommand<'_>, rng: &mut Rng) {
         let Some(keys) = u64::try_from(command.keys.len()).ok().filter(|keys| *keys > 0) else { return };
         let Metrics { cpu, net } = self.options.metrics;
         let is_selected = self

@@ -6,7 +6,7 @@
 use twox_hash::XxHash3_64;
 
 /// Maximum length of a tracked key. Longer keys are ignored.
-pub const NAME_BYTES_MAX: usize = 8 << 10;
+pub(super) const NAME_BYTES_MAX: usize = 8 << 10;
 
 /// A key name and its database number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,13 +26,13 @@ struct Counter {
 
 /// The estimated count of a tracked key.
 #[derive(Clone, Copy, Debug)]
-pub struct Estimate<'a> {
+pub(super) struct Estimate<'a> {
     pub key: &'a KeyName,
     /// Lower bound: the amount counted for this key since [`since_us`](Self::since_us).
-    pub lower_bound: f64,
+    pub(crate) lower_bound: f64,
     /// Upper bound on the true count.
-    pub upper_bound: f64,
-    pub since_us: u64,
+    pub(crate) upper_bound: f64,
+    pub(crate) since_us: u64,
 }
 
 /// A fixed number of counters. When all are in use, a new key takes over the lowest counter.
@@ -40,7 +40,7 @@ pub struct Estimate<'a> {
 /// Counts are exact while there are at most `capacity` distinct keys. Beyond that, every key with more than
 /// `1 / capacity` of the total has a counter, and no counter underestimates.
 #[derive(Debug)]
-pub struct TopK {
+pub(super) struct TopK {
     capacity: usize,
     // Stored separately from the names, because every lookup scans all hashes.
     hashes: Vec<u64>,
@@ -50,12 +50,12 @@ pub struct TopK {
 
 impl TopK {
     /// Creates a summary for up to `capacity` keys. Memory is allocated as keys are added.
-    pub fn new(capacity: usize) -> Self {
+    pub(super) fn new(capacity: usize) -> Self {
         Self { capacity, hashes: Vec::new(), counts: Vec::new(), keys: Vec::new() }
     }
 
     /// Adds `amount` to a key's count.
-    pub fn add(&mut self, db: usize, name: &[u8], amount: f64, now_us: u64) {
+    pub(super) fn add(&mut self, db: usize, name: &[u8], amount: f64, now_us: u64) {
         if name.len() > NAME_BYTES_MAX {
             return;
         }
@@ -91,7 +91,7 @@ impl TopK {
     }
 
     /// Multiplies all counts by `factor` and drops keys whose count falls below `min_count`.
-    pub fn decay(&mut self, factor: f64, min_count: f64) {
+    pub(super) fn decay(&mut self, factor: f64, min_count: f64) {
         for index in (0..self.keys.len()).rev() {
             let counter = &mut self.counts[index];
             counter.count *= factor;
@@ -105,12 +105,12 @@ impl TopK {
     }
 
     /// Returns the estimates of all tracked keys in no particular order.
-    pub fn estimates(&self) -> impl Iterator<Item = Estimate<'_>> {
+    pub(crate) fn estimates(&self) -> impl Iterator<Item = Estimate<'_>> {
         (0..self.keys.len()).map(|index| self.estimate(index))
     }
 
     /// Returns the estimate for `key`, if it is tracked.
-    pub fn get(&self, key: &KeyName) -> Option<Estimate<'_>> {
+    pub(super) fn get(&self, key: &KeyName) -> Option<Estimate<'_>> {
         let index = self.find(XxHash3_64::oneshot(&key.name), key.db, &key.name)?;
         Some(self.estimate(index))
     }

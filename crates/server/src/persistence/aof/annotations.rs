@@ -44,18 +44,18 @@ pub(super) struct PositionMarker {
     pub position: ReplicationInfo,
     /// Length of the `SELECT` that follows the line. It restores the current database and is not part of the
     /// stream.
-    pub skipped_bytes: u64,
+    pub(crate) skipped_bytes: u64,
 }
 
 impl PositionMarker {
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let Self { position, skipped_bytes } = self;
         let followed = u8::from(position.is_resumable);
         format!("#PLACE:{}:{followed}:{skipped_bytes}\r\n", position.position_text()).into_bytes()
     }
 
     /// Parses a `#PLACE` line. Returns `None` for any other line.
-    pub fn parse(line: &[u8]) -> Option<Self> {
+    pub(super) fn parse(line: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(line).ok()?.strip_prefix("#PLACE:")?.strip_suffix("\r\n")?;
         let (position, rest) = ReplicationInfo::parse_position(text)?;
         // Ignore extra fields that later releases may add.
@@ -75,18 +75,18 @@ impl PositionMarker {
 pub(super) struct EndMarker {
     pub position: ReplicationInfo,
     /// The number of bytes directly before the line that are the tail of the replication stream.
-    pub tail_bytes: u64,
+    pub(crate) tail_bytes: u64,
 }
 
 impl EndMarker {
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let ReplicationInfo { db, id, offset, .. } = &self.position;
         let db = db.map_or(-1, |db| db as i64);
         format!("#REPL:{id}:{offset}:{db}:{}\r\n", self.tail_bytes).into_bytes()
     }
 
     /// Parses a `#REPL` line. Returns `None` for any other line.
-    pub fn parse(line: &[u8]) -> Option<Self> {
+    pub(super) fn parse(line: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(line).ok()?.strip_prefix("#REPL:")?.strip_suffix("\r\n")?;
         let mut parts = text.split(':');
         let id = parts.next().filter(|id| is_replication_id(id))?.to_owned();

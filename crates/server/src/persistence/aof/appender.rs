@@ -40,16 +40,16 @@ pub(super) struct Appender {
 
 impl Appender {
     /// Wraps a file whose first `length` bytes are already durable.
-    pub fn new(target: Box<dyn AppendTarget>, length: u64) -> Self {
+    pub(super) fn new(target: Box<dyn AppendTarget>, length: u64) -> Self {
         Self { target, length, synced: length, torn: false }
     }
 
-    pub fn len(&self) -> u64 {
+    pub(super) fn len(&self) -> u64 {
         self.length
     }
 
     /// Returns true if some bytes have not been fsynced.
-    pub fn is_dirty(&self) -> bool {
+    pub(crate) fn is_dirty(&self) -> bool {
         self.synced < self.length
     }
 
@@ -57,7 +57,7 @@ impl Appender {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.torn {
             self.target.truncate(self.length)?;
             self.torn = false;
@@ -86,7 +86,7 @@ impl Appender {
     /// Returns any I/O error. The unsynced bytes must then be treated as lost, even if a later fsync
     /// succeeds, because the kernel discards pages that it failed to write. See
     /// [`Appender::discard_unsynced`].
-    pub fn sync(&mut self) -> io::Result<()> {
+    pub(super) fn sync(&mut self) -> io::Result<()> {
         if self.is_dirty() {
             self.target.sync()?;
             self.synced = self.length;
@@ -95,7 +95,7 @@ impl Appender {
     }
 
     /// Discards the bytes that are not known to be durable, so that they can be appended again.
-    pub fn discard_unsynced(&mut self) {
+    pub(crate) fn discard_unsynced(&mut self) {
         self.length = self.synced;
         self.torn = true;
     }
@@ -109,23 +109,23 @@ pub(super) mod tests {
 
     /// A fake disk with fault injection.
     #[derive(Clone, Default)]
-    pub struct FakeDisk(Arc<Mutex<DiskState>>);
+    pub(crate) struct FakeDisk(Arc<Mutex<DiskState>>);
 
     #[derive(Default)]
-    pub struct DiskState {
+    pub(crate) struct DiskState {
         pub bytes: Vec<u8>,
         /// The contents that would survive a power failure.
-        pub durable: Vec<u8>,
+        pub(crate) durable: Vec<u8>,
         /// The capacity in bytes, or `None` for unlimited.
         pub capacity: Option<usize>,
-        pub sync_fails: bool,
-        pub truncate_fails: bool,
+        pub(crate) sync_fails: bool,
+        pub(crate) truncate_fails: bool,
         pub writes: usize,
         pub syncs: usize,
     }
 
     impl FakeDisk {
-        pub fn state(&self) -> std::sync::MutexGuard<'_, DiskState> {
+        pub(crate) fn state(&self) -> std::sync::MutexGuard<'_, DiskState> {
             self.0.lock().unwrap()
         }
     }

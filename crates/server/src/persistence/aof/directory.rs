@@ -183,7 +183,7 @@ impl Directory {
     }
 
     /// Returns true if the manifest file exists.
-    pub fn has_manifest(&self) -> bool {
+    pub(crate) fn has_manifest(&self) -> bool {
         self.paths.manifest_path().is_file()
     }
 
@@ -197,17 +197,17 @@ impl Directory {
     }
 
     /// Returns the path of the file `name` in the AOF directory.
-    pub fn path_of(&self, name: &str) -> PathBuf {
+    pub(crate) fn path_of(&self, name: &str) -> PathBuf {
         self.paths.directory_path().join(name)
     }
 
     /// Returns the temporary path that a new base is written to until it is complete.
-    pub fn temporary_base_path(&self) -> PathBuf {
+    pub(crate) fn temporary_base_path(&self) -> PathBuf {
         self.path_of(&format!("temp-{}.base", self.paths.prefix))
     }
 
     /// Returns the temporary path that commands are appended to until the first base is complete.
-    pub fn temporary_incremental_path(&self) -> PathBuf {
+    pub(crate) fn temporary_incremental_path(&self) -> PathBuf {
         self.path_of(&format!("temp-{}.incr", self.paths.prefix))
     }
 
@@ -215,7 +215,7 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn create_directory(&self) -> io::Result<()> {
+    pub(crate) fn create_directory(&self) -> io::Result<()> {
         match fs::create_dir(self.paths.directory_path()) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
             _ => sync_directory(&self.paths.dir),
@@ -226,7 +226,7 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error, leaving the manifest unchanged.
-    pub fn create_incremental(&mut self) -> io::Result<File> {
+    pub(crate) fn create_incremental(&mut self) -> io::Result<File> {
         let mut manifest = self.manifest.clone();
         if manifest.files_to_replay().next().is_none() {
             manifest.mark_no_foreign_writes();
@@ -241,7 +241,7 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn open_incremental(&self) -> io::Result<Option<File>> {
+    pub(crate) fn open_incremental(&self) -> io::Result<Option<File>> {
         let Some(last) = self.manifest.incremental.last() else { return Ok(None) };
         OpenOptions::new().read(true).write(true).open(self.path_of(&last.name)).map(Some)
     }
@@ -252,7 +252,7 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error, leaving the manifest unchanged.
-    pub fn install_base(
+    pub(crate) fn install_base(
         &mut self,
         format: BaseFormat,
         keep_count: usize,
@@ -288,7 +288,7 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn mark_no_foreign_writes(&mut self) -> io::Result<()> {
+    pub(crate) fn mark_no_foreign_writes(&mut self) -> io::Result<()> {
         if self.manifest.has_no_foreign_writes() {
             return Ok(());
         }
@@ -298,7 +298,7 @@ impl Directory {
     }
 
     /// Deletes obsolete (history) files. A failed deletion is retried at the next startup.
-    pub fn delete_history_files(&mut self) {
+    pub(crate) fn delete_history_files(&mut self) {
         if self.manifest.history.is_empty() {
             return;
         }

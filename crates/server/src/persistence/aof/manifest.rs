@@ -30,7 +30,7 @@ const CANARY_ENTRY_SUFFIX: &str = ".tripwire";
 pub struct Manifest {
     pub base: Option<AofFile>,
     pub history: Vec<AofFile>,
-    pub incremental: Vec<AofFile>,
+    pub(crate) incremental: Vec<AofFile>,
     is_exclusive: bool,
     /// The highest sequence numbers used so far for base files and for incremental files.
     base_seq: u64,
@@ -58,7 +58,7 @@ impl std::error::Error for ManifestError {}
 
 /// The encoding of a base file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BaseFormat {
+pub(crate) enum BaseFormat {
     Rdb,
     /// Commands, as in incremental files.
     Aof,
@@ -126,7 +126,7 @@ impl Manifest {
     }
 
     /// Returns a manifest whose only entry is the base file `name`, such as an adopted legacy AOF.
-    pub fn with_base(name: &str) -> Self {
+    pub(crate) fn with_base(name: &str) -> Self {
         let base = AofFile { name: name.to_owned(), seq: 1 };
         Self { base: Some(base), base_seq: 1, ..Self::default() }
     }
@@ -138,7 +138,7 @@ impl Manifest {
     }
 
     /// Sets the flag that [`Self::is_exclusive`] returns.
-    pub fn mark_no_foreign_writes(&mut self) {
+    pub(crate) fn mark_no_foreign_writes(&mut self) {
         self.is_exclusive = true;
     }
 
@@ -156,12 +156,12 @@ impl Manifest {
     }
 
     /// Returns the files to replay, in order.
-    pub fn files_to_replay(&self) -> impl Iterator<Item = &AofFile> {
+    pub(crate) fn files_to_replay(&self) -> impl Iterator<Item = &AofFile> {
         self.base.iter().chain(&self.incremental)
     }
 
     /// Appends an entry for a new incremental file and returns its name, which starts with `prefix`.
-    pub fn add_incremental(&mut self, prefix: &str) -> String {
+    pub(crate) fn add_incremental(&mut self, prefix: &str) -> String {
         self.incremental_seq += 1;
         let name = format!("{prefix}.{}.incr.aof", self.incremental_seq);
         self.incremental.push(AofFile { name: name.clone(), seq: self.incremental_seq });
@@ -169,14 +169,14 @@ impl Manifest {
     }
 
     /// Returns the file name for the next base.
-    pub fn next_base_name(&self, prefix: &str, format: BaseFormat) -> String {
+    pub(crate) fn next_base_name(&self, prefix: &str, format: BaseFormat) -> String {
         let suffix = if format == BaseFormat::Rdb { "rdb" } else { "aof" };
         format!("{prefix}.{}.base.{suffix}", self.base_seq + 1)
     }
 
     /// Installs a new base that covers all but the last `keep_count` incremental files. The old base and the
     /// covered files become history.
-    pub fn replace_base(&mut self, name: &str, keep_count: usize) {
+    pub(crate) fn replace_base(&mut self, name: &str, keep_count: usize) {
         self.history.extend(self.base.take());
         let replaced = self.incremental.len().saturating_sub(keep_count);
         self.history.extend(self.incremental.drain(..replaced));

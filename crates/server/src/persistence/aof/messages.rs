@@ -48,10 +48,10 @@ pub(super) struct Progress {
     pub written: AtomicU64,
     pub synced: AtomicU64,
     /// Total size of the base and the incremental files.
-    pub size_bytes: AtomicU64,
+    pub(crate) size_bytes: AtomicU64,
     /// The number of times a due fsync was postponed by a rewrite.
-    pub delayed_syncs: AtomicU64,
-    pub syncing: AtomicBool,
+    pub(crate) delayed_syncs: AtomicU64,
+    pub(crate) syncing: AtomicBool,
     failed: AtomicBool,
     failure: Mutex<Option<String>>,
     changed: Condvar,
@@ -59,14 +59,14 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Returns the error message if the AOF is currently unwritable.
-    pub fn failure(&self) -> Option<String> {
+    pub(super) fn failure(&self) -> Option<String> {
         if !self.failed.load(Ordering::Acquire) {
             return None;
         }
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub fn set_failure(&self, error: Option<&io::Error>) {
+    pub(crate) fn set_failure(&self, error: Option<&io::Error>) {
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         *failure = error.map(describe_io_error);
         self.failed.store(error.is_some(), Ordering::Release);
@@ -74,7 +74,7 @@ impl Progress {
     }
 
     /// Records that the stream has been written up to offset `end`.
-    pub fn set_written(&self, end: u64) {
+    pub(crate) fn set_written(&self, end: u64) {
         // Hold the lock so that a thread that is about to wait cannot miss the notification.
         let _failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         self.written.store(end, Ordering::Release);
@@ -82,12 +82,12 @@ impl Progress {
     }
 
     /// Blocks until the stream has been written up to `offset`, or the writer has failed.
-    pub fn wait_written(&self, offset: u64) {
+    pub(crate) fn wait_written(&self, offset: u64) {
         self.wait_for(&self.written, offset);
     }
 
     /// Blocks until the stream has been fsynced up to `offset`, or the writer has failed.
-    pub fn wait_synced(&self, offset: u64) {
+    pub(crate) fn wait_synced(&self, offset: u64) {
         self.wait_for(&self.synced, offset);
     }
 
@@ -99,7 +99,7 @@ impl Progress {
     }
 
     /// Records that the stream is durable up to offset `end`.
-    pub fn set_synced(&self, end: u64) {
+    pub(crate) fn set_synced(&self, end: u64) {
         let _failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         self.synced.store(end, Ordering::Release);
         self.changed.notify_all();
@@ -120,7 +120,7 @@ pub(super) fn describe_io_error(error: &io::Error) -> String {
 pub(super) struct WriterOptions {
     pub directory: Directory,
     /// If true, the existing files are obsolete and the first rewrite replaces them.
-    pub replace_files: bool,
+    pub(crate) replace_files: bool,
     pub fsync: FsyncPolicy,
     /// The stream offset of the first byte that will be appended.
     pub offset: u64,

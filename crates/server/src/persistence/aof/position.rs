@@ -26,7 +26,7 @@ pub struct PositionTracker {
 
 impl PositionTracker {
     /// Processes an annotation that begins at file offset `start`.
-    pub fn on_annotation(&mut self, line: &[u8], start: u64) {
+    pub(crate) fn on_annotation(&mut self, line: &[u8], start: u64) {
         self.advance_to(start);
         self.from = start + line.len() as u64;
         self.follows_marker = false;

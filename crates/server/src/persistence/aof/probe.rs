@@ -51,7 +51,7 @@ pub fn rdb_file_position(path: &Path) -> io::Result<Option<ReplicationInfo>> {
 ///
 /// # Errors
 /// Returns any I/O error.
-pub fn aof_position(files: &[PathBuf], is_exclusive: bool) -> io::Result<Option<ReplicationInfo>> {
+pub(crate) fn aof_position(files: &[PathBuf], is_exclusive: bool) -> io::Result<Option<ReplicationInfo>> {
     for path in files.iter().rev() {
         let mut file = File::open(path)?;
         let length = file.metadata()?.len();

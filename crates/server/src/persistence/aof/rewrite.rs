@@ -22,10 +22,10 @@ pub struct RewriteState {
     /// A rewrite should start as soon as no other snapshot is in progress.
     pub scheduled: bool,
     /// The files may be missing data, so a rewrite should start as soon as the disk is writable again.
-    pub needs_repair: bool,
+    pub(crate) needs_repair: bool,
     pub last_succeeded: bool,
     /// The duration of the last rewrite, in seconds.
-    pub last_duration_s: Option<i64>,
+    pub(crate) last_duration_s: Option<i64>,
     /// The number of rewrites started, and the number of consecutive failures.
     pub count: u64,
     pub failures: u64,
@@ -55,7 +55,7 @@ impl RewriteState {
     }
 
     /// Returns the seconds since the running rewrite started.
-    pub fn elapsed_s(&self, now: Now) -> Option<i64> {
+    pub(crate) fn elapsed_s(&self, now: Now) -> Option<i64> {
         self.started_at.map(|started_at| now.seconds_since(started_at))
     }
 
@@ -75,7 +75,7 @@ impl RewriteState {
     }
 
     /// Requests a rewrite because the files may be missing data.
-    pub fn request_repair(&mut self) {
+    pub(crate) fn request_repair(&mut self) {
         self.needs_repair = true;
     }
 

@@ -18,7 +18,7 @@ pub(super) struct Scan {
 
 impl Scan {
     /// Creates a scan that starts at file offset `offset`.
-    pub fn new(offset: u64) -> Self {
+    pub(super) fn new(offset: u64) -> Self {
         Self { reader: CommandReader::new(offset), transaction: None, commands: 0 }
     }
 
@@ -26,7 +26,7 @@ impl Scan {
     ///
     /// # Errors
     /// Fails if the file cannot be read.
-    pub fn read(&mut self, file: &mut File) -> io::Result<Result<(), ReplayError>> {
+    pub(super) fn read(&mut self, file: &mut File) -> io::Result<Result<(), ReplayError>> {
         file.seek(SeekFrom::Start(self.reader.offset()))?;
         let mut buffer = Vec::with_capacity(READ_CHUNK_BYTES as usize);
         loop {
@@ -59,17 +59,17 @@ impl Scan {
 
     /// Returns the end of the last complete command, or the start of the unfinished transaction if there is
     /// one.
-    pub fn valid_bytes(&self) -> u64 {
+    pub(super) fn valid_bytes(&self) -> u64 {
         self.transaction.unwrap_or(self.reader.offset())
     }
 
     /// Returns true if the file ends with a complete command and no open transaction.
-    pub fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.transaction.is_none() && !self.reader.has_partial_command()
     }
 
     /// Returns the reader, which tracks timestamps and the replication position.
-    pub fn reader(&self) -> &CommandReader {
+    pub(super) fn reader(&self) -> &CommandReader {
         &self.reader
     }
 }

@@ -1,4 +1,7 @@
 //! The data thread's side of the AOF.
+//!
+//! When `appendonly` is enabled at runtime, commands go to a file that enters the manifest only when the
+//! first snapshot is complete. Timestamp lines exist only in the AOF, not in the replication stream.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -62,8 +65,8 @@ pub struct AofStats {
     pub base_bytes: u64,
     /// Bytes that were passed to the writer thread but are not written yet.
     pub queued_bytes: u64,
-    pub syncing: bool,
-    pub delayed_syncs: u64,
+    pub(crate) syncing: bool,
+    pub(crate) delayed_syncs: u64,
 }
 
 impl Aof {
@@ -139,7 +142,7 @@ impl Aof {
     /// Returns true if the batched stream data should now be passed to the writer thread. Waking that thread
     /// for every batch of requests would cost as much as executing the requests.
     #[inline]
-    pub fn is_flush_due(&mut self, log: &Log, now_us: u64) -> bool {
+    pub(crate) fn is_flush_due(&mut self, log: &Log, now_us: u64) -> bool {
         let new_bytes = log.end() - self.submitted_offset;
         if self.fsync == FsyncPolicy::Always || new_bytes >= BATCH_BYTES_MAX {
             return true;
@@ -161,7 +164,7 @@ impl Aof {
 
     /// Passes all new stream data to the writer thread.
     #[inline]
-    pub fn flush_to_writer(&mut self, log: &Log) {
+    pub(crate) fn flush_to_writer(&mut self, log: &Log) {
         if let Some(thread) = &self.thread
             && log.end() > self.submitted_offset
         {
@@ -200,7 +203,7 @@ impl Aof {
 
     /// Sets the timestamp annotation for subsequent commands, if the second has changed.
     #[inline]
-    pub fn set_timestamp(&mut self, log: &Log, unix_s: i64) {
+    pub(crate) fn set_timestamp(&mut self, log: &Log, unix_s: i64) {
         if self.is_enabled() && self.timestamps.is_outdated(unix_s) {
             // Earlier commands must precede the new annotation.
             self.flush_to_writer(log);
@@ -209,18 +212,18 @@ impl Aof {
     }
 
     /// Stops writing timestamp annotations.
-    pub fn stop_timestamps(&mut self) {
+    pub(crate) fn stop_timestamps(&mut self) {
         self.timestamps.stop();
     }
 
     /// Returns the oldest log offset that the AOF still needs.
     #[inline]
-    pub fn log_retention_offset(&self) -> Option<u64> {
+    pub(crate) fn log_retention_offset(&self) -> Option<u64> {
         self.thread.as_ref().map(|_| self.submitted_offset)
     }
 
     /// Applies a new `appendfsync` policy.
-    pub fn set_fsync(&mut self, fsync: FsyncPolicy) {
+    pub(crate) fn set_fsync(&mut self, fsync: FsyncPolicy) {
         if self.fsync != fsync {
             self.fsync = fsync;
             self.send(WriterRequest::SetFsync(fsync));
@@ -229,7 +232,7 @@ impl Aof {
 
     /// Suspends or resumes fsync (`no-appendfsync-on-rewrite`).
     #[inline]
-    pub fn suspend_fsync(&mut self, suspend: bool) {
+    pub(crate) fn suspend_fsync(&mut self, suspend: bool) {
         if self.fsync_suspended != suspend {
             self.fsync_suspended = suspend;
             self.send(WriterRequest::SuspendFsync(suspend));
@@ -238,17 +241,17 @@ impl Aof {
 
     /// Returns true under `appendfsync always`: replies to writes wait for the fsync.
     #[inline]
-    pub fn defers_replies(&self) -> bool {
+    pub(crate) fn defers_replies(&self) -> bool {
         self.thread.is_some() && self.fsync == FsyncPolicy::Always
     }
 
     /// Returns the offset up to which replies may be sent without waiting for an fsync.
-    pub fn durable_offset(&self) -> u64 {
+    pub(crate) fn durable_offset(&self) -> u64 {
         if self.defers_replies() { self.synced_offset() } else { u64::MAX }
     }
 
     /// Returns the offset up to which the stream has been fsynced, or 0 if the AOF is disabled.
-    pub fn synced_offset(&self) -> u64 {
+    pub(crate) fn synced_offset(&self) -> u64 {
         self.progress().map_or(0, |progress| progress.synced.load(Ordering::Acquire))
     }
 
@@ -277,7 +280,7 @@ impl Aof {
 
     /// Returns the number of stream bytes that are not yet written, including those not yet passed to the
     /// writer thread.
-    pub fn unwritten_bytes(&self, log: &Log) -> u64 {
+    pub(crate) fn unwritten_bytes(&self, log: &Log) -> u64 {
         self.progress()
             .map_or(0, |progress| log.end().saturating_sub(progress.written.load(Ordering::Relaxed)))
     }
@@ -287,7 +290,7 @@ impl Aof {
         self.awaits_first_rewrite
     }
 
-    pub fn finish_first_rewrite(&mut self) {
+    pub(crate) fn finish_first_rewrite(&mut self) {
         self.awaits_first_rewrite = false;
     }
 
@@ -312,12 +315,12 @@ impl Aof {
         events
     }
 
-    pub fn temporary_base_path(&self) -> Option<PathBuf> {
+    pub(crate) fn temporary_base_path(&self) -> Option<PathBuf> {
         self.thread.as_ref().map(|thread| thread.temporary_base.clone())
     }
 
     /// Rotates to a new incremental file and writes its header with [`Self::begin_file`].
-    pub fn rotate(&mut self, log: &Log, position: ReplicationInfo, db: Option<usize>) {
+    pub(crate) fn rotate(&mut self, log: &Log, position: ReplicationInfo, db: Option<usize>) {
         self.flush_to_writer(log);
         self.send(WriterRequest::Rotate);
         self.timestamps.begin_file();
@@ -343,7 +346,7 @@ impl Aof {
     }
 
     /// Writes a marker that sets a new replication position for the following commands.
-    pub fn write_position_marker(&mut self, position: ReplicationInfo) {
+    pub(crate) fn write_position_marker(&mut self, position: ReplicationInfo) {
         let bytes = PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode();
         self.last_marker = Some(position);
         self.send(WriterRequest::Append { bytes, end: self.submitted_offset });

@@ -49,17 +49,17 @@ const FIRST_GROUP_PHASE: Phase = Phase::Group { group: 0, consumer: 0, from: Str
 
 impl StreamWriter {
     /// Creates a writer for slot migration, which also transfers the consumers' seen and active times.
-    pub fn for_import() -> Self {
+    pub(crate) fn for_import() -> Self {
         Self { for_import: true, ..Self::default() }
     }
 
     /// Resets the writer for the next stream.
-    pub fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         (self.next, self.has_deleted) = (Phase::default(), false);
     }
 
     /// Writes the next batch of commands. Returns true when the stream is complete.
-    pub fn step(&mut self, out: &mut Vec<u8>, key: &[u8], stream: &Stream) -> bool {
+    pub(super) fn step(&mut self, out: &mut Vec<u8>, key: &[u8], stream: &Stream) -> bool {
         self.next = match std::mem::replace(&mut self.next, Phase::End) {
             Phase::Entries(from) => match self.write_entries(out, key, stream, from) {
                 Some(next) => Phase::Entries(next),

@@ -53,7 +53,7 @@ impl Task {
     }
 
     /// Joins the thread and returns its event. Unfinished work is cancelled, which takes a few milliseconds.
-    pub fn cancel_and_join(self) -> Event {
+    pub(crate) fn cancel_and_join(self) -> Event {
         self.is_cancelled.store(true, Ordering::Relaxed);
         let panicked =
             |_| Event::Installed(Err(io::Error::other("the thread that prepares the new AOF base panicked")));
@@ -73,7 +73,7 @@ impl Aof {
     ///
     /// # Errors
     /// Fails if the thread or the eventfd cannot be created.
-    pub fn install_base(
+    pub(crate) fn install_base(
         &mut self,
         format: BaseFormat,
         directory: impl FnOnce() -> Directory,
@@ -97,7 +97,7 @@ impl Aof {
     ///
     /// # Errors
     /// Fails if the thread or the eventfd cannot be created.
-    pub fn convert_to_commands(
+    pub(crate) fn convert_to_commands(
         &mut self,
         path: PathBuf,
         options: LoadOptions,

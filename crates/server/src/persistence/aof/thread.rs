@@ -22,7 +22,7 @@ pub(super) struct AofThread {
     thread: Option<JoinHandle<()>>,
     pub progress: Arc<Progress>,
     /// The path that a new base is written to until it is complete.
-    pub temporary_base: PathBuf,
+    pub(crate) temporary_base: PathBuf,
 }
 
 impl AofThread {
@@ -31,7 +31,7 @@ impl AofThread {
     ///
     /// # Errors
     /// Fails if the files cannot be opened or the thread cannot be spawned.
-    pub fn start(options: WriterOptions, wake: Arc<OwnedFd>) -> io::Result<Self> {
+    pub(super) fn start(options: WriterOptions, wake: Arc<OwnedFd>) -> io::Result<Self> {
         let progress = Arc::new(Progress::default());
         let temporary_base = options.directory.temporary_base_path();
         let writer = Writer::open(options, progress.clone())?;
@@ -44,7 +44,7 @@ impl AofThread {
     }
 
     /// Queues a request for the thread.
-    pub fn send(&self, request: WriterRequest) {
+    pub(super) fn send(&self, request: WriterRequest) {
         if let Some(requests) = &self.requests {
             // The thread exits only after this sender is dropped.
             let _ = requests.send(request);
@@ -52,7 +52,7 @@ impl AofThread {
     }
 
     /// Returns the events that the thread has reported since the last call.
-    pub fn take_events(&self) -> Vec<Event> {
+    pub(super) fn take_events(&self) -> Vec<Event> {
         self.events.try_iter().collect()
     }
 }

@@ -12,32 +12,32 @@ impl Timestamps {
     /// Returns true if `unix_s` is later than the current timestamp. Timestamps never decrease: if the clock
     /// is set back, no new timestamp is written until the clock has caught up.
     #[inline]
-    pub fn is_outdated(&self, unix_s: i64) -> bool {
+    pub(crate) fn is_outdated(&self, unix_s: i64) -> bool {
         self.unix_s.is_none_or(|current_s| current_s < unix_s)
     }
 
     /// Sets the timestamp for subsequent commands.
-    pub fn set(&mut self, unix_s: i64) {
+    pub(super) fn set(&mut self, unix_s: i64) {
         *self = Self { unix_s: Some(unix_s), is_written: false };
     }
 
     /// Marks the timestamp as unwritten, because a new file has been started.
-    pub fn begin_file(&mut self) {
+    pub(crate) fn begin_file(&mut self) {
         self.is_written = false;
     }
 
     /// Disables timestamps.
-    pub fn stop(&mut self) {
+    pub(super) fn stop(&mut self) {
         *self = Self::default();
     }
 
     /// Returns the annotation to write before the next chunk, unless it has already been written.
-    pub fn take_annotation(&mut self) -> Option<String> {
+    pub(crate) fn take_annotation(&mut self) -> Option<String> {
         if std::mem::replace(&mut self.is_written, true) { None } else { self.format_annotation() }
     }
 
     /// Returns the annotation for the current timestamp.
-    pub fn format_annotation(&self) -> Option<String> {
+    pub(crate) fn format_annotation(&self) -> Option<String> {
         self.unix_s.map(|unix_s| format!("#TS:{unix_s}\r\n"))
     }
 }

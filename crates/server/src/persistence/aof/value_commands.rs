@@ -20,7 +20,7 @@ pub(super) const MEMBERS_PER_STEP: usize = 512;
 
 /// Writes the commands that recreate a key. They assume that the key does not exist yet.
 #[derive(Debug, Default)]
-pub struct KeyWriter {
+pub(crate) struct KeyWriter {
     next: Phase,
     batch: MemberBatch,
     stream: StreamWriter,
@@ -45,25 +45,25 @@ impl Default for Phase {
 
 impl KeyWriter {
     /// Creates a writer for slot migration, which also transfers state that client commands cannot set.
-    pub fn for_import() -> Self {
+    pub(crate) fn for_import() -> Self {
         Self { stream: StreamWriter::for_import(), ..Self::default() }
     }
 
     /// Writes a complete key.
-    pub fn write(&mut self, out: &mut Vec<u8>, entry: EntryRef<'_>) {
+    pub(crate) fn write(&mut self, out: &mut Vec<u8>, entry: EntryRef<'_>) {
         self.reset();
         while !self.step(out, entry, usize::MAX) {}
     }
 
     /// Resets the writer for the next key.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.next = Phase::default();
         self.stream.reset();
     }
 
     /// Writes roughly `bytes_max` more bytes of the key. Returns true when the key is complete. The value
     /// must not change between calls, except that expired hash fields may be removed.
-    pub fn step(&mut self, out: &mut Vec<u8>, entry: EntryRef<'_>, bytes_max: usize) -> bool {
+    pub(crate) fn step(&mut self, out: &mut Vec<u8>, entry: EntryRef<'_>, bytes_max: usize) -> bool {
         let end = out.len().saturating_add(bytes_max);
         loop {
             let part = std::mem::take(&mut self.next);
@@ -137,7 +137,7 @@ fn write_extension(out: &mut Vec<u8>, entry: EntryRef<'_>, from: u64) -> Option<
 
 /// Writes a key's memcached metadata, if it has any. The metadata must follow the command that creates the
 /// value.
-pub fn write_memcached_metadata(out: &mut Vec<u8>, entry: EntryRef<'_>) {
+pub(crate) fn write_memcached_metadata(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     let item = entry.memcached_item();
     if !item.is_default() {
         append_command(out, &[b"ECHO", &item.encode_record(entry.key())]);

@@ -48,7 +48,7 @@ impl Writer {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn open(options: WriterOptions, progress: Arc<Progress>) -> io::Result<Self> {
+    pub(super) fn open(options: WriterOptions, progress: Arc<Progress>) -> io::Result<Self> {
         let WriterOptions { mut directory, replace_files, fsync, offset } = options;
         directory.create_directory()?;
         let (file, length) = if replace_files {
@@ -88,12 +88,12 @@ impl Writer {
     }
 
     /// Queues a request for [`Writer::process`].
-    pub fn enqueue(&mut self, request: WriterRequest) {
+    pub(super) fn enqueue(&mut self, request: WriterRequest) {
         self.queue.push_back(request);
     }
 
     /// Processes the queued requests and returns the resulting events.
-    pub fn process(&mut self, now_us: u64) -> Vec<Event> {
+    pub(super) fn process(&mut self, now_us: u64) -> Vec<Event> {
         if self.failed_at_us.is_none_or(|failed_us| now_us.saturating_sub(failed_us) >= FSYNC_INTERVAL_US) {
             let result = self.try_process(now_us);
             if let Err(error) = &result {
@@ -114,12 +114,12 @@ impl Writer {
 
     /// Returns the durable offset and whether the writer has failed. The data thread must be woken when
     /// either changes.
-    pub fn durable_offset_and_failed(&self) -> (u64, bool) {
+    pub(crate) fn durable_offset_and_failed(&self) -> (u64, bool) {
         (self.progress.synced.load(Ordering::Relaxed), self.failed_at_us.is_some())
     }
 
     /// Returns the microseconds until the next periodic fsync or retry, if one is pending.
-    pub fn us_until_next_timer(&self, now_us: u64) -> Option<u64> {
+    pub(crate) fn us_until_next_timer(&self, now_us: u64) -> Option<u64> {
         let due_us = match self.failed_at_us {
             Some(failed_us) => failed_us + FSYNC_INTERVAL_US,
             None if self.fsync == FsyncPolicy::EverySecond && self.appender.is_dirty() => {
@@ -131,7 +131,7 @@ impl Writer {
     }
 
     /// Makes a final attempt to write and fsync all queued data.
-    pub fn finish(mut self) {
+    pub(super) fn finish(mut self) {
         if let Err(error) = self.try_process(u64::MAX).and_then(|()| self.sync(u64::MAX)) {
             log_lines::add(&format!("cannot flush the last writes to the append-only file: {error}"));
         }

@@ -38,7 +38,7 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn open(options: FileOptions) -> io::Result<Self> {
+    pub(super) fn open(options: FileOptions) -> io::Result<Self> {
         let mut open_options = OpenOptions::new();
         match options.mode {
             OpenMode::Create => open_options.write(true).create(true).truncate(true),
@@ -60,7 +60,7 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns any I/O error. Some of the bytes may have been written.
-    pub fn write_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.finisher {
             Some(finisher) => finisher.write(bytes, &mut self.buffered),
             None => {
@@ -74,7 +74,7 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns any I/O error. Some of the pieces may have been written.
-    pub fn write_pieces(&mut self, pieces: &[Piece]) -> io::Result<()> {
+    pub(crate) fn write_pieces(&mut self, pieces: &[Piece]) -> io::Result<()> {
         let finisher = self.finisher.get_or_insert_with(|| OutputFinisher::new(false, false));
         pieces.iter().try_for_each(|piece| finisher.write_piece(piece, &mut self.buffered))
     }
@@ -83,7 +83,7 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn sync(&mut self) -> io::Result<()> {
+    pub(super) fn sync(&mut self) -> io::Result<()> {
         self.buffered.flush()?;
         self.buffered.sync()
     }
@@ -92,7 +92,7 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(super) fn flush(&mut self) -> io::Result<()> {
         self.buffered.flush()
     }
 
@@ -101,7 +101,7 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns the name of the failed operation together with its I/O error.
-    pub fn sync_and_rename(mut self, to: &Path) -> Result<u64, (&'static str, io::Error)> {
+    pub(crate) fn sync_and_rename(mut self, to: &Path) -> Result<u64, (&'static str, io::Error)> {
         if let Some(finisher) = &self.finisher {
             let checksum = finisher.checksum_bytes();
             self.buffered.write_all(&checksum).map_err(|error| ("write", error))?;
@@ -204,7 +204,7 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Returns any other I/O error.
-pub fn sync_directory(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     ignore_unsupported(File::open(path)?.sync_all())
 }
 

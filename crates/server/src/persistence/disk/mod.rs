@@ -19,8 +19,9 @@ use std::thread::JoinHandle;
 
 use pycluster_store::rdb::Piece;
 
-pub use file::sync_directory;
-pub use lock::{DirectoryLockedError, FileLocks};
+pub(crate) use file::sync_directory;
+pub use lock::DirectoryLockedError;
+pub(crate) use lock::FileLocks;
 use pycluster_system::waker::Waker;
 
 /// Identifies a file. IDs are never reused.
@@ -63,7 +64,7 @@ pub struct FileOptions {
     /// `None` for a plain file that is not in RDB format.
     pub rdb: Option<RdbOptions>,
     /// Start writeback after every so many bytes, so that the final fsync is short.
-    pub sync_every_bytes: Option<u64>,
+    pub(crate) sync_every_bytes: Option<u64>,
     /// Whether ranges stay in the page cache after that writeback.
     pub cache: PageCachePolicy,
 }
@@ -150,7 +151,7 @@ impl Disk {
     }
 
     /// Allocates a new file ID.
-    pub fn next_file_id(&mut self) -> FileId {
+    pub(crate) fn next_file_id(&mut self) -> FileId {
         self.last_id += 1;
         FileId(self.last_id)
     }
@@ -159,7 +160,7 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned or has exited.
-    pub fn submit(&mut self, job: Job) -> io::Result<()> {
+    pub(crate) fn submit(&mut self, job: Job) -> io::Result<()> {
         let running = match &mut self.running {
             Some(running) => running,
             none => none.insert(ThreadHandle::start(self.name, self.waker.clone(), &self.pending_bytes)?),
@@ -172,12 +173,12 @@ impl Disk {
 
     /// Returns the number of bytes that are queued but not yet written.
     #[inline]
-    pub fn pending_bytes(&self) -> u64 {
+    pub(crate) fn pending_bytes(&self) -> u64 {
         self.pending_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the reports received since the last call.
-    pub fn take_reports(&mut self) -> Vec<JobReport> {
+    pub(crate) fn take_reports(&mut self) -> Vec<JobReport> {
         self.running.iter().flat_map(|running| running.reports.try_iter()).collect()
     }
 

@@ -35,7 +35,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub fn new(
+    pub(super) fn new(
         jobs: Receiver<Job>,
         reports: Sender<JobReport>,
         waker: Option<Arc<Waker>>,
@@ -45,7 +45,7 @@ impl Worker {
     }
 
     /// Executes jobs until all senders are dropped.
-    pub fn run(mut self) {
+    pub(super) fn run(mut self) {
         // Give the data thread priority when no core is free. This is optional and may be denied, so errors
         // are ignored.
         let _ = rustix::process::nice(NICE_INCREMENT);

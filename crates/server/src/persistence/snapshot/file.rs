@@ -21,7 +21,7 @@ pub struct FileSettings {
     /// The final path of the completed file.
     pub path: PathBuf,
     pub rdb: RdbOptions,
-    pub incremental_fsync: bool,
+    pub(crate) incremental_fsync: bool,
     pub cache: PageCachePolicy,
 }
 

@@ -1,18 +1,20 @@
 //! Delivers snapshots of the keyspace to a file or to replicas.
 //!
-//! The keyspace serializes the snapshot (`keyspace/snapshot.rs`). `server/snapshots/` runs that work in time
-//! slices granted by a [`Pacer`] and passes the output to a [`Sink`]. At most one snapshot is in progress at
-//! a time.
+//! The keyspace serializes the snapshot (the store's `keyspace/snapshot.rs`). `server/snapshots/` runs that
+//! work in time slices granted by a [`Pacer`] and passes the output to a [`Sink`]. At most one snapshot is in
+//! progress at a time.
 
 mod file;
 mod pacer;
 mod replicas;
 mod save;
 
-pub use file::{FileSettings, FileSink, remove_stale_files};
-pub use pacer::Pacer;
-pub use replicas::{BufferedSnapshot, Framing, ReplicaSink};
-pub use save::{SaveError, SaveState};
+pub use file::remove_stale_files;
+pub(crate) use file::{FileSettings, FileSink};
+pub(crate) use pacer::Pacer;
+pub(crate) use replicas::{BufferedSnapshot, Framing, ReplicaSink};
+pub use save::SaveError;
+pub(crate) use save::SaveState;
 
 use std::sync::Arc;
 
@@ -44,7 +46,7 @@ pub enum Purpose {
 #[derive(Debug)]
 pub struct RunningSnapshot {
     pub purpose: Purpose,
-    pub sink: Sink,
+    pub(crate) sink: Sink,
     /// The start time, on the monotonic clock.
     pub started_us: u64,
     /// True once all keys are serialized. The sink has yet to confirm completion.
@@ -58,7 +60,7 @@ impl RunningSnapshot {
     }
 
     /// Returns the elapsed seconds if this snapshot is for a full sync.
-    pub fn sync_elapsed_s(&self, now: Now) -> Option<i64> {
+    pub(crate) fn sync_elapsed_s(&self, now: Now) -> Option<i64> {
         let elapsed_us = now.monotonic_us.saturating_sub(self.started_us);
         (self.purpose == Purpose::Sync).then_some((elapsed_us / 1_000_000) as i64)
     }
@@ -69,7 +71,7 @@ impl RunningSnapshot {
 pub struct Snapshots {
     pub running: Option<RunningSnapshot>,
     pub disk: Disk,
-    pub pacer: Pacer,
+    pub(crate) pacer: Pacer,
     /// Clients whose commands are blocked until a large value has been serialized.
     waiting: Vec<ClientKey>,
 }
@@ -86,7 +88,7 @@ impl Snapshots {
     }
 
     /// Returns the snapshot bytes that are queued for the disk or buffered for replicas.
-    pub fn pending_bytes(&self) -> u64 {
+    pub(crate) fn pending_bytes(&self) -> u64 {
         let buffered_bytes = match self.running.as_ref().map(|running| &running.sink) {
             Some(Sink::Replicas(replicas)) => replicas.buffered_bytes(),
             Some(Sink::File(_)) | None => 0,

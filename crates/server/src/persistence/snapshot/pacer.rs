@@ -16,7 +16,7 @@ const CREDIT_MAX: i64 = 60_000;
 /// Grants time slices from a token bucket: a share of the time under client traffic, and all of it when the
 /// node is idle.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Pacer {
+pub(crate) struct Pacer {
     /// When a client was last served, on the monotonic clock.
     served_us: u64,
     /// When the credit was last updated.
@@ -27,13 +27,13 @@ pub struct Pacer {
 
 impl Pacer {
     /// Resets the credit to zero.
-    pub fn restart(&mut self, now_us: u64) {
+    pub(crate) fn restart(&mut self, now_us: u64) {
         (self.updated_us, self.credit) = (now_us, 0);
     }
 
     /// Returns how many microseconds the snapshot may run now. If `traffic` is true, clients were just served
     /// and the snapshot is limited to `share` percent of the time. Otherwise the snapshot needs no credit.
-    pub fn slice_us(&mut self, now_us: u64, share: i64, traffic: bool) -> u64 {
+    pub(crate) fn slice_us(&mut self, now_us: u64, share: i64, traffic: bool) -> u64 {
         let elapsed_us = now_us.saturating_sub(self.updated_us);
         self.updated_us = now_us;
         let earned = (elapsed_us.min(1_000_000) as i64) * share.clamp(1, 100);
@@ -48,7 +48,7 @@ impl Pacer {
     }
 
     /// Charges `used_us` microseconds against the credit.
-    pub fn charge(&mut self, used_us: u64) {
+    pub(crate) fn charge(&mut self, used_us: u64) {
         // Cap the debt, so that time used while idle does not have to be repaid later.
         self.credit = (self.credit - 100 * used_us as i64).max(-CREDIT_MAX);
     }

@@ -20,12 +20,12 @@ const BUFFERED_BYTES_MAX: usize = 256 << 20;
 #[derive(Debug)]
 pub struct ReplicaSink {
     pub replicas: Vec<ClientKey>,
-    pub framing: Framing,
+    pub(crate) framing: Framing,
 }
 
 /// How the end of the snapshot is indicated to the replicas.
 #[derive(Debug)]
-pub enum Framing {
+pub(crate) enum Framing {
     /// An EOF marker follows the snapshot.
     EofMarker(String),
     /// The length precedes the snapshot. Used for tools that have not sent `REPLCONF CAPA EOF`.
@@ -34,7 +34,7 @@ pub enum Framing {
 
 /// A snapshot that is held in memory until it is complete.
 #[derive(Debug, Default)]
-pub struct BufferedSnapshot {
+pub(crate) struct BufferedSnapshot {
     pieces: Vec<Arc<Vec<u8>>>,
     bytes: usize,
     /// The memory used by the pieces that are not shared with the keyspace.

@@ -36,11 +36,11 @@ pub struct SaveState {
     was_preempted: bool,
     pub last_succeeded: bool,
     /// The duration of the last save in seconds, whether or not it succeeded.
-    pub last_duration_s: Option<i64>,
+    pub(crate) last_duration_s: Option<i64>,
     /// The number of saves attempted, which is also the sequence number of the latest one.
     pub count: u64,
     /// The sequence number of the last save that succeeded or failed.
-    pub ended_count: u64,
+    pub(crate) ended_count: u64,
     /// The value of the change counter that the last successful save covers.
     dirty: u64,
 }
@@ -78,13 +78,13 @@ impl SaveState {
     }
 
     /// Returns the seconds since the running save started.
-    pub fn elapsed_s(&self, now: Now) -> Option<i64> {
+    pub(crate) fn elapsed_s(&self, now: Now) -> Option<i64> {
         self.current.map(|current| now.seconds_since(current.started_at))
     }
 
     /// Returns true if a save is running and a full sync may preempt it.
     #[inline]
-    pub fn is_preemptible(&self) -> bool {
+    pub(crate) fn is_preemptible(&self) -> bool {
         self.current.is_some_and(|current| current.is_preemptible)
     }
 
@@ -99,7 +99,7 @@ impl SaveState {
     }
 
     /// Records that the data matches the file on disk, for example after loading it.
-    pub fn mark_clean(&mut self, dirty: u64) {
+    pub(crate) fn mark_clean(&mut self, dirty: u64) {
         self.dirty = dirty;
     }
 
@@ -114,14 +114,14 @@ impl SaveState {
     }
 
     /// Records that a save is about to be attempted.
-    pub fn record_attempt(&mut self, now: Now) {
+    pub(crate) fn record_attempt(&mut self, now: Now) {
         self.scheduled = false;
         self.count += 1;
         self.last_attempt_at = now;
     }
 
     /// Records that the attempted save failed to start.
-    pub fn record_start_failure(&mut self) {
+    pub(crate) fn record_start_failure(&mut self) {
         self.last_succeeded = false;
         self.ended_count = self.count;
     }
@@ -132,13 +132,13 @@ impl SaveState {
     }
 
     /// Marks the running automatic save as preemptible, unless a save was already preempted.
-    pub fn allow_preemption(&mut self) {
+    pub(crate) fn allow_preemption(&mut self) {
         let is_preemptible = !self.was_preempted;
         self.current = self.current.map(|current| RunningSave { is_preemptible, ..current });
     }
 
     /// Records that a full sync preempted the save.
-    pub fn record_preemption(&mut self) {
+    pub(crate) fn record_preemption(&mut self) {
         self.was_preempted = true;
     }
 

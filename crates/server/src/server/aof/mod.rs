@@ -2,7 +2,8 @@
 
 mod rewrite;
 
-pub use rewrite::{abort_rewrite, on_snapshot_finished};
+pub use rewrite::abort_rewrite;
+pub(crate) use rewrite::on_snapshot_finished;
 
 use std::io;
 
@@ -92,7 +93,7 @@ impl Server {
     }
 
     /// Stops the AOF before a full sync replaces the keyspace and makes the AOF's contents obsolete.
-    pub fn pause_aof(&mut self, keyspace: &mut Keyspace) {
+    pub(crate) fn pause_aof(&mut self, keyspace: &mut Keyspace) {
         if self.persistence.aof.is_enabled() {
             abort_rewrite(keyspace, self);
             self.persistence.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
@@ -100,7 +101,7 @@ impl Server {
     }
 
     /// Restarts the AOF after a full sync has replaced the keyspace.
-    pub fn resume_aof(&mut self, keyspace: &mut Keyspace) {
+    pub(crate) fn resume_aof(&mut self, keyspace: &mut Keyspace) {
         if self.config.aof.enabled && !self.persistence.aof.is_enabled() {
             // On error, the cause has been logged and `appendonly` has been reset.
             let _ = self.enable_aof(keyspace);

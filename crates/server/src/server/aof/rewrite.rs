@@ -88,7 +88,7 @@ fn begin_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
 }
 
 /// Continues the rewrite after its snapshot has been written and renamed, or has failed.
-pub fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
+pub(crate) fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
     let started = result.and_then(|()| {
         let next = if server.config.aof.use_rdb_preamble {
             install_base_file(server, BaseFormat::Rdb)

@@ -140,7 +140,7 @@ impl Server {
 
     /// Marks data that a primary has loaded from its files as unconfirmed, because the files may contain
     /// writes that no replica has.
-    pub fn mark_loaded_data_unconfirmed(&mut self) {
+    pub(crate) fn mark_loaded_data_unconfirmed(&mut self) {
         if self.defers_read_replies() && std::mem::take(&mut self.replication.is_from_files) {
             self.record_change(|| None);
         }
@@ -164,7 +164,7 @@ impl Server {
 
     /// Applies the `consistency` setting. Changes made before acknowledged mode was enabled are unconfirmed
     /// until replicas have them.
-    pub fn apply_consistency_setting(&mut self) {
+    pub(crate) fn apply_consistency_setting(&mut self) {
         let is_acknowledged = self.config.replication.consistency == Consistency::Acknowledged;
         let was_acknowledged = std::mem::replace(&mut self.waiting.deferred.is_acknowledged, is_acknowledged);
         if is_acknowledged != was_acknowledged {
@@ -177,18 +177,18 @@ impl Server {
     }
 
     /// Returns the offset up to which the stream contains no unconfirmed change.
-    pub fn confirmed_offset(&self) -> u64 {
+    pub(crate) fn confirmed_offset(&self) -> u64 {
         if self.has_unconfirmed_changes() { self.waiting.deferred.confirmed.0 } else { self.stream.log.end() }
     }
 
     /// Returns whether this primary or former primary has made changes that are not confirmed.
-    pub fn has_unconfirmed_changes(&self) -> bool {
+    pub(crate) fn has_unconfirmed_changes(&self) -> bool {
         self.replication.change_offsets.latest(None) > self.waiting.deferred.confirmed.0
     }
 
     /// Discards the tracking of this node's own changes, because its data is now a prefix of another
     /// primary's history.
-    pub fn reset_change_tracking(&mut self) {
+    pub(crate) fn reset_change_tracking(&mut self) {
         self.replication.change_offsets = ChangeOffsets::default();
         self.replication.is_from_files = false;
         self.waiting.deferred.confirmed = Default::default();

@@ -173,7 +173,7 @@ impl Server {
 
     /// Fails each unconfirmed deferred reply if `is_unreachable` returns true for its durability. The errors
     /// are sent in order, as for a timeout.
-    pub fn fail_deferred_replies(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
+    pub(crate) fn fail_deferred_replies(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
         let (reached, now_us) = (self.reached_offsets(), self.now.monotonic_us);
         for key in &self.waiting.deferred.clients {
             let Some(client) = self.clients.get_mut(*key) else { continue };

@@ -14,7 +14,7 @@ mod stalled;
 mod tracking;
 mod transactions;
 
-pub use command_names::CommandNames;
+pub(crate) use command_names::CommandNames;
 pub use confirmation::ExecutedCommand;
-pub use deferred::DeferredClients;
+pub(crate) use deferred::DeferredClients;
 pub use permission::{AclRequest, needs_replication_check};

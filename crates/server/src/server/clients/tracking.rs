@@ -90,7 +90,7 @@ impl Server {
     }
 
     /// Invalidates all keys for all tracking clients.
-    pub fn invalidate_all(&mut self) {
+    pub(crate) fn invalidate_all(&mut self) {
         if !self.tracking.is_active() {
             return;
         }

@@ -41,7 +41,7 @@ impl Server {
     }
 
     /// Removes up to `count_max` watches of a transaction, and returns how many were removed.
-    pub fn unwatch_batch(&mut self, transaction: &mut Transaction, count_max: usize) -> usize {
+    pub(crate) fn unwatch_batch(&mut self, transaction: &mut Transaction, count_max: usize) -> usize {
         let mut count = 0;
         while count < count_max
             && let Some(watch) = transaction.pop_watch()

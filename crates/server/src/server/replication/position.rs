@@ -3,6 +3,9 @@
 //!
 //! A primary keeps no stream while there is no reader, so its offset would not advance. It then counts
 //! keyspace changes instead of bytes, so that newer data still has a higher position.
+//!
+//! Version 0 means unknown, as in files of other servers. A standalone node increments the version at each
+//! start.
 
 use pycluster_store::keyspace::Keyspace;
 use pycluster_store::rdb::write::ReplicationInfo;
@@ -31,7 +34,7 @@ impl Server {
     }
 
     /// Returns the stream offset plus the number of changes that were made without a stream.
-    pub fn position_offset(&self, keyspace: &Keyspace) -> u64 {
+    pub(crate) fn position_offset(&self, keyspace: &Keyspace) -> u64 {
         let since = self.replication.streamless_since_changes;
         self.stream.log.end() + since.map_or(0, |since| keyspace.stats.dirty.saturating_sub(since))
     }
@@ -59,7 +62,7 @@ impl Server {
     }
 
     /// Writes the replication position to the AOF after the replication id or data version has changed.
-    pub fn on_position_changed(&mut self, keyspace: &mut Keyspace) {
+    pub(crate) fn on_position_changed(&mut self, keyspace: &mut Keyspace) {
         if self.persistence.aof.is_enabled() {
             self.dispatch_changes(keyspace);
             self.persistence.aof.flush_to_writer(&self.stream.log);

@@ -98,7 +98,7 @@ impl Server {
     }
 
     /// Appends a command that carries no data, such as a heartbeat, to the stream.
-    pub fn send_to_replicas(&mut self, args: &[&[u8]]) {
+    pub(crate) fn send_to_replicas(&mut self, args: &[&[u8]]) {
         if self.may_append_to_stream() {
             self.replication.progress.append_control_command(&mut self.stream.log, args);
         }

@@ -232,7 +232,7 @@ impl Server {
     }
 
     /// Sends an acknowledgement to the primary, if the link is up.
-    pub fn send_ack(&mut self) {
+    pub(crate) fn send_ack(&mut self) {
         let upstream = self.replication.upstream.as_ref().filter(|upstream| upstream.link == LinkState::Up);
         let Some(key) = upstream.and_then(|upstream| upstream.client) else { return };
         let encode_ack = self.encode_ack();

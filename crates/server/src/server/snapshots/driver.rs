@@ -18,7 +18,7 @@ const FLUSH_THRESHOLD_BYTES: usize = 256 << 10;
 
 impl Core {
     /// Starts a save if one is due.
-    pub fn save_if_due(&mut self) {
+    pub(crate) fn save_if_due(&mut self) {
         save::begin_if_due(&mut self.keyspace, &mut self.server);
     }
 

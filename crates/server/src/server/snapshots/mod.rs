@@ -9,4 +9,5 @@ mod start;
 pub use driver::cancel_snapshot;
 pub use reload::{load_now, save_now};
 pub use save::{begin_bgsave, begin_bgsave_as};
-pub use start::{begin_file_snapshot, has_field_expiries};
+pub(crate) use start::begin_file_snapshot;
+pub use start::has_field_expiries;

@@ -1,4 +1,7 @@
 //! Starts saves to the dump file and records their results.
+//!
+//! As in Valkey, FLUSHALL aborts a save or a full sync. With save points, its reply waits up to 5 s until the
+//! RDB file is empty.
 
 use std::{fmt, io};
 

@@ -18,7 +18,7 @@ use crate::server::Server;
 ///
 /// # Errors
 /// The disk thread can't be spawned. Later I/O errors are reported when the snapshot ends.
-pub fn begin_file_snapshot(
+pub(crate) fn begin_file_snapshot(
     keyspace: &mut Keyspace,
     server: &mut Server,
     purpose: Purpose,

@@ -6,7 +6,7 @@ mod packed_hash;
 mod view;
 
 pub use field::{Field, FieldRecord};
-pub use object::{FieldExpiryStep, HashObject};
+pub use object::HashObject;
 pub use packed_hash::PackedHash;
 pub use view::{Fields, HashView};
 

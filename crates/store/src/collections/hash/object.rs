@@ -29,7 +29,7 @@ pub struct HashObject {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldExpiryStep {
     /// Number of fields with an expiry that were examined.
-    pub examined: usize,
+    pub(crate) examined: usize,
     /// Names of the removed fields.
     pub expired: Vec<Box<[u8]>>,
     /// Whether the scan is complete, so that nothing is left to remove for now.
@@ -70,7 +70,7 @@ impl HashObject {
     }
 
     /// Returns true if OBJECT ENCODING reports `listpack`.
-    pub fn has_listpack_encoding(&self) -> bool {
+    pub(crate) fn has_listpack_encoding(&self) -> bool {
         self.listpack
     }
 
@@ -85,7 +85,7 @@ impl HashObject {
     }
 
     /// See [`Object::relocate`](crate::collections::Object::relocate).
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
+    pub(crate) fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
         self.fields.relocate(slabs, cursor, |_| ())
     }
 
@@ -96,7 +96,7 @@ impl HashObject {
 
     /// Returns the time for which the hash is scheduled for active expiry, and the time for which it should
     /// be scheduled. `i64::MAX` means never.
-    pub fn scheduled_and_due_expiry_ms(&self) -> (i64, i64) {
+    pub(crate) fn scheduled_and_due_expiry_ms(&self) -> (i64, i64) {
         (self.queued_ms.get(), if self.volatile_len() > 0 { self.earliest_ms } else { i64::MAX })
     }
 
@@ -108,7 +108,7 @@ impl HashObject {
 
     /// Records that the hash is scheduled for active expiry at `at_ms`, or at its earliest field expiry if
     /// `at_ms` is `None`. Returns the previous and the new scheduled time.
-    pub fn schedule_expiry(&self, at_ms: Option<i64>) -> (i64, i64) {
+    pub(crate) fn schedule_expiry(&self, at_ms: Option<i64>) -> (i64, i64) {
         let (before_ms, due_ms) = self.scheduled_and_due_expiry_ms();
         self.queued_ms.set(at_ms.unwrap_or(due_ms));
         (before_ms, self.queued_ms.get())
@@ -143,7 +143,7 @@ impl HashObject {
     }
 
     /// Visits the next batch of fields, including expired ones. See [`RecordTable::batch`].
-    pub fn visit_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(Field<'a>)) -> u64 {
+    pub(crate) fn visit_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(Field<'a>)) -> u64 {
         self.fields.scan_batch(cursor, visit)
     }
 

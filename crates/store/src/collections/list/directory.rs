@@ -23,14 +23,14 @@ struct Chunk {
 /// The position of a node. Insertions and removals invalidate positions unless their documentation states
 /// otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position {
+pub(super) struct Position {
     chunk: usize,
     node: usize,
 }
 
 /// The nodes of a list, in order. The owner of the directory must free the nodes.
 #[derive(Default)]
-pub struct NodeDirectory {
+pub(super) struct NodeDirectory {
     /// Invariant: no chunk is empty.
     chunks: VecDeque<Chunk>,
     nodes: usize,
@@ -39,18 +39,18 @@ pub struct NodeDirectory {
 
 impl NodeDirectory {
     #[inline]
-    pub fn node_count(&self) -> usize {
+    pub(super) fn node_count(&self) -> usize {
         self.nodes
     }
 
     /// Returns the total number of elements in all nodes.
     #[inline]
-    pub fn element_count(&self) -> usize {
+    pub(super) fn element_count(&self) -> usize {
         self.elements
     }
 
     /// Returns the memory usage of the directory and its nodes in bytes.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let chunk = |chunk: &Chunk| {
             chunk.nodes.capacity() * size_of::<Node>()
                 + chunk.nodes.iter().map(Node::memory_bytes).sum::<usize>()
@@ -60,20 +60,20 @@ impl NodeDirectory {
 
     /// Returns the position of the first node.
     #[inline]
-    pub fn front(&self) -> Option<Position> {
+    pub(super) fn front(&self) -> Option<Position> {
         (self.nodes > 0).then_some(Position { chunk: 0, node: 0 })
     }
 
     /// Returns the position of the last node.
     #[inline]
-    pub fn back(&self) -> Option<Position> {
+    pub(super) fn back(&self) -> Option<Position> {
         let chunk = self.chunks.len().checked_sub(1)?;
         Some(Position { chunk, node: self.chunks[chunk].nodes.len() - 1 })
     }
 
     /// Returns the position of the next node.
     #[inline]
-    pub fn next_position(&self, Position { chunk, node }: Position) -> Option<Position> {
+    pub(crate) fn next_position(&self, Position { chunk, node }: Position) -> Option<Position> {
         if node + 1 < self.chunks[chunk].nodes.len() {
             return Some(Position { chunk, node: node + 1 });
         }
@@ -81,7 +81,7 @@ impl NodeDirectory {
     }
 
     /// Given the position of a removed node, returns the position of the node that followed it, if any.
-    pub fn position_at_or_after(&self, Position { chunk, node }: Position) -> Option<Position> {
+    pub(crate) fn position_at_or_after(&self, Position { chunk, node }: Position) -> Option<Position> {
         let current_chunk = self.chunks.get(chunk)?;
         if node < current_chunk.nodes.len() {
             return Some(Position { chunk, node });
@@ -91,7 +91,7 @@ impl NodeDirectory {
 
     /// Returns the position of the previous node.
     #[inline]
-    pub fn previous_position(&self, Position { chunk, node }: Position) -> Option<Position> {
+    pub(crate) fn previous_position(&self, Position { chunk, node }: Position) -> Option<Position> {
         if let Some(node) = node.checked_sub(1) {
             return Some(Position { chunk, node });
         }
@@ -101,13 +101,13 @@ impl NodeDirectory {
 
     /// Returns the node at `at`.
     #[inline]
-    pub fn node(&self, at: Position) -> &Node {
+    pub(super) fn node(&self, at: Position) -> &Node {
         &self.chunks[at.chunk].nodes[at.node]
     }
 
     /// Applies `change` to the node at `at` and updates the cached element counts.
     #[inline]
-    pub fn modify<T>(&mut self, at: Position, change: impl FnOnce(&mut Node) -> T) -> T {
+    pub(super) fn modify<T>(&mut self, at: Position, change: impl FnOnce(&mut Node) -> T) -> T {
         let chunk = &mut self.chunks[at.chunk];
         let node = &mut chunk.nodes[at.node];
         let before = node.count();
@@ -121,7 +121,7 @@ impl NodeDirectory {
     /// Returns the position of the node that holds element `index`, and the element's index within that node.
     /// Requires `index < element_count()`.
     #[inline]
-    pub fn find(&self, index: usize) -> (Position, usize) {
+    pub(super) fn find(&self, index: usize) -> (Position, usize) {
         if index < self.elements / 2 { self.find_from_front(index) } else { self.find_from_back(index) }
     }
 
@@ -158,7 +158,7 @@ impl NodeDirectory {
     }
 
     /// Inserts a node at the front.
-    pub fn push_front(&mut self, node: Node) -> Position {
+    pub(super) fn push_front(&mut self, node: Node) -> Position {
         if self.chunks.front().is_none_or(|chunk| chunk.nodes.len() >= CHUNK_NODES_MAX) {
             self.chunks.push_front(Chunk { nodes: VecDeque::new(), elements: 0 });
         }
@@ -168,7 +168,7 @@ impl NodeDirectory {
     }
 
     /// Appends a node at the back.
-    pub fn push_back(&mut self, node: Node) -> Position {
+    pub(super) fn push_back(&mut self, node: Node) -> Position {
         if self.chunks.back().is_none_or(|chunk| chunk.nodes.len() >= CHUNK_NODES_MAX) {
             self.chunks.push_back(Chunk { nodes: VecDeque::new(), elements: 0 });
         }
@@ -179,7 +179,7 @@ impl NodeDirectory {
     }
 
     /// Inserts a node after `at` and returns its position. `at` and all earlier positions stay valid.
-    pub fn insert_after(&mut self, at: Position, node: Node) -> Position {
+    pub(crate) fn insert_after(&mut self, at: Position, node: Node) -> Position {
         let Position { mut chunk, node: mut index } = at;
         index += 1;
         if self.chunks[chunk].nodes.len() >= CHUNK_NODES_MAX {
@@ -198,7 +198,7 @@ impl NodeDirectory {
     }
 
     /// Inserts a node before `at` and returns its position.
-    pub fn insert_before(&mut self, at: Position, node: Node) -> Position {
+    pub(crate) fn insert_before(&mut self, at: Position, node: Node) -> Position {
         match self.previous_position(at) {
             Some(previous) => self.insert_after(previous, node),
             None => self.push_front(node),
@@ -212,7 +212,7 @@ impl NodeDirectory {
     }
 
     /// Removes and returns a node. Earlier positions stay valid.
-    pub fn remove(&mut self, at: Position) -> Option<Node> {
+    pub(super) fn remove(&mut self, at: Position) -> Option<Node> {
         let chunk = &mut self.chunks[at.chunk];
         let node = chunk.nodes.remove(at.node)?;
         chunk.elements -= node.count();
@@ -227,7 +227,7 @@ impl NodeDirectory {
     }
 
     /// Removes and returns the nodes in `from..to`, or from `from` to the end if `to` is `None`.
-    pub fn take_between(&mut self, from: Position, to: Option<Position>) -> NodeDirectory {
+    pub(crate) fn take_between(&mut self, from: Position, to: Option<Position>) -> NodeDirectory {
         let to = to.unwrap_or(Position { chunk: self.chunks.len(), node: 0 });
         let mut taken = NodeDirectory::default();
         if from >= to {
@@ -258,7 +258,7 @@ impl NodeDirectory {
 
     /// Frees nodes from the back until at least `budget` elements are freed. Returns true when no node is
     /// left.
-    pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
+    pub(super) fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         let mut freed = 0;
         while freed < budget {
             let Some(last) = self.back() else { break };

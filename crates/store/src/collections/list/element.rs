@@ -92,7 +92,7 @@ impl<'a> EncodedElement<'a> {
 
     /// Encodes an integer exactly as `new` would encode its canonical decimal string.
     #[inline]
-    pub fn from_integer(integer: i64) -> EncodedElement<'static> {
+    pub(crate) fn from_integer(integer: i64) -> EncodedElement<'static> {
         const DIGITS: &[u8; 10] = b"0123456789";
         let mut encoded = EncodedElement {
             head: [0; 9],
@@ -182,14 +182,14 @@ impl<'a> EncodedElement<'a> {
 
 /// A decoded element together with its encoded bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DecodedElement<'a> {
+pub(super) struct DecodedElement<'a> {
     pub element: Element<'a>,
     pub raw: &'a [u8],
 }
 
 impl DecodedElement<'_> {
     /// See [`EncodedElement::listpack_bytes`].
-    pub fn listpack_bytes(&self) -> usize {
+    pub(super) fn listpack_bytes(&self) -> usize {
         match self.element {
             Element::Int(value) => size_with_backlen(listpack_integer_bytes(value)) as usize,
             Element::Bytes([b'0'..=b'9']) => size_with_backlen(1) as usize,
@@ -222,14 +222,14 @@ fn tail_bytes(before: usize) -> usize {
 
 /// Returns the encoded size of the first element.
 #[inline]
-pub fn first_element_size(bytes: &[u8]) -> usize {
+pub(crate) fn first_element_size(bytes: &[u8]) -> usize {
     let (head, body) = head_and_body_sizes(bytes);
     head + body + tail_bytes(head + body)
 }
 
 /// Returns the encoded size of the last element.
 #[inline]
-pub fn last_element_size(bytes: &[u8]) -> usize {
+pub(crate) fn last_element_size(bytes: &[u8]) -> usize {
     let end = bytes.len();
     match bytes[end - 1] {
         short @ ..TWO_BYTE_TAIL_TAG => usize::from(short) + 2,
@@ -243,7 +243,7 @@ pub fn last_element_size(bytes: &[u8]) -> usize {
 
 /// Decodes the first element of a non-empty sequence.
 #[inline]
-pub fn decode_first(bytes: &[u8]) -> DecodedElement<'_> {
+pub(super) fn decode_first(bytes: &[u8]) -> DecodedElement<'_> {
     let (head, body) = head_and_body_sizes(bytes);
     let raw = &bytes[..head + body + tail_bytes(head + body)];
     let value = &bytes[head..head + body];
@@ -254,14 +254,14 @@ pub fn decode_first(bytes: &[u8]) -> DecodedElement<'_> {
 
 /// Decodes the last element of a non-empty sequence.
 #[inline]
-pub fn decode_last(bytes: &[u8]) -> DecodedElement<'_> {
+pub(crate) fn decode_last(bytes: &[u8]) -> DecodedElement<'_> {
     decode_first(&bytes[bytes.len() - last_element_size(bytes)..])
 }
 
 /// Returns the byte offset of element `index` in a sequence of `count` elements, scanning from the nearer
 /// end. For `index == count`, returns the end offset.
 #[inline]
-pub fn offset_of_index(bytes: &[u8], count: usize, index: usize) -> usize {
+pub(super) fn offset_of_index(bytes: &[u8], count: usize, index: usize) -> usize {
     if index <= count / 2 {
         let mut at = 0;
         for _ in 0..index {
@@ -278,7 +278,7 @@ pub fn offset_of_index(bytes: &[u8], count: usize, index: usize) -> usize {
 }
 
 /// Returns the size that the elements would have in a Redis listpack.
-pub fn listpack_bytes(mut bytes: &[u8]) -> usize {
+pub(super) fn listpack_bytes(mut bytes: &[u8]) -> usize {
     let mut sum = 0;
     while !bytes.is_empty() {
         let decoded = decode_first(bytes);

@@ -16,7 +16,7 @@ pub struct Iter<'a> {
 
 /// Iterates over an encoded sequence from byte offset `offset`. Iteration to the right starts with the
 /// element that begins at `offset`. Iteration to the left starts with the element that ends there.
-pub fn iter_encoded(bytes: &[u8], offset: usize, towards: End) -> Iter<'_> {
+pub(crate) fn iter_encoded(bytes: &[u8], offset: usize, towards: End) -> Iter<'_> {
     let rest = if towards == End::Right { &bytes[offset..] } else { &bytes[..offset] };
     Iter { rest, towards, nodes: None }
 }

@@ -5,7 +5,7 @@
 const COUNTED_NODE_BYTES_MAX: usize = 8192;
 
 /// The size of a listpack's header and terminator.
-pub const LISTPACK_OVERHEAD_BYTES: usize = 7;
+pub(crate) const LISTPACK_OVERHEAD_BYTES: usize = 7;
 
 /// Redis's upper estimate of the overhead of one listpack entry.
 const ENTRY_OVERHEAD_BYTES: usize = 8;
@@ -47,13 +47,13 @@ impl Fill {
 
     /// Returns true if an element of this length needs a node of its own (a plain node).
     #[inline]
-    pub fn is_large_element(self, length: usize) -> bool {
+    pub(crate) fn is_large_element(self, length: usize) -> bool {
         length > self.bytes_max().unwrap_or(COUNTED_NODE_BYTES_MAX)
     }
 
     /// Returns true if a node can take another element of this length, by Redis's conservative estimate.
     #[inline]
-    pub fn allows_insert(self, listpack_bytes: usize, count: usize, length: usize) -> bool {
+    pub(crate) fn allows_insert(self, listpack_bytes: usize, count: usize, length: usize) -> bool {
         !self.is_large_element(length)
             && !self.is_exceeded(listpack_bytes + length + ENTRY_OVERHEAD_BYTES, count + 1)
     }
@@ -61,7 +61,7 @@ impl Fill {
     /// Returns true if a single-node list has shrunk to half the limit, so that it converts back to
     /// `listpack`.
     #[inline]
-    pub fn fits_half_limit(self, listpack_bytes: usize, count: usize) -> bool {
+    pub(crate) fn fits_half_limit(self, listpack_bytes: usize, count: usize) -> bool {
         match self.bytes_max() {
             Some(bytes_max) => listpack_bytes <= bytes_max / 2,
             None => count <= self.count_max() / 2,

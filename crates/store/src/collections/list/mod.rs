@@ -15,8 +15,10 @@ pub mod packed;
 mod remove;
 
 pub use element::{Element, EncodedElement};
-pub use iter::{Iter, iter_encoded};
-pub use limits::{Fill, LISTPACK_OVERHEAD_BYTES};
+pub use iter::Iter;
+pub(crate) use iter::iter_encoded;
+pub use limits::Fill;
+pub(crate) use limits::LISTPACK_OVERHEAD_BYTES;
 
 use pycluster_memory::SlabAllocator;
 
@@ -80,7 +82,7 @@ impl List {
 
     /// Appends a node of `count` encoded elements to a quicklist. For a plain node, `plain_length` is the
     /// length of its only element.
-    pub fn append_node(
+    pub(crate) fn append_node(
         &mut self,
         slabs: &mut SlabAllocator,
         elements: &[u8],
@@ -119,7 +121,7 @@ impl List {
 
     /// Iterates over the nodes, starting with the node whose first element is `index`. `index` may equal
     /// `len()`.
-    pub fn nodes_from(&self, index: usize) -> impl Iterator<Item = NodeView<'_>> {
+    pub(crate) fn nodes_from(&self, index: usize) -> impl Iterator<Item = NodeView<'_>> {
         let first = (index < self.len()).then(|| self.nodes.find(index).0);
         let positions = std::iter::successors(first, |at| self.nodes.next_position(*at));
         positions.map(|at| self.nodes.node(at)).map(|node| NodeView {
@@ -214,7 +216,7 @@ impl List {
 
     /// Moves a batch of nodes out of slabs that are being drained, starting with the node that holds
     /// element `index`. Returns the index of the next node's first element, or `None` after the last node.
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, index: usize) -> Option<usize> {
+    pub(crate) fn relocate(&mut self, slabs: &mut SlabAllocator, index: usize) -> Option<usize> {
         if index >= self.len() {
             return None;
         }

@@ -14,7 +14,7 @@ const DOUBLING_BYTES_MAX: usize = 4096;
 
 /// A sequence of encoded elements, non-empty except during construction. The node owns a slab block, and
 /// every method must be given the same allocator. Dropping a node without [`Node::free`] leaks the block.
-pub struct Node {
+pub(super) struct Node {
     block: NonNull<u8>,
     capacity: u32,
     /// The elements occupy bytes `start..end` of the block.
@@ -35,14 +35,14 @@ const PLAIN_FLAG: u32 = 1 << 31;
 
 impl Node {
     /// Creates an empty node with a capacity of at least `bytes`.
-    pub fn new(slabs: &mut SlabAllocator, bytes: usize) -> Self {
+    pub(super) fn new(slabs: &mut SlabAllocator, bytes: usize) -> Self {
         let capacity = SlabAllocator::usable_bytes(bytes.max(CAPACITY_MIN));
         let block = slabs.allocate(capacity);
         Self { block, capacity: to_u32(capacity), start: 0, end: 0, count: 0, listpack: 0 }
     }
 
     /// Creates a node with one element. If `plain` is true, the node accepts no other elements.
-    pub fn with_element(
+    pub(crate) fn with_element(
         slabs: &mut SlabAllocator,
         element: &EncodedElement<'_>,
         length: usize,
@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Creates a node from `count` encoded elements.
-    pub fn from_encoded(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
+    pub(super) fn from_encoded(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
         let mut node = Self::new(slabs, elements.len());
         node.splice(slabs, 0, 0, &[elements]);
         node.count = to_u32(count);
@@ -67,7 +67,7 @@ impl Node {
 
     /// Returns the encoded elements.
     #[inline]
-    pub fn elements(&self) -> &[u8] {
+    pub(super) fn elements(&self) -> &[u8] {
         // SAFETY: bytes `start..end` are inside the node's own block and initialised. They cannot be modified
         // or freed while `self` is borrowed.
         unsafe {
@@ -80,19 +80,19 @@ impl Node {
 
     /// Returns the number of elements.
     #[inline]
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.count as usize
     }
 
     /// Returns true for a plain node, which holds a single large element.
     #[inline]
-    pub fn is_plain(&self) -> bool {
+    pub(super) fn is_plain(&self) -> bool {
         self.listpack & PLAIN_FLAG != 0
     }
 
     /// Returns the size of the listpack that Redis would use for this node.
     #[inline]
-    pub fn listpack_bytes(&self) -> usize {
+    pub(super) fn listpack_bytes(&self) -> usize {
         if self.is_plain() {
             (self.listpack & !PLAIN_FLAG) as usize
         } else {
@@ -101,27 +101,27 @@ impl Node {
     }
 
     /// Returns the size of the block in bytes.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.capacity as usize
     }
 
     /// Returns the byte offset of element `index` in `elements()`. For `index == count()`, returns the end
     /// offset.
     #[inline]
-    pub fn offset_of_index(&self, index: usize) -> usize {
+    pub(super) fn offset_of_index(&self, index: usize) -> usize {
         offset_of_index(self.elements(), self.count(), index)
     }
 
     /// Inserts an element at byte offset `offset`, which must be an element boundary.
     #[inline]
-    pub fn insert(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &EncodedElement<'_>) {
+    pub(super) fn insert(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &EncodedElement<'_>) {
         self.splice(slabs, offset, 0, &element.pieces());
         self.count += 1;
         self.listpack += element.listpack_bytes() as u32;
     }
 
     /// Replaces the element at byte offset `offset`.
-    pub fn replace(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &EncodedElement<'_>) {
+    pub(super) fn replace(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &EncodedElement<'_>) {
         let old = decode_first(&self.elements()[offset..]);
         let (old_size, old_listpack) = (old.raw.len(), old.listpack_bytes());
         self.splice(slabs, offset, old_size, &element.pieces());
@@ -131,12 +131,12 @@ impl Node {
     }
 
     /// Marks the node as plain and records the length of its element.
-    pub fn set_plain_length(&mut self, length: usize) {
+    pub(crate) fn set_plain_length(&mut self, length: usize) {
         self.listpack = PLAIN_FLAG | to_u32(length);
     }
 
     /// Removes `count` elements starting at `index`. Returns the number of remaining elements.
-    pub fn remove(&mut self, slabs: &mut SlabAllocator, index: usize, count: usize) -> usize {
+    pub(super) fn remove(&mut self, slabs: &mut SlabAllocator, index: usize, count: usize) -> usize {
         let from = self.offset_of_index(index);
         let to = if count == 1 {
             from + first_element_size(&self.elements()[from..])
@@ -153,7 +153,7 @@ impl Node {
 
     /// Removes `limit` elements equal to `value`, after skipping the first `skip` matches. The node must
     /// contain that many matches.
-    pub fn remove_equal(
+    pub(super) fn remove_equal(
         &mut self,
         slabs: &mut SlabAllocator,
         value: &EncodedElement<'_>,
@@ -186,7 +186,7 @@ impl Node {
     }
 
     /// Returns the number of elements equal to `value`.
-    pub fn count_equal(&self, value: &EncodedElement<'_>) -> usize {
+    pub(crate) fn count_equal(&self, value: &EncodedElement<'_>) -> usize {
         let mut rest = self.elements();
         let mut equal = 0;
         while !rest.is_empty() {
@@ -198,7 +198,7 @@ impl Node {
     }
 
     /// Moves the elements from `index` onwards into a new node and returns it.
-    pub fn split_off(&mut self, slabs: &mut SlabAllocator, index: usize) -> Node {
+    pub(super) fn split_off(&mut self, slabs: &mut SlabAllocator, index: usize) -> Node {
         let offset = self.offset_of_index(index);
         let moved = &self.elements()[offset..];
         let moved_bytes = moved.len();
@@ -210,7 +210,7 @@ impl Node {
     }
 
     /// Appends the elements of `other` and frees it.
-    pub fn append(&mut self, slabs: &mut SlabAllocator, other: Node) {
+    pub(super) fn append(&mut self, slabs: &mut SlabAllocator, other: Node) {
         self.splice(slabs, self.elements().len(), 0, &[other.elements()]);
         self.count += other.count;
         self.listpack += other.listpack;
@@ -218,7 +218,7 @@ impl Node {
     }
 
     /// Releases spare capacity.
-    pub fn shrink_to_fit(&mut self, slabs: &mut SlabAllocator) {
+    pub(super) fn shrink_to_fit(&mut self, slabs: &mut SlabAllocator) {
         let bytes = self.elements().len();
         if SlabAllocator::usable_bytes(bytes.max(CAPACITY_MIN)) < self.capacity as usize {
             self.reallocate(slabs, bytes, 0, 0, 0, false);
@@ -226,14 +226,14 @@ impl Node {
     }
 
     /// Returns a copy in a newly allocated block.
-    pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Node {
+    pub(super) fn duplicate(&self, slabs: &mut SlabAllocator) -> Node {
         let mut copy = Self::new(slabs, self.elements().len());
         copy.splice(slabs, 0, 0, &[self.elements()]);
         Self { count: self.count, listpack: self.listpack, ..copy }
     }
 
     /// Moves the block if its slab is being drained.
-    pub fn relocate_block(&mut self, slabs: &mut SlabAllocator) {
+    pub(crate) fn relocate_block(&mut self, slabs: &mut SlabAllocator) {
         let mut moved = self.block;
         // SAFETY: the block is a live allocation of `slabs`, and `self.block` is the only pointer to it. That
         // pointer is updated below.
@@ -242,7 +242,7 @@ impl Node {
     }
 
     /// Frees the block.
-    pub fn free(self, slabs: &mut SlabAllocator) {
+    pub(super) fn free(self, slabs: &mut SlabAllocator) {
         // SAFETY: the block was allocated from `slabs` with size `capacity`. `self` is consumed, so the block
         // is not used or freed again.
         unsafe { slabs.free(self.block, self.capacity as usize) };

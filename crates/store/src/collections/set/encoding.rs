@@ -52,7 +52,7 @@ impl SetEncoding {
 
     /// Returns the encoding after adding `member` to a set of `count` members. `max_digits` returns the
     /// decimal length of the longest integer in the set.
-    pub fn after_adding(
+    pub(crate) fn after_adding(
         self,
         member: &[u8],
         count: usize,

@@ -3,7 +3,7 @@
 //! The first byte is the width in bytes (2, 4 or 8). The little-endian integers follow.
 
 /// The empty intset.
-pub const EMPTY_INTSET: [u8; 1] = [2];
+pub(crate) const EMPTY_INTSET: [u8; 1] = [2];
 
 /// Returns the number of integers.
 #[inline]
@@ -48,7 +48,7 @@ pub fn insert(set: &mut Vec<u8>, value: i64) -> bool {
 }
 
 /// Appends an intset of `integers`, which must be in ascending order, to `out`.
-pub fn extend_sorted(out: &mut Vec<u8>, integers: &[i64]) {
+pub(crate) fn extend_sorted(out: &mut Vec<u8>, integers: &[i64]) {
     let ends = [integers.first(), integers.last()];
     let width = ends.into_iter().flatten().map(|end| width_of(*end)).max().unwrap_or(2);
     out.push(width as u8);

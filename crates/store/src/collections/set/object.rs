@@ -45,7 +45,7 @@ impl SetObject {
     }
 
     /// See [`Object::relocate`](crate::collections::Object::relocate).
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
+    pub(crate) fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
         self.members.relocate(slabs, cursor, |_| ())
     }
 
@@ -77,7 +77,7 @@ impl SetObject {
     }
 
     /// Visits the next batch of members. See [`RecordTable::scan_batch`].
-    pub fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a [u8])) -> u64 {
+    pub(crate) fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a [u8])) -> u64 {
         self.members.scan_batch(cursor, visit)
     }
 

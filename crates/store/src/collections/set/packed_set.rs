@@ -11,7 +11,7 @@ use crate::collections::{Object, packed};
 use crate::keyspace::{KeyHasher, PackedCollection, ValueType};
 
 /// The first byte of a packed set of arbitrary strings.
-pub const STRINGS_TAG: u8 = 0;
+pub(crate) const STRINGS_TAG: u8 = 0;
 
 /// A packed set in an owned buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct PackedSet {
 }
 
 /// Returns the encoding that OBJECT ENCODING reports for a packed set.
-pub fn packed_encoding(bytes: &[u8], hashtable: bool) -> SetEncoding {
+pub(crate) fn packed_encoding(bytes: &[u8], hashtable: bool) -> SetEncoding {
     match (hashtable, bytes.first()) {
         (true, _) => SetEncoding::HashTable,
         (false, Some(&STRINGS_TAG)) => SetEncoding::ListPack,

@@ -4,12 +4,12 @@ use super::record::ScoredMember;
 
 /// A score mapped to an integer that sorts in the same order. Positive and negative zero map to the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ScoreKey(pub u64);
+pub(crate) struct ScoreKey(pub u64);
 
 impl ScoreKey {
     /// Returns the sort key of `score`, which must not be NaN.
     #[inline]
-    pub fn from_score(score: f64) -> Self {
+    pub(crate) fn from_score(score: f64) -> Self {
         // Adding zero turns negative zero into positive zero.
         let bits = (score + 0.0).to_bits();
         let sign = 1 << 63;
@@ -35,7 +35,7 @@ pub enum Boundary<'a> {
 impl Boundary<'_> {
     /// Returns the sort key of the boundary's score, or `None` for a lexicographic boundary.
     #[inline]
-    pub fn score_key(&self) -> Option<ScoreKey> {
+    pub(crate) fn score_key(&self) -> Option<ScoreKey> {
         match self {
             Self::BeforeScore(score) | Self::AfterScore(score) => Some(ScoreKey::from_score(*score)),
             Self::At(member) => Some(ScoreKey::from_score(member.score)),
@@ -45,7 +45,7 @@ impl Boundary<'_> {
 
     /// Returns true if the boundary is after `other`.
     #[inline]
-    pub fn is_after(&self, other: ScoredMember<'_>) -> bool {
+    pub(crate) fn is_after(&self, other: ScoredMember<'_>) -> bool {
         match self {
             Self::BeforeScore(score) => other.score < *score,
             Self::AfterScore(score) => other.score <= *score,

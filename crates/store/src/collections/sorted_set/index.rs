@@ -90,7 +90,7 @@ impl Index {
 
     /// Returns the entries of the leaf that holds the record at `rank`, and that record's index among those
     /// entries. Returns `None` if `rank` is out of range.
-    pub fn leaf_at(&self, mut rank: usize) -> Option<(&[Entry], usize)> {
+    pub(crate) fn leaf_at(&self, mut rank: usize) -> Option<(&[Entry], usize)> {
         let mut node = self.root.filter(|_| rank < self.len())?;
         for _ in 0..self.height {
             // SAFETY: the top `height` levels consist of live inner nodes, and `&self` prevents modification.
@@ -170,7 +170,7 @@ impl Index {
     ///
     /// # Safety
     /// `record` must be in the index, and no reference to it may exist during the call.
-    pub unsafe fn set_score(&mut self, slabs: &mut SlabAllocator, record: NonNull<u8>, score: f64) {
+    pub(crate) unsafe fn set_score(&mut self, slabs: &mut SlabAllocator, record: NonNull<u8>, score: f64) {
         // SAFETY: the caller guarantees that `record` is in the index, and indexed records are live.
         let old = unsafe { read_at(record) };
         let Some(Location { leaf, index, rank }) = self.locate(&Boundary::At(old)) else { return };

@@ -10,7 +10,7 @@ use super::leaf::Leaf;
 use super::record::read_at;
 
 /// Maximum number of children of an inner node.
-pub const CHILDREN_MAX: usize = 32;
+pub(crate) const CHILDREN_MAX: usize = 32;
 
 /// A node that is less than a quarter full is merged with a sibling, if the result is at most three quarters
 /// full.
@@ -18,7 +18,7 @@ const UNDERFULL_DIVISOR: usize = 4;
 
 /// A child node and the metadata that its parent stores for it.
 #[derive(Clone, Copy)]
-pub struct Child {
+pub(super) struct Child {
     pub node: NodePointer,
     /// Number of records in the subtree.
     pub count: u32,
@@ -30,11 +30,11 @@ pub struct Child {
 /// An untyped pointer to a node. The holder tracks the node's height, which determines its type: leaves have
 /// height 0.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct NodePointer(pub(super) NonNull<u8>);
+pub(super) struct NodePointer(pub(super) NonNull<u8>);
 
 impl NodePointer {
     /// Moves a leaf into a new slab block.
-    pub fn new_leaf(slabs: &mut SlabAllocator, leaf: Leaf) -> Self {
+    pub(crate) fn new_leaf(slabs: &mut SlabAllocator, leaf: Leaf) -> Self {
         let block = slabs.allocate(size_of::<Leaf>());
         // SAFETY: the block was just allocated with the size of `Leaf`, and slab blocks have the 8-byte
         // alignment that `Leaf` needs.
@@ -43,7 +43,7 @@ impl NodePointer {
     }
 
     /// Moves an inner node into a new slab block.
-    pub fn new_inner(slabs: &mut SlabAllocator, inner: Inner) -> Self {
+    pub(crate) fn new_inner(slabs: &mut SlabAllocator, inner: Inner) -> Self {
         let block = slabs.allocate(size_of::<Inner>());
         // SAFETY: the block was just allocated with the size of `Inner`, and slab blocks have the 8-byte
         // alignment that `Inner` needs.
@@ -54,7 +54,7 @@ impl NodePointer {
     /// # Safety
     /// The pointer must refer to a live leaf that is not modified during `'a`.
     #[inline]
-    pub unsafe fn leaf<'a>(self) -> &'a Leaf {
+    pub(crate) unsafe fn leaf<'a>(self) -> &'a Leaf {
         // SAFETY: the caller guarantees a live `Leaf` that is not modified during `'a`.
         unsafe { self.0.cast::<Leaf>().as_ref() }
     }
@@ -62,7 +62,7 @@ impl NodePointer {
     /// # Safety
     /// The pointer must refer to a live leaf with no other references to it during `'a`.
     #[inline]
-    pub unsafe fn leaf_mut<'a>(self) -> &'a mut Leaf {
+    pub(crate) unsafe fn leaf_mut<'a>(self) -> &'a mut Leaf {
         // SAFETY: the caller guarantees a live `Leaf` and exclusive access to it during `'a`.
         unsafe { self.0.cast::<Leaf>().as_mut() }
     }
@@ -70,7 +70,7 @@ impl NodePointer {
     /// # Safety
     /// The pointer must refer to a live inner node that is not modified during `'a`.
     #[inline]
-    pub unsafe fn inner<'a>(self) -> &'a Inner {
+    pub(super) unsafe fn inner<'a>(self) -> &'a Inner {
         // SAFETY: the caller guarantees a live `Inner` that is not modified during `'a`.
         unsafe { self.0.cast::<Inner>().as_ref() }
     }
@@ -78,7 +78,7 @@ impl NodePointer {
     /// # Safety
     /// The pointer must refer to a live inner node with no other references to it during `'a`.
     #[inline]
-    pub unsafe fn inner_mut<'a>(self) -> &'a mut Inner {
+    pub(crate) unsafe fn inner_mut<'a>(self) -> &'a mut Inner {
         // SAFETY: the caller guarantees a live `Inner` and exclusive access to it during `'a`.
         unsafe { self.0.cast::<Inner>().as_mut() }
     }
@@ -87,7 +87,7 @@ impl NodePointer {
     ///
     /// # Safety
     /// The pointer must refer to a live node of height `height`, and must not be used again.
-    pub unsafe fn free(self, slabs: &mut SlabAllocator, height: u8) {
+    pub(super) unsafe fn free(self, slabs: &mut SlabAllocator, height: u8) {
         let size = if height == 0 { size_of::<Leaf>() } else { size_of::<Inner>() };
         // SAFETY: `height` selects the size that `new_leaf` or `new_inner` allocated, and the caller does not
         // use the pointer again.
@@ -98,7 +98,7 @@ impl NodePointer {
     ///
     /// # Safety
     /// The pointer must refer to a live node of height `height` whose records are live.
-    pub unsafe fn summarize(self, height: u8) -> Child {
+    pub(crate) unsafe fn summarize(self, height: u8) -> Child {
         // SAFETY: the caller guarantees that the node and its records are live, and `height` determines the
         // node's type.
         unsafe {
@@ -118,7 +118,7 @@ impl NodePointer {
 
 /// An inner node with 1 to [`CHILDREN_MAX`] ordered children, all of the same height.
 #[repr(C)]
-pub struct Inner {
+pub(super) struct Inner {
     len: u16,
     counts: [u32; CHILDREN_MAX],
     orders: [ScoreKey; CHILDREN_MAX],
@@ -128,7 +128,7 @@ pub struct Inner {
 
 impl Inner {
     /// Creates a node with these children.
-    pub fn from_children(children: &[Child]) -> Self {
+    pub(crate) fn from_children(children: &[Child]) -> Self {
         let dangling = NonNull::dangling();
         let mut inner = Self {
             len: 0,
@@ -145,25 +145,25 @@ impl Inner {
 
     /// Returns the number of children.
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         usize::from(self.len)
     }
 
     /// Returns the record count of each child's subtree.
     #[inline]
-    pub fn counts(&self) -> &[u32] {
+    pub(super) fn counts(&self) -> &[u32] {
         &self.counts[..self.len()]
     }
 
     /// Returns the child pointers.
     #[inline]
-    pub fn nodes(&self) -> &[NodePointer] {
+    pub(super) fn nodes(&self) -> &[NodePointer] {
         &self.nodes[..self.len()]
     }
 
     /// Returns the child at `index` with its metadata.
     #[inline]
-    pub fn child(&self, index: usize) -> Child {
+    pub(super) fn child(&self, index: usize) -> Child {
         Child {
             node: self.nodes[index],
             count: self.counts[index],
@@ -174,7 +174,7 @@ impl Inner {
 
     /// Replaces the child at `index` and its metadata.
     #[inline]
-    pub fn set(&mut self, index: usize, child: Child) {
+    pub(super) fn set(&mut self, index: usize, child: Child) {
         self.nodes[index] = child.node;
         self.counts[index] = child.count;
         self.firsts[index] = child.first;
@@ -182,7 +182,7 @@ impl Inner {
     }
 
     /// Inserts a child. The node must not be full.
-    pub fn insert(&mut self, index: usize, child: Child) {
+    pub(super) fn insert(&mut self, index: usize, child: Child) {
         let len = self.len();
         self.nodes.copy_within(index..len, index + 1);
         self.counts.copy_within(index..len, index + 1);
@@ -193,7 +193,7 @@ impl Inner {
     }
 
     /// Removes a child.
-    pub fn remove(&mut self, index: usize) {
+    pub(super) fn remove(&mut self, index: usize) {
         let len = self.len();
         self.nodes.copy_within(index + 1..len, index);
         self.counts.copy_within(index + 1..len, index);
@@ -203,14 +203,14 @@ impl Inner {
     }
 
     /// Moves the children from `index` onwards into a new node and returns it.
-    pub fn split_off(&mut self, index: usize) -> Inner {
+    pub(super) fn split_off(&mut self, index: usize) -> Inner {
         let moved: Vec<Child> = (index..self.len()).map(|index| self.child(index)).collect();
         self.len = index as u16;
         Self::from_children(&moved)
     }
 
     /// Appends the children of the right sibling `other`. They must fit in this node.
-    pub fn append(&mut self, other: &Inner) {
+    pub(super) fn append(&mut self, other: &Inner) {
         for index in 0..other.len() {
             self.insert(self.len(), other.child(index));
         }
@@ -219,7 +219,7 @@ impl Inner {
     /// Returns the index of the child that contains `boundary`: the last child that starts before `boundary`,
     /// or else the first child.
     #[inline]
-    pub fn find(&self, boundary: &Boundary<'_>) -> usize {
+    pub(super) fn find(&self, boundary: &Boundary<'_>) -> usize {
         let order = boundary.score_key();
         let begins_before = |index: usize| match order {
             Some(order) if self.orders[index] != order => self.orders[index] < order,
@@ -242,7 +242,7 @@ impl Inner {
     /// Returns the index of the child that holds the record at `rank`, and the number of records in the
     /// preceding children. `rank` must be less than the sum of all counts.
     #[inline]
-    pub fn find_rank(&self, rank: usize) -> (usize, usize) {
+    pub(crate) fn find_rank(&self, rank: usize) -> (usize, usize) {
         let mut before = 0;
         for (index, count) in self.counts().iter().enumerate() {
             let through_child = before + *count as usize;
@@ -257,11 +257,11 @@ impl Inner {
 }
 
 /// Returns true if a node that uses `len` of its `max` slots should be merged with a sibling.
-pub fn is_underfull(len: usize, max: usize) -> bool {
+pub(crate) fn is_underfull(len: usize, max: usize) -> bool {
     len < max / UNDERFULL_DIVISOR
 }
 
 /// Returns true if two nodes with a combined length of `len` may be merged.
-pub fn can_merge(len: usize, max: usize) -> bool {
+pub(crate) fn can_merge(len: usize, max: usize) -> bool {
     len <= max - max / UNDERFULL_DIVISOR
 }

@@ -11,7 +11,7 @@ use super::boundary::{Boundary, ScoreKey};
 use super::record::{ScoredMember, read_at};
 
 /// Maximum number of entries in a leaf.
-pub const LEAF_ENTRIES_MAX: usize = 64;
+pub(crate) const LEAF_ENTRIES_MAX: usize = 64;
 
 const POINTER_BITS: u32 = 48;
 const POINTER_MASK: u64 = (1 << POINTER_BITS) - 1;
@@ -22,7 +22,7 @@ const TAG_SPAN_MIN: u64 = 0x2000;
 /// A record pointer (low 48 bits) and its tag (high 16 bits).
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(transparent)]
-pub struct Entry(u64);
+pub(crate) struct Entry(u64);
 
 impl Entry {
     #[inline]
@@ -34,7 +34,7 @@ impl Entry {
 
     /// Returns the record pointer.
     #[inline]
-    pub fn record(self) -> NonNull<u8> {
+    pub(crate) fn record(self) -> NonNull<u8> {
         let address = std::ptr::with_exposed_provenance_mut((self.0 & POINTER_MASK) as usize);
         NonNull::new(address).expect("entries are created from non-null pointers")
     }
@@ -44,7 +44,7 @@ impl Entry {
     /// # Safety
     /// The record must be live and not modified during `'a`.
     #[inline]
-    pub unsafe fn read<'a>(self) -> ScoredMember<'a> {
+    pub(crate) unsafe fn read<'a>(self) -> ScoredMember<'a> {
         // SAFETY: the caller guarantees that the record is live and not modified during `'a`.
         unsafe { read_at(self.record()) }
     }
@@ -57,7 +57,7 @@ impl Entry {
 
 /// Up to [`LEAF_ENTRIES_MAX`] ordered entries. Invariant: all of them point to live records.
 #[repr(C)]
-pub struct Leaf {
+pub(super) struct Leaf {
     /// The tag scale: `tag = (order - base) >> shift`, saturated to 16 bits.
     base: u64,
     shift: u8,
@@ -67,16 +67,16 @@ pub struct Leaf {
 
 impl Leaf {
     /// The empty leaf.
-    pub const EMPTY: Leaf = Leaf { base: 0, shift: 48, len: 0, entries: [Entry(0); LEAF_ENTRIES_MAX] };
+    pub(super) const EMPTY: Leaf = Leaf { base: 0, shift: 48, len: 0, entries: [Entry(0); LEAF_ENTRIES_MAX] };
 
     /// Returns the entries in order.
     #[inline]
-    pub fn entries(&self) -> &[Entry] {
+    pub(super) fn entries(&self) -> &[Entry] {
         &self.entries[..usize::from(self.len)]
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         usize::from(self.len)
     }
 
@@ -87,7 +87,7 @@ impl Leaf {
 
     /// Returns the number of entries before `boundary`.
     #[inline]
-    pub fn count_before(&self, boundary: &Boundary<'_>) -> usize {
+    pub(crate) fn count_before(&self, boundary: &Boundary<'_>) -> usize {
         let (low, high) = match boundary.score_key() {
             None => (0, self.len()),
             Some(order) => {
@@ -102,7 +102,7 @@ impl Leaf {
     }
 
     /// Inserts a record at `index`. The leaf must not be full.
-    pub fn insert(&mut self, index: usize, record: NonNull<u8>, order: ScoreKey) {
+    pub(super) fn insert(&mut self, index: usize, record: NonNull<u8>, order: ScoreKey) {
         let len = self.len();
         self.entries.copy_within(index..len, index + 1);
         self.entries[index] = Entry::new(record, self.tag_of(order));
@@ -114,7 +114,7 @@ impl Leaf {
     }
 
     /// Removes and returns the entry at `index`.
-    pub fn remove(&mut self, index: usize) -> Entry {
+    pub(super) fn remove(&mut self, index: usize) -> Entry {
         let removed = self.entries[index];
         let len = self.len();
         self.entries.copy_within(index + 1..len, index);
@@ -123,7 +123,7 @@ impl Leaf {
     }
 
     /// Moves the entries from `index` onwards into the empty leaf `other`.
-    pub fn split_into(&mut self, index: usize, other: &mut Leaf) {
+    pub(crate) fn split_into(&mut self, index: usize, other: &mut Leaf) {
         let moved = &self.entries[index..self.len()];
         other.entries[..moved.len()].copy_from_slice(moved);
         other.len = moved.len() as u16;
@@ -134,7 +134,7 @@ impl Leaf {
     }
 
     /// Appends the entries of the right sibling `other`. They must fit in this leaf.
-    pub fn append(&mut self, other: &Leaf) {
+    pub(super) fn append(&mut self, other: &Leaf) {
         let len = self.len();
         self.entries[len..len + other.len()].copy_from_slice(other.entries());
         self.len += other.len;
@@ -142,12 +142,12 @@ impl Leaf {
     }
 
     /// Updates the pointer of a relocated record.
-    pub fn set_record(&mut self, index: usize, record: NonNull<u8>) {
+    pub(crate) fn set_record(&mut self, index: usize, record: NonNull<u8>) {
         self.entries[index] = Entry::new(record, self.entries[index].tag());
     }
 
     /// Updates the tag after a score change that does not move the entry.
-    pub fn set_score_key(&mut self, index: usize, order: ScoreKey) {
+    pub(crate) fn set_score_key(&mut self, index: usize, order: ScoreKey) {
         self.entries[index] = Entry::new(self.entries[index].record(), self.tag_of(order));
     }
 

@@ -15,7 +15,8 @@ mod relocate;
 
 pub use boundary::Boundary;
 pub use iter::{Direction, IndexIter};
-pub use record::{ScoredMember, ScoredRecord};
+pub use record::ScoredMember;
+pub(crate) use record::ScoredRecord;
 
 use pycluster_memory::SlabAllocator;
 

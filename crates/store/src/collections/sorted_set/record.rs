@@ -19,7 +19,7 @@ pub struct ScoredMember<'a> {
 impl ScoredMember<'_> {
     /// Returns true if `self` sorts before `other`: by score, then by member.
     #[inline]
-    pub fn is_before(self, other: ScoredMember<'_>) -> bool {
+    pub(crate) fn is_before(self, other: ScoredMember<'_>) -> bool {
         self.score < other.score || (self.score == other.score && self.member < other.member)
     }
 
@@ -31,7 +31,7 @@ impl ScoredMember<'_> {
 }
 
 /// The [`Record`] format for sorted sets: the score, the member's compact length, and the member.
-pub struct ScoredRecord;
+pub(crate) struct ScoredRecord;
 
 // SAFETY: `write` stores the score, the length prefix and the member in exactly `size` bytes, and `read`
 // decodes the same layout.
@@ -72,7 +72,7 @@ unsafe impl Record for ScoredRecord {
 /// # Safety
 /// `pointer` must point to a live record that is not modified during `'a`.
 #[inline]
-pub unsafe fn read_at<'a>(pointer: NonNull<u8>) -> ScoredMember<'a> {
+pub(super) unsafe fn read_at<'a>(pointer: NonNull<u8>) -> ScoredMember<'a> {
     // SAFETY: the caller guarantees a live record, which consists of an aligned `f64`, a length prefix and
     // that many member bytes.
     unsafe {
@@ -89,7 +89,7 @@ pub unsafe fn read_at<'a>(pointer: NonNull<u8>) -> ScoredMember<'a> {
 /// # Safety
 /// `pointer` must point to a live record with no references to it.
 #[inline]
-pub unsafe fn write_score(pointer: NonNull<u8>, score: f64) {
+pub(crate) unsafe fn write_score(pointer: NonNull<u8>, score: f64) {
     // SAFETY: a record starts with an 8-byte-aligned `f64`, and the caller guarantees exclusive access.
     unsafe { pointer.cast::<f64>().write(score) };
 }

@@ -16,7 +16,7 @@ const LEAVES_PER_STEP: usize = 16;
 
 impl SortedSet {
     /// See [`Object::relocate`](crate::collections::Object::relocate).
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
+    pub(crate) fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
         if cursor & INDEX_PHASE_FLAG != 0 {
             let mut rank = (cursor & !INDEX_PHASE_FLAG) as usize;
             for _ in 0..LEAVES_PER_STEP {

@@ -34,7 +34,7 @@ pub(super) struct Block {
 
 impl Block {
     /// Creates an empty block with `names` as the field names in its header.
-    pub fn new<'n>(names: impl ExactSizeIterator<Item = &'n [u8]> + Clone) -> Self {
+    pub(super) fn new<'n>(names: impl ExactSizeIterator<Item = &'n [u8]> + Clone) -> Self {
         let bytes: usize = names.clone().map(<[u8]>::len).sum();
         let mut pack = Listpack::with_capacity(2 * bytes + (3 + names.len()) * ENTRY_OVERHEAD_BYTES);
         pack.append(|out| {
@@ -48,43 +48,43 @@ impl Block {
     }
 
     /// Creates a sealed block from a copy of an encoded listpack.
-    pub fn from_listpack(listpack: &[u8], live: u64, deleted_count: u64) -> Self {
+    pub(crate) fn from_listpack(listpack: &[u8], live: u64, deleted_count: u64) -> Self {
         Self { pack: BlockStorage::Sealed(SlabBytes::from_slice(listpack)), live, deleted_count }
     }
 
     /// Returns the number of live entries.
-    pub fn live(&self) -> u64 {
+    pub(super) fn live(&self) -> u64 {
         self.live
     }
 
     /// Returns the number of entries, including tombstones.
-    pub fn total_entries(&self) -> u64 {
+    pub(crate) fn total_entries(&self) -> u64 {
         self.live + self.deleted_count
     }
 
     /// Returns the encoded listpack.
-    pub fn bytes(&self) -> &[u8] {
+    pub(super) fn bytes(&self) -> &[u8] {
         self.pack.bytes()
     }
 
     /// Returns the allocated size of the listpack in bytes.
-    pub fn allocated_bytes(&self) -> usize {
+    pub(super) fn allocated_bytes(&self) -> usize {
         self.pack.allocated_bytes()
     }
 
     /// Moves the block if its slab is being drained.
-    pub fn relocate(&mut self) {
+    pub(crate) fn relocate(&mut self) {
         self.pack.relocate();
     }
 
     /// Releases spare capacity once no more entries are expected.
-    pub fn seal(&mut self) {
+    pub(crate) fn seal(&mut self) {
         self.pack.seal();
     }
 
     /// Appends an entry. `fields` alternates field names and values, and `master_id` is the block's master
     /// ID.
-    pub fn append<'w>(
+    pub(super) fn append<'w>(
         &mut self,
         master_id: StreamId,
         id: StreamId,
@@ -117,7 +117,7 @@ impl Block {
     }
 
     /// Parses the block header.
-    pub fn header(&self) -> BlockHeader {
+    pub(super) fn header(&self) -> BlockHeader {
         let pack = self.bytes();
         let deleted_count = listpack::next_offset(pack, FIRST_ELEMENT_OFFSET);
         let (count, names) = listpack::read_int(pack, listpack::next_offset(pack, deleted_count));
@@ -125,7 +125,7 @@ impl Block {
     }
 
     /// Marks the live entry at offset `at` as deleted.
-    pub fn delete(&mut self, at: usize) {
+    pub(super) fn delete(&mut self, at: usize) {
         let (flags, _) = listpack::read_int(self.bytes(), at);
         debug_assert!(flags & FLAG_DELETED == 0);
         // The encoded size of the flags does not change, so entry offsets stay valid.
@@ -135,7 +135,7 @@ impl Block {
 
     /// Deletes live entries from the front until `stop` returns true, and returns the number deleted. `stop`
     /// is called before every entry, including tombstones, with the entry's ID and the number deleted so far.
-    pub fn delete_from_front(
+    pub(crate) fn delete_from_front(
         &mut self,
         master_id: StreamId,
         mut stop: impl FnMut(StreamId, u64) -> bool,
@@ -158,7 +158,7 @@ impl Block {
     }
 
     /// Returns the ID of the last entry, even if it is deleted.
-    pub fn last_id(&self, master_id: StreamId) -> StreamId {
+    pub(super) fn last_id(&self, master_id: StreamId) -> StreamId {
         let at = RawEntry::start_before(self.bytes(), listpack::end_offset(self.bytes()));
         let entry = RawEntry::read(self.bytes(), master_id, self.header(), at);
         entry.expect("a block has at least one entry").id
@@ -185,7 +185,7 @@ impl BlockHeader {
     }
 
     /// Returns the offset of the first entry.
-    pub fn first_entry_offset(self, pack: &[u8]) -> usize {
+    pub(crate) fn first_entry_offset(self, pack: &[u8]) -> usize {
         let mut names = self.names(pack);
         names.by_ref().for_each(drop);
         listpack::next_offset(pack, names.at)
@@ -209,7 +209,7 @@ pub(super) struct RawEntry {
 impl RawEntry {
     /// Parses the entry at offset `at`. Returns `None` at the end of the block.
     #[inline]
-    pub fn read(pack: &[u8], master_id: StreamId, head: BlockHeader, at: usize) -> Option<Self> {
+    pub(super) fn read(pack: &[u8], master_id: StreamId, head: BlockHeader, at: usize) -> Option<Self> {
         if listpack::is_end(pack, at) {
             return None;
         }
@@ -231,7 +231,7 @@ impl RawEntry {
     }
 
     /// Returns the offset of the entry that ends at `end`.
-    pub fn start_before(pack: &[u8], end: usize) -> usize {
+    pub(crate) fn start_before(pack: &[u8], end: usize) -> usize {
         let mut at = listpack::previous_offset(pack, end);
         let (elements, _) = listpack::read_int(pack, at);
         for _ in 0..elements {
@@ -241,12 +241,12 @@ impl RawEntry {
     }
 
     #[inline]
-    pub fn is_deleted(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         self.flags & FLAG_DELETED != 0
     }
 
     /// Iterates over the entry's field names and values.
-    pub fn fields<'a>(&self, pack: &'a [u8], head: BlockHeader) -> Fields<'a> {
+    pub(super) fn fields<'a>(&self, pack: &'a [u8], head: BlockHeader) -> Fields<'a> {
         let elements = |at, left| Elements { pack, at, remaining: left };
         if self.flags & FLAG_SAME_NAMES != 0 {
             Fields { names: Some(head.names(pack)), values: elements(self.body, self.pairs) }

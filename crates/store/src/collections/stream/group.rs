@@ -23,7 +23,7 @@ pub struct ConsumerKey(u32);
 
 /// The owner of a pending entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PendingOwner {
+pub(crate) enum PendingOwner {
     /// The entry was released and has no owner. `release_seq` increases in order of release.
     Released { release_seq: u64 },
     Consumer {
@@ -36,7 +36,7 @@ pub enum PendingOwner {
 /// A pending entry: delivered but not yet acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingEntry {
-    pub holder: PendingOwner,
+    pub(crate) holder: PendingOwner,
     /// The delivery count.
     pub deliveries: u64,
 }
@@ -344,7 +344,7 @@ impl Group {
     }
 
     /// Returns true if the entry is undelivered or unacknowledged in this group.
-    pub fn needs_entry(&self, id: StreamId) -> bool {
+    pub(crate) fn needs_entry(&self, id: StreamId) -> bool {
         id > self.last_id || self.pending.contains_key(&id)
     }
 
@@ -408,7 +408,7 @@ fn increment_deliveries(deliveries: u64) -> u64 {
 
 impl Log {
     /// Returns the number of entries ever added up to and including `id`, if it can be determined.
-    pub fn position_of(&self, id: StreamId) -> Option<u64> {
+    pub(crate) fn position_of(&self, id: StreamId) -> Option<u64> {
         if self.entries_added == 0 {
             return Some(0);
         }

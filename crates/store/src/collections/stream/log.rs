@@ -90,7 +90,7 @@ impl Log {
 
     /// Moves a batch of blocks out of slabs that are being drained, starting with the first block whose
     /// master ID is at least `from`. Returns the master ID of the next block, if any.
-    pub fn relocate(&mut self, from: StreamId) -> Option<StreamId> {
+    pub(crate) fn relocate(&mut self, from: StreamId) -> Option<StreamId> {
         let mut blocks = self.blocks.range_mut(from..);
         blocks.by_ref().take(BLOCKS_PER_STEP).for_each(|(_, block)| block.relocate());
         blocks.next().map(|(id, _)| *id)
@@ -147,7 +147,13 @@ impl Log {
     /// `deleted_count` tombstones. The caller must set `last_id`, `max_deleted_id` and `entries_added`.
     ///
     /// The caller must have validated the listpack. A corrupt listpack makes later commands panic.
-    pub fn append_block(&mut self, master_id: StreamId, listpack: &[u8], live: u64, deleted_count: u64) {
+    pub(crate) fn append_block(
+        &mut self,
+        master_id: StreamId,
+        listpack: &[u8],
+        live: u64,
+        deleted_count: u64,
+    ) {
         let block = Block::from_listpack(listpack, live, deleted_count);
         self.block_bytes += block.allocated_bytes();
         self.blocks.insert(master_id, block);
@@ -196,7 +202,7 @@ impl Log {
     }
 
     /// Returns true if entries in `start..=end` may have been deleted individually.
-    pub fn may_have_gaps(&self, start: StreamId, end: StreamId) -> bool {
+    pub(crate) fn may_have_gaps(&self, start: StreamId, end: StreamId) -> bool {
         self.len > 0 && self.max_deleted_id != StreamId::MIN && (start..=end).contains(&self.max_deleted_id)
     }
 

@@ -18,11 +18,11 @@ use std::collections::btree_map::Entry as MapEntry;
 pub use super::listpack::Element;
 pub use entries::{Entries, Entry};
 pub use fields::Fields;
-pub use group::{Claim, Consumer, ConsumerKey, DELIVERIES_MAX, Group, PendingEntry, PendingOwner};
+pub use group::{Claim, Consumer, ConsumerKey, DELIVERIES_MAX, Group, PendingEntry};
 pub use id::{ID_TEXT_BYTES_MAX, ParsedId, StreamId};
 pub use log::{AppendError, BlockLimits, Log};
 pub use producers::{Producers, Retention};
-pub use references::{ReferencePolicy, StreamTrimResult};
+pub use references::ReferencePolicy;
 pub use trim::{TrimRequest, TrimResult, TrimThreshold};
 
 /// A stream. The log and the groups are separate fields, so that a group read can borrow the log while it

@@ -48,7 +48,7 @@ impl Producers {
     }
 
     /// Returns the number of tracked entries, including expired ones that have not been removed yet.
-    pub fn entries_len(&self) -> usize {
+    pub(crate) fn entries_len(&self) -> usize {
         self.by_age.len()
     }
 

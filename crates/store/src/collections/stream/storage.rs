@@ -15,7 +15,7 @@ pub(super) enum BlockStorage {
 impl BlockStorage {
     /// Returns the encoded listpack.
     #[inline]
-    pub fn bytes(&self) -> &[u8] {
+    pub(super) fn bytes(&self) -> &[u8] {
         match self {
             Self::Open(pack) => pack.bytes(),
             Self::Sealed(bytes) => bytes,
@@ -23,7 +23,7 @@ impl BlockStorage {
     }
 
     /// Returns the allocated size in bytes.
-    pub fn allocated_bytes(&self) -> usize {
+    pub(super) fn allocated_bytes(&self) -> usize {
         match self {
             Self::Open(pack) => pack.allocated_bytes(),
             Self::Sealed(bytes) => bytes.allocated_bytes(),
@@ -31,14 +31,14 @@ impl BlockStorage {
     }
 
     /// Moves the listpack into a slab without spare capacity, once no more appends are expected.
-    pub fn seal(&mut self) {
+    pub(crate) fn seal(&mut self) {
         if let Self::Open(pack) = self {
             *self = Self::Sealed(SlabBytes::from_slice(pack.bytes()));
         }
     }
 
     /// Moves the listpack if its slab is being drained.
-    pub fn relocate(&mut self) {
+    pub(crate) fn relocate(&mut self) {
         if let Self::Sealed(bytes) = self {
             bytes.relocate();
         }
@@ -46,7 +46,7 @@ impl BlockStorage {
 
     /// Returns the listpack for appending, unsealing it if necessary.
     #[inline]
-    pub fn unseal(&mut self) -> &mut Listpack {
+    pub(crate) fn unseal(&mut self) -> &mut Listpack {
         if let Self::Sealed(bytes) = self {
             *self = Self::Open(Listpack::from_bytes(bytes));
         }
@@ -57,7 +57,7 @@ impl BlockStorage {
     }
 
     /// Replaces the integer at offset `at`.
-    pub fn set_int(&mut self, at: usize, value: i64) {
+    pub(crate) fn set_int(&mut self, at: usize, value: i64) {
         match self {
             Self::Open(pack) => pack.set_int(at, value),
             Self::Sealed(bytes) => {

@@ -7,7 +7,7 @@ use super::node::{FAN_OUT, FAN_OUT_BITS, Node};
 use crate::keyspace::cell::{Cell, ORDER_BITS};
 
 /// A callback that moves a cell's record if necessary and returns the updated cell.
-pub type Relocate<'a> = &'a mut dyn FnMut(&mut SlabAllocator, Cell) -> Cell;
+pub(super) type Relocate<'a> = &'a mut dyn FnMut(&mut SlabAllocator, Cell) -> Cell;
 
 impl Table {
     /// Calls `relocate` on each cell of the segment at position `from`, and moves the segment's array and its
@@ -15,7 +15,12 @@ impl Table {
     /// the last.
     ///
     /// The order and flags of the cells are preserved.
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, from: u64, relocate: Relocate<'_>) -> Option<u64> {
+    pub(crate) fn relocate(
+        &mut self,
+        slabs: &mut SlabAllocator,
+        from: u64,
+        relocate: Relocate<'_>,
+    ) -> Option<u64> {
         self.0.relocate(slabs, 0, 0, from, relocate)
     }
 }

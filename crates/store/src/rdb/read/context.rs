@@ -20,7 +20,7 @@ pub struct LoadLimits {
 }
 
 /// The context for building values: the keyspace's allocator and hasher, and the limits.
-pub struct BuildContext<'a> {
+pub(super) struct BuildContext<'a> {
     pub slabs: &'a mut SlabAllocator,
     pub hasher: &'a KeyHasher,
     pub limits: &'a LoadLimits,
@@ -30,7 +30,7 @@ pub struct BuildContext<'a> {
 
 impl<'a> BuildContext<'a> {
     /// Runs `build` with a context that borrows from `keyspace`.
-    pub fn with_keyspace<T>(
+    pub(crate) fn with_keyspace<T>(
         keyspace: &mut Keyspace,
         limits: &LoadLimits,
         expired_before_ms: i64,

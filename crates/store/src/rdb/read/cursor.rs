@@ -6,7 +6,7 @@ use crate::rdb::{lzf, opcode};
 
 /// The reason why a parsing step did not complete.
 #[derive(Debug, PartialEq, Eq)]
-pub enum StopReason {
+pub(super) enum StopReason {
     /// The step needs at least this many bytes, counted from its start. It had no effect and must be retried.
     Incomplete(usize),
     Invalid(RdbErrorKind),
@@ -19,11 +19,11 @@ impl From<RdbErrorKind> for StopReason {
 }
 
 /// The result of a parsing step, or of part of one.
-pub type Step<T> = Result<T, StopReason>;
+pub(super) type Step<T> = Result<T, StopReason>;
 
 /// A read position in the available bytes.
 #[derive(Clone, Debug)]
-pub struct Cursor<'a> {
+pub(super) struct Cursor<'a> {
     bytes: &'a [u8],
     position: usize,
     /// Maximum accepted string length, in bytes.
@@ -39,25 +39,25 @@ enum Length {
 
 impl<'a> Cursor<'a> {
     /// Creates a cursor at the start of `bytes`.
-    pub fn new(bytes: &'a [u8], string_bytes_max: u64) -> Self {
+    pub(super) fn new(bytes: &'a [u8], string_bytes_max: u64) -> Self {
         Self { bytes, position: 0, string_bytes_max }
     }
 
     /// Returns the number of bytes read so far.
     #[inline]
-    pub fn position(&self) -> usize {
+    pub(super) fn position(&self) -> usize {
         self.position
     }
 
     /// Returns true if all available bytes have been read.
     #[inline]
-    pub fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.position == self.bytes.len()
     }
 
     /// Reads the next `count` bytes.
     #[inline]
-    pub fn take(&mut self, count: usize) -> Step<&'a [u8]> {
+    pub(super) fn take(&mut self, count: usize) -> Step<&'a [u8]> {
         match self.bytes[self.position..].get(..count) {
             Some(taken) => {
                 self.position += count;
@@ -68,13 +68,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the available bytes: at least one, and at most `count_max`.
-    pub fn take_available(&mut self, count_max: u64) -> Step<&'a [u8]> {
+    pub(crate) fn take_available(&mut self, count_max: u64) -> Step<&'a [u8]> {
         let available = (self.bytes.len() - self.position) as u64;
         self.take(available.min(count_max).max(1) as usize)
     }
 
     /// Rewinds to the start and reads `count` bytes.
-    pub fn take_from_start(&mut self, count: usize) -> Step<&'a [u8]> {
+    pub(crate) fn take_from_start(&mut self, count: usize) -> Step<&'a [u8]> {
         self.position = 0;
         self.take(count)
     }
@@ -86,24 +86,24 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline]
-    pub fn read_byte(&mut self) -> Step<u8> {
+    pub(crate) fn read_byte(&mut self) -> Step<u8> {
         Ok(self.take(1)?[0])
     }
 
     /// Reads a little-endian 64-bit integer, such as a time in milliseconds.
-    pub fn read_i64(&mut self) -> Step<i64> {
+    pub(crate) fn read_i64(&mut self) -> Step<i64> {
         Ok(i64::from_le_bytes(self.read_array()?))
     }
 
-    pub fn read_i32(&mut self) -> Step<i32> {
+    pub(crate) fn read_i32(&mut self) -> Step<i32> {
         Ok(i32::from_le_bytes(self.read_array()?))
     }
 
-    pub fn read_f64(&mut self) -> Step<f64> {
+    pub(crate) fn read_f64(&mut self) -> Step<f64> {
         Ok(f64::from_le_bytes(self.read_array()?))
     }
 
-    pub fn read_u64_be(&mut self) -> Step<u64> {
+    pub(crate) fn read_u64_be(&mut self) -> Step<u64> {
         Ok(u64::from_be_bytes(self.read_array()?))
     }
 
@@ -124,7 +124,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads a number in the RDB length encoding.
     #[inline]
-    pub fn read_length(&mut self) -> Step<u64> {
+    pub(crate) fn read_length(&mut self) -> Step<u64> {
         match self.read_length_or_encoding()? {
             Length::Bytes(length) => Ok(length),
             Length::Encoded(_) => {
@@ -135,7 +135,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads a string. A compressed string is decompressed into `buffer`.
     #[inline]
-    pub fn read_string<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>>
+    pub(crate) fn read_string<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>>
     where
         'a: 'b,
     {

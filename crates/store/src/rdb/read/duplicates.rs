@@ -6,18 +6,18 @@ use crate::keyspace::KeyHasher;
 
 /// A hash set that stores the positions of the elements seen so far.
 #[derive(Debug, Default)]
-pub struct DuplicateDetector(HashTable<u32>);
+pub(super) struct DuplicateDetector(HashTable<u32>);
 
 impl DuplicateDetector {
     #[inline]
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.0.clear();
     }
 
     /// Records the element `element` at position `position`. Returns false if it is a duplicate. `element_at`
     /// returns the element at a position.
     #[inline]
-    pub fn add<'w>(
+    pub(super) fn add<'w>(
         &mut self,
         hasher: &KeyHasher,
         element: &[u8],

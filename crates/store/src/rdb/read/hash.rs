@@ -16,7 +16,7 @@ const NO_LIMITS: HashLimits = HashLimits { entries: usize::MAX, value_bytes: usi
 
 /// A hash that is being built.
 #[derive(Debug, Default)]
-pub struct HashLoader {
+pub(super) struct HashLoader {
     /// True if `OBJECT ENCODING` will report `hashtable`.
     hashtable: bool,
     /// The fields and values in packed form, until the hash is converted to an object.
@@ -30,7 +30,7 @@ pub struct HashLoader {
 
 impl HashLoader {
     /// Starts a new, empty hash.
-    pub fn start(&mut self, hashtable: bool) {
+    pub(super) fn start(&mut self, hashtable: bool) {
         self.hashtable = hashtable;
         self.packed.clear();
         (self.count, self.expired) = (0, 0);
@@ -42,7 +42,7 @@ impl HashLoader {
     ///
     /// # Errors
     /// Fails on a duplicate field.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         context: &mut BuildContext<'_>,
         name: RdbString<'_>,
@@ -59,7 +59,7 @@ impl HashLoader {
     ///
     /// # Errors
     /// Fails on a duplicate field.
-    pub fn add_expiring(
+    pub(crate) fn add_expiring(
         &mut self,
         context: &mut BuildContext<'_>,
         name: RdbString<'_>,
@@ -78,7 +78,7 @@ impl HashLoader {
     ///
     /// # Errors
     /// Fails on an error from `elements`, a name without a value, or a duplicate field.
-    pub fn add_all<'t>(
+    pub(super) fn add_all<'t>(
         &mut self,
         context: &mut BuildContext<'_>,
         mut elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
@@ -100,7 +100,7 @@ impl HashLoader {
     ///
     /// # Errors
     /// Fails like [`add_all`](Self::add_all), or on a missing or invalid expiry.
-    pub fn add_all_expiring<'t>(
+    pub(crate) fn add_all_expiring<'t>(
         &mut self,
         context: &mut BuildContext<'_>,
         mut elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
@@ -150,7 +150,7 @@ impl HashLoader {
     }
 
     /// Returns the finished hash. It has the `hashtable` encoding if it exceeds the listpack limits.
-    pub fn finish(&mut self, limits: &HashLimits) -> BuiltValue<'_> {
+    pub(super) fn finish(&mut self, limits: &HashLimits) -> BuiltValue<'_> {
         if self.count == 0 {
             return if self.expired > 0 { BuiltValue::Expired } else { BuiltValue::Empty };
         }
@@ -171,7 +171,7 @@ impl HashLoader {
     }
 
     /// Frees the partially built hash.
-    pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
+    pub(super) fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut object) = self.object.take() {
             object.free_step(slabs, usize::MAX);
         }

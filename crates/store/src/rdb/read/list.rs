@@ -12,7 +12,7 @@ use crate::keyspace::{NewValue, ValueType};
 
 /// A list that is being built, from single elements or from complete quicklist nodes.
 #[derive(Debug, Default)]
-pub struct ListLoader {
+pub(super) struct ListLoader {
     /// The count and the elements in packed form, until the list is converted to an object.
     packed: Vec<u8>,
     count: usize,
@@ -25,7 +25,7 @@ pub struct ListLoader {
 
 impl ListLoader {
     /// Starts a new, empty list.
-    pub fn start(&mut self) {
+    pub(super) fn start(&mut self) {
         self.packed.clear();
         self.packed.extend_from_slice(&[0; PackedList::COUNT_BYTES]);
         self.count = 0;
@@ -34,7 +34,7 @@ impl ListLoader {
     }
 
     /// Appends an element.
-    pub fn push(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) {
+    pub(super) fn push(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
         if self.list.is_none() {
@@ -67,7 +67,7 @@ impl ListLoader {
     ///
     /// # Errors
     /// Returns the first error from `elements`.
-    pub fn push_node<'t>(
+    pub(crate) fn push_node<'t>(
         &mut self,
         context: &mut BuildContext<'_>,
         elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
@@ -93,7 +93,7 @@ impl ListLoader {
     }
 
     /// Appends a plain node, which holds exactly one element.
-    pub fn push_plain_node(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) {
+    pub(crate) fn push_plain_node(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
         self.node.clear();
@@ -103,7 +103,7 @@ impl ListLoader {
     }
 
     /// Returns the finished list.
-    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> BuiltValue<'_> {
+    pub(super) fn finish(&mut self, context: &mut BuildContext<'_>) -> BuiltValue<'_> {
         if self.list.is_none() {
             if self.count == 0 {
                 return BuiltValue::Empty;
@@ -125,7 +125,7 @@ impl ListLoader {
     }
 
     /// Frees the partially built list.
-    pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
+    pub(super) fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut list) = self.list.take() {
             list.free_step(slabs, usize::MAX);
         }

@@ -16,7 +16,7 @@ const TRUNCATED_ERROR: RdbErrorKind =
 
 /// An iterator over a listpack's elements. It yields an error where the listpack is malformed.
 #[derive(Clone, Debug)]
-pub struct Listpack<'a> {
+pub(crate) struct Listpack<'a> {
     pack: &'a [u8],
     at: usize,
     /// The number of remaining elements, if the header has a count.
@@ -28,7 +28,7 @@ impl<'a> Listpack<'a> {
     ///
     /// # Errors
     /// Fails if the header or the terminator is invalid.
-    pub fn new(pack: &'a [u8]) -> Result<Self, RdbErrorKind> {
+    pub(crate) fn new(pack: &'a [u8]) -> Result<Self, RdbErrorKind> {
         let [a, b, c, d, low, high, ..] = *pack else {
             return Err(RdbErrorKind::Malformed("listpack is shorter than its header"));
         };
@@ -43,7 +43,7 @@ impl<'a> Listpack<'a> {
     }
 
     /// Returns the offset of the next element.
-    pub fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         self.at
     }
 

@@ -509,7 +509,7 @@ impl Loader {
     }
 
     /// Returns the auxiliary fields in file order, such as `redis-ver` and `repl-id`.
-    pub fn aux_fields(&self) -> &[(Vec<u8>, Vec<u8>)] {
+    pub(crate) fn aux_fields(&self) -> &[(Vec<u8>, Vec<u8>)] {
         &self.aux
     }
 
@@ -545,6 +545,6 @@ impl std::fmt::Debug for Loader {
 
 /// Returns true if this RDB version can be loaded. With `allow_newer`, unknown newer versions are accepted
 /// too.
-pub fn supports_version(version: u32, valkey: bool, allow_newer: bool) -> bool {
+pub(crate) fn supports_version(version: u32, valkey: bool, allow_newer: bool) -> bool {
     versions::is_known(version, valkey) || allow_newer && versions::is_newer_than_known(version, valkey)
 }

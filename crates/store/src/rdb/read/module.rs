@@ -11,14 +11,14 @@ use crate::rdb::modules::loadable_type;
 use crate::rdb::opcode;
 
 /// The length of the ID of a module's key metadata class.
-pub const METADATA_CLASS_BYTES: usize = 4;
+pub(crate) const METADATA_CLASS_BYTES: usize = 4;
 
 /// A loader may choose to receive a string of at least this length in parts.
 const LONG_STRING_BYTES_MIN: u64 = 64 << 10;
 
 /// Builds a value of an extension type, one field or part of a long string per step.
 #[derive(Debug, Default)]
-pub struct ModuleValueLoader {
+pub(super) struct ModuleValueLoader {
     loader: Option<Box<dyn ExtensionLoader>>,
     /// The missing length of a string that the loader receives in parts.
     string_bytes_left: u64,
@@ -27,14 +27,14 @@ pub struct ModuleValueLoader {
 
 impl ModuleValueLoader {
     /// Starts a value with the module type ID `id`. Returns false if no registered type can load it.
-    pub fn start(&mut self, id: u64) -> bool {
+    pub(super) fn start(&mut self, id: u64) -> bool {
         self.loader = loadable_type(id).map(|(value_type, version)| (value_type.new_loader)(version));
         self.string_bytes_left = 0;
         self.loader.is_some()
     }
 
     /// Reads one field. Returns true at the end marker.
-    pub fn step(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<bool> {
+    pub(super) fn step(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<bool> {
         let loader = self.loader.as_mut().expect("a value has been started");
         if self.string_bytes_left > 0 {
             let part = cursor.take_available(self.string_bytes_left)?;
@@ -57,7 +57,7 @@ impl ModuleValueLoader {
     }
 
     /// Returns the value after its end marker.
-    pub fn finish(&mut self) -> Result<BuiltValue<'_>, RdbErrorKind> {
+    pub(super) fn finish(&mut self) -> Result<BuiltValue<'_>, RdbErrorKind> {
         let loader = self.loader.take().expect("a value has been started");
         let value = loader.finish().map_err(RdbErrorKind::Malformed)?;
         Ok(BuiltValue::Value(NewValue::from_extension(value, &mut self.packed)))
@@ -65,7 +65,7 @@ impl ModuleValueLoader {
 }
 
 /// Skips one field. Returns false at the end marker.
-pub fn skip_module_item(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<bool> {
+pub(crate) fn skip_module_item(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<bool> {
     Ok(read_field(cursor, buffer, &mut itoa::Buffer::new())?.is_some())
 }
 

@@ -131,7 +131,7 @@ fn read_type(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer, valkey: bool) -
 
 /// Parses consecutive function library records and returns their source code. Returns `None` on any other
 /// data.
-pub fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub(crate) fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut cursor = Cursor::new(bytes, LIBRARY_BYTES_MAX);
     let mut buffer = StringBuffer::default();
     let mut libraries = Vec::new();
@@ -144,7 +144,7 @@ pub fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
 }
 
 /// Validates the footer. Returns the bytes before it, and whether the version uses Valkey's numbering.
-pub fn check_footer(payload: &[u8], allow_newer_versions: bool) -> Option<(&[u8], bool)> {
+pub(crate) fn check_footer(payload: &[u8], allow_newer_versions: bool) -> Option<(&[u8], bool)> {
     let (body, checksum) = payload.split_last_chunk::<{ opcode::CHECKSUM_BYTES }>()?;
     let (value, version) = body.split_last_chunk::<2>()?;
     let version = u32::from(u16::from_le_bytes(*version));

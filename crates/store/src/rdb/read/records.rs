@@ -70,7 +70,7 @@ pub struct LoadCounts {
 
 /// Attributes of the next key, from the records that precede it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Attributes {
+pub(super) struct Attributes {
     pub expiry_ms: Option<i64>,
     pub idle_s: Option<u64>,
     pub frequency: Option<u8>,
@@ -80,7 +80,7 @@ pub struct Attributes {
 
 /// Stores and counts keys.
 #[derive(Debug)]
-pub struct KeySink {
+pub(super) struct KeySink {
     pub options: LoadOptions,
     pub db: usize,
     pub attributes: Attributes,
@@ -93,7 +93,7 @@ impl KeySink {
     /// # Errors
     /// Fails if the key already exists.
     #[inline]
-    pub fn store<T: LoadTarget>(
+    pub(super) fn store<T: LoadTarget>(
         &mut self,
         target: &mut T,
         key: &[u8],

@@ -15,7 +15,7 @@ const DUPLICATE_MEMBER_ERROR: RdbErrorKind = RdbErrorKind::Malformed("duplicate 
 
 /// A set that is being built.
 #[derive(Debug)]
-pub struct SetLoader {
+pub(super) struct SetLoader {
     /// The encoding that `OBJECT ENCODING` will report.
     encoding: SetEncoding,
     /// The members in input order, as long as all of them are integers.
@@ -44,7 +44,7 @@ impl Default for SetLoader {
 
 impl SetLoader {
     /// Starts a new, empty set.
-    pub fn start(&mut self, encoding: SetEncoding) {
+    pub(super) fn start(&mut self, encoding: SetEncoding) {
         self.encoding = encoding;
         self.integers.clear();
         self.packed.clear();
@@ -55,7 +55,7 @@ impl SetLoader {
     }
 
     /// Starts a new set that will have `count` members.
-    pub fn start_with_count(&mut self, count: u64, limits: &SetLimits) {
+    pub(crate) fn start_with_count(&mut self, count: u64, limits: &SetLimits) {
         let is_large = count > limits.intset_entries as u64;
         self.start(if is_large { SetEncoding::HashTable } else { SetEncoding::IntSet });
     }
@@ -64,7 +64,11 @@ impl SetLoader {
     ///
     /// # Errors
     /// Fails on a duplicate member.
-    pub fn add(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) -> Result<(), RdbErrorKind> {
+    pub(super) fn add(
+        &mut self,
+        context: &mut BuildContext<'_>,
+        text: RdbString<'_>,
+    ) -> Result<(), RdbErrorKind> {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
         self.longest = self.longest.max(bytes.len());
@@ -95,7 +99,7 @@ impl SetLoader {
     ///
     /// # Errors
     /// Fails on a duplicate member.
-    pub fn push(&mut self, context: &mut BuildContext<'_>, member: &[u8]) -> Result<(), RdbErrorKind> {
+    pub(super) fn push(&mut self, context: &mut BuildContext<'_>, member: &[u8]) -> Result<(), RdbErrorKind> {
         self.count += 1;
         if self.object.is_none() {
             let at = self.packed.len();
@@ -123,7 +127,7 @@ impl SetLoader {
     ///
     /// # Errors
     /// Fails if the intset is malformed.
-    pub fn add_intset(&mut self, set: &[u8]) -> Result<(), RdbErrorKind> {
+    pub(crate) fn add_intset(&mut self, set: &[u8]) -> Result<(), RdbErrorKind> {
         let [a, b, c, d, e, f, g, h, values @ ..] = set else {
             return Err(RdbErrorKind::Malformed("intset is shorter than its header"));
         };
@@ -150,7 +154,7 @@ impl SetLoader {
     ///
     /// # Errors
     /// Fails on a duplicate integer.
-    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> Result<BuiltValue<'_>, RdbErrorKind> {
+    pub(super) fn finish(&mut self, context: &mut BuildContext<'_>) -> Result<BuiltValue<'_>, RdbErrorKind> {
         if self.encoding == SetEncoding::IntSet {
             if self.integers.is_empty() {
                 return Ok(BuiltValue::Empty);
@@ -197,7 +201,7 @@ impl SetLoader {
     }
 
     /// Frees the partially built set.
-    pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
+    pub(super) fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut object) = self.object.take() {
             object.free_step(slabs, usize::MAX);
         }

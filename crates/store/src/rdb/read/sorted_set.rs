@@ -30,7 +30,7 @@ impl BufferedMember {
 
 /// A sorted set that is being built.
 #[derive(Debug, Default)]
-pub struct SortedSetLoader {
+pub(super) struct SortedSetLoader {
     /// The buffered members, until the set is converted to an object.
     buffered: Vec<BufferedMember>,
     members: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct SortedSetLoader {
 
 impl SortedSetLoader {
     /// Starts a new, empty sorted set.
-    pub fn start(&mut self) {
+    pub(super) fn start(&mut self) {
         self.buffered.clear();
         self.members.clear();
         self.duplicates.clear();
@@ -50,7 +50,7 @@ impl SortedSetLoader {
     }
 
     /// Starts a new sorted set that will have `count` members.
-    pub fn start_with_count(&mut self, count: u64, context: &mut BuildContext<'_>) {
+    pub(crate) fn start_with_count(&mut self, count: u64, context: &mut BuildContext<'_>) {
         self.start();
         if count > context.limits.zset_entries as u64 {
             self.set = Some(SortedSet::new(context.hasher, true));
@@ -61,7 +61,7 @@ impl SortedSetLoader {
     ///
     /// # Errors
     /// Fails on a duplicate member or a NaN score.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         context: &mut BuildContext<'_>,
         member: RdbString<'_>,
@@ -121,7 +121,7 @@ impl SortedSetLoader {
     ///
     /// # Errors
     /// Fails on an error from `elements`, a member without a score, a duplicate member or an invalid score.
-    pub fn add_all<'t>(
+    pub(super) fn add_all<'t>(
         &mut self,
         context: &mut BuildContext<'_>,
         mut elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
@@ -136,7 +136,7 @@ impl SortedSetLoader {
     }
 
     /// Returns the finished sorted set.
-    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> BuiltValue<'_> {
+    pub(super) fn finish(&mut self, context: &mut BuildContext<'_>) -> BuiltValue<'_> {
         if self.set.is_none() {
             if self.buffered.is_empty() {
                 return BuiltValue::Empty;
@@ -162,7 +162,7 @@ impl SortedSetLoader {
     }
 
     /// Frees the partially built sorted set.
-    pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
+    pub(super) fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut set) = self.set.take() {
             set.free_step(slabs, usize::MAX);
         }
@@ -173,7 +173,7 @@ impl SortedSetLoader {
 ///
 /// # Errors
 /// Fails if the string is not a number.
-pub fn parse_score(text: RdbString<'_>) -> Result<f64, RdbErrorKind> {
+pub(super) fn parse_score(text: RdbString<'_>) -> Result<f64, RdbErrorKind> {
     match text {
         RdbString::Int(value) => Ok(value as f64),
         RdbString::Bytes(bytes) => {

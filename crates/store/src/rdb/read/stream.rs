@@ -11,7 +11,7 @@ use crate::keyspace::NewValue;
 
 /// The revisions of the stream format. Each adds fields to the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StreamVersion {
+pub(super) enum StreamVersion {
     First,
     /// Adds the first ID, the max deleted ID, the entries-added counter and each group's entries-read
     /// counter.
@@ -71,7 +71,7 @@ struct PendingEntry {
 
 /// A stream that is being built.
 #[derive(Debug)]
-pub struct StreamLoader {
+pub(super) struct StreamLoader {
     version: StreamVersion,
     state: State,
     stream: Box<Stream>,
@@ -107,12 +107,12 @@ impl Default for StreamLoader {
 
 impl StreamLoader {
     /// Starts a new stream that has `blocks` listpack nodes.
-    pub fn start(&mut self, version: StreamVersion, blocks: u64) {
+    pub(super) fn start(&mut self, version: StreamVersion, blocks: u64) {
         *self = Self { version, state: State::Blocks { remaining: blocks }, ..Self::default() };
     }
 
     /// Reads the next item. Returns true when the stream is complete.
-    pub fn step(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [StringBuffer; 2]) -> Step<bool> {
+    pub(super) fn step(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [StringBuffer; 2]) -> Step<bool> {
         let state = match self.state {
             State::Blocks { remaining: 0 } => State::Counters,
             State::Blocks { remaining } => {
@@ -342,7 +342,7 @@ impl StreamLoader {
     }
 
     /// Returns the finished stream.
-    pub fn finish(&mut self) -> BuiltValue<'static> {
+    pub(super) fn finish(&mut self) -> BuiltValue<'static> {
         self.pending = Vec::new();
         BuiltValue::Value(NewValue::Object(Box::new(Object::Stream(std::mem::take(&mut self.stream)))))
     }

@@ -22,7 +22,7 @@ const WRONG_COUNT_ERROR: RdbErrorKind =
 
 /// The entry counts and last ID of a validated node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BlockSummary {
+pub(super) struct BlockSummary {
     pub live: u64,
     pub deleted: u64,
     /// The ID of the last entry, even if it is deleted.
@@ -33,7 +33,7 @@ pub struct BlockSummary {
 ///
 /// # Errors
 /// Returns the first violation of the format.
-pub fn verify(listpack: &[u8], master_id: StreamId) -> Result<BlockSummary, RdbErrorKind> {
+pub(crate) fn verify(listpack: &[u8], master_id: StreamId) -> Result<BlockSummary, RdbErrorKind> {
     let mut elements = Listpack::new(listpack)?;
     let live = read_count(&mut elements)?;
     let deleted = read_count(&mut elements)?;

@@ -8,14 +8,14 @@ const INTEGER_BYTES_MAX: usize = 20;
 
 /// A string, stored either as bytes or in an integer encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RdbString<'a> {
+pub(crate) enum RdbString<'a> {
     Bytes(&'a [u8]),
     Int(i64),
 }
 
 /// A reusable buffer for decompressed strings.
 #[derive(Debug, Default)]
-pub struct StringBuffer {
+pub(super) struct StringBuffer {
     pub(super) decompressed: Vec<u8>,
 }
 
@@ -24,7 +24,7 @@ const CAPACITY_MAX: usize = 1 << 20;
 
 impl StringBuffer {
     /// Frees the buffer if an unusually long string has enlarged it.
-    pub fn shrink(&mut self) {
+    pub(super) fn shrink(&mut self) {
         if self.decompressed.capacity() > CAPACITY_MAX {
             self.decompressed = Vec::new();
         }
@@ -51,7 +51,7 @@ impl<'a> RdbString<'a> {
 
     /// Returns the string's bytes. An integer is formatted into `digits`.
     #[inline]
-    pub fn bytes<'b>(&self, digits: &'b mut Buffer) -> &'b [u8]
+    pub(crate) fn bytes<'b>(&self, digits: &'b mut Buffer) -> &'b [u8]
     where
         'a: 'b,
     {
@@ -63,7 +63,7 @@ impl<'a> RdbString<'a> {
 
     /// Returns the integer value if the string is an integer in canonical form.
     #[inline]
-    pub fn integer(&self) -> Option<i64> {
+    pub(crate) fn integer(&self) -> Option<i64> {
         match self {
             Self::Int(value) => Some(*value),
             Self::Bytes(bytes) if bytes.len() <= INTEGER_BYTES_MAX => parse_i64(bytes),

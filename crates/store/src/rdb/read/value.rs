@@ -144,7 +144,7 @@ enum State {
 
 /// Reads non-string values. One reader is reused for consecutive values.
 #[derive(Debug)]
-pub struct ValueReader {
+pub(super) struct ValueReader {
     layout: Layout,
     state: State,
     /// The minimum field expiry of the current hash.
@@ -186,7 +186,7 @@ impl ValueReader {
     ///
     /// # Errors
     /// Fails if the type is unknown or unsupported.
-    pub fn start(&mut self, type_code: u8, valkey: bool) -> Result<(), RdbErrorKind> {
+    pub(super) fn start(&mut self, type_code: u8, valkey: bool) -> Result<(), RdbErrorKind> {
         self.layout = Layout::from_type_code(type_code, valkey)?;
         self.state = State::Header;
         Ok(())
@@ -194,14 +194,14 @@ impl ValueReader {
 
     /// Starts a value of type `TYPE_MODULE`, whose module type ID `id` has been read. Returns false if no
     /// registered type can load it.
-    pub fn start_module(&mut self, id: u64) -> bool {
+    pub(crate) fn start_module(&mut self, id: u64) -> bool {
         (self.layout, self.state) = (Layout::Module, State::ModuleFields);
         self.module.start(id)
     }
 
     /// Reads the next item. Returns true when the value is complete. A step that needs more input has no
     /// effect.
-    pub fn step(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<bool> {
+    pub(super) fn step(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<bool> {
         match self.state {
             State::Header => self.read_header(cursor, context)?,
             State::Elements { .. } if matches!(self.layout, Layout::Stream(_)) => {
@@ -381,7 +381,7 @@ impl ValueReader {
     ///
     /// # Errors
     /// Fails on a violation that can only be detected at the end, such as duplicate integers in a set.
-    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> Result<BuiltValue<'_>, RdbErrorKind> {
+    pub(super) fn finish(&mut self, context: &mut BuildContext<'_>) -> Result<BuiltValue<'_>, RdbErrorKind> {
         self.buffers.iter_mut().for_each(StringBuffer::shrink);
         match self.layout {
             Layout::List | Layout::ListZiplist | Layout::ListOfZiplists | Layout::ListOfNodes => {
@@ -399,12 +399,12 @@ impl ValueReader {
     }
 
     /// Takes the number of fields of the last hash that were skipped because they had expired.
-    pub fn take_expired_fields(&mut self) -> u64 {
+    pub(crate) fn take_expired_fields(&mut self) -> u64 {
         std::mem::take(&mut self.hash.expired)
     }
 
     /// Frees a partially built value.
-    pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
+    pub(super) fn abandon(&mut self, slabs: &mut SlabAllocator) {
         self.state = State::Done;
         self.list.abandon(slabs);
         self.set.abandon(slabs);
@@ -417,7 +417,7 @@ impl ValueReader {
 
 /// Converts a string to a value. A string that is an integer in canonical form becomes an integer value.
 #[inline]
-pub fn string_value<'t>(text: RdbString<'t>) -> NewValue<'t> {
+pub(super) fn string_value<'t>(text: RdbString<'t>) -> NewValue<'t> {
     match (text.integer(), text) {
         (Some(value), _) | (None, RdbString::Int(value)) => NewValue::Int(value),
         (None, RdbString::Bytes(bytes)) => NewValue::Bytes(bytes),

@@ -24,7 +24,7 @@ const ZIPMAP_TRUNCATED_ERROR: RdbErrorKind =
 
 /// An iterator over a ziplist's entries. It yields an error where the ziplist is malformed.
 #[derive(Clone, Debug)]
-pub struct Ziplist<'a> {
+pub(super) struct Ziplist<'a> {
     list: &'a [u8],
     at: usize,
     /// The size of the previous entry.
@@ -39,7 +39,7 @@ impl<'a> Ziplist<'a> {
     ///
     /// # Errors
     /// Fails if the header or the terminator is invalid.
-    pub fn new(list: &'a [u8]) -> Result<Self, RdbErrorKind> {
+    pub(super) fn new(list: &'a [u8]) -> Result<Self, RdbErrorKind> {
         let [a, b, c, d, _, _, _, _, low, high, ..] = *list else {
             return Err(RdbErrorKind::Malformed("ziplist is shorter than its header"));
         };
@@ -131,7 +131,7 @@ fn decode_entry(body: &[u8]) -> Option<(RdbString<'_>, usize)> {
 /// An iterator over a zipmap's alternating names and values. It yields an error where the zipmap is
 /// malformed.
 #[derive(Clone, Debug)]
-pub struct Zipmap<'a> {
+pub(super) struct Zipmap<'a> {
     /// The unread bytes, without the terminator.
     rest: &'a [u8],
     is_value: bool,
@@ -142,7 +142,7 @@ impl<'a> Zipmap<'a> {
     ///
     /// # Errors
     /// Fails if the terminator is missing.
-    pub fn new(map: &'a [u8]) -> Result<Self, RdbErrorKind> {
+    pub(super) fn new(map: &'a [u8]) -> Result<Self, RdbErrorKind> {
         match map {
             [_, rest @ .., END_MARKER] => Ok(Self { rest, is_value: false }),
             _ => Err(RdbErrorKind::Malformed("zipmap has no terminator")),

@@ -5,7 +5,7 @@ use crate::rdb::versions::describe_unsupported_type;
 
 /// One element of a serialized layout.
 #[derive(Debug)]
-pub enum LayoutItem {
+pub(super) enum LayoutItem {
     /// A string in any encoding.
     Text,
     /// A number in the RDB length encoding.
@@ -24,21 +24,21 @@ pub enum LayoutItem {
 
 use LayoutItem::{Bytes, Counted, Length, ModuleParts, ScoreText, Sequence, Text};
 
-pub static AUX: &[LayoutItem] = &[Text, Text];
+pub(crate) static AUX: &[LayoutItem] = &[Text, Text];
 /// A module value or a module's auxiliary data: the module type ID and the fields.
-pub static MODULE_DATA: &[LayoutItem] = &[Length, ModuleParts];
-pub static RESIZE_DB: &[LayoutItem] = &[Length, Length];
-pub static SLOT_INFO: &[LayoutItem] = &[Length, Length, Length];
-pub static SLOT_IMPORT: &[LayoutItem] = &[Text, Text, Counted(&[Length, Length])];
-pub static FUNCTION: &[LayoutItem] = &[Text];
-pub static IDLE: &[LayoutItem] = &[Length];
-pub static FREQUENCY: &[LayoutItem] = &[Bytes(1)];
+pub(crate) static MODULE_DATA: &[LayoutItem] = &[Length, ModuleParts];
+pub(crate) static RESIZE_DB: &[LayoutItem] = &[Length, Length];
+pub(crate) static SLOT_INFO: &[LayoutItem] = &[Length, Length, Length];
+pub(super) static SLOT_IMPORT: &[LayoutItem] = &[Text, Text, Counted(&[Length, Length])];
+pub(super) static FUNCTION: &[LayoutItem] = &[Text];
+pub(super) static IDLE: &[LayoutItem] = &[Length];
+pub(crate) static FREQUENCY: &[LayoutItem] = &[Bytes(1)];
 
-pub static KEY_META: &[LayoutItem] = &[Counted(&[Bytes(4), ModuleParts])];
-pub static HASH_TEMPLATE: &[LayoutItem] = &[Length, Counted(&[Text])];
-pub static NOTHING: &[LayoutItem] = &[];
+pub(crate) static KEY_META: &[LayoutItem] = &[Counted(&[Bytes(4), ModuleParts])];
+pub(crate) static HASH_TEMPLATE: &[LayoutItem] = &[Length, Counted(&[Text])];
+pub(super) static NOTHING: &[LayoutItem] = &[];
 
-pub static TEXT: &[LayoutItem] = &[Text];
+pub(super) static TEXT: &[LayoutItem] = &[Text];
 static TEXTS: &[LayoutItem] = &[Counted(&[Text])];
 static PAIRS: &[LayoutItem] = &[Counted(&[Text, Text])];
 static SORTED_SET_TEXT: &[LayoutItem] = &[Counted(&[Text, ScoreText])];
@@ -96,7 +96,7 @@ static STREAM_5: &[LayoutItem] = &[
 
 /// The layout of a known type.
 #[derive(Clone, Copy, Debug)]
-pub enum Layout {
+pub(super) enum Layout {
     /// Values consist of these items.
     Items(&'static [LayoutItem]),
     /// The type exists in other servers but is not supported here.
@@ -105,7 +105,7 @@ pub enum Layout {
 
 /// Returns the layout for type code `type_code`, or `None` if it is unknown. `valkey` selects Valkey's type
 /// codes where they differ from Redis's.
-pub fn layout_of(type_code: u8, valkey: bool) -> Option<Layout> {
+pub(crate) fn layout_of(type_code: u8, valkey: bool) -> Option<Layout> {
     Some(Layout::Items(match type_code {
         opcode::TYPE_STRING
         | opcode::TYPE_HASH_ZIPMAP

@@ -18,7 +18,7 @@ struct Frame {
 
 /// Skips over a value whose bytes arrive in chunks of any size.
 #[derive(Debug, Default)]
-pub struct ValueSkipper {
+pub(super) struct ValueSkipper {
     frames: Vec<Frame>,
     /// The number of bytes to skip before the next item.
     skip: u64,
@@ -30,12 +30,12 @@ type Decoded = Result<Option<(usize, u64)>, SplitError>;
 
 impl ValueSkipper {
     /// Starts skipping a value that consists of `items`.
-    pub fn start(&mut self, items: &'static [LayoutItem]) {
+    pub(super) fn start(&mut self, items: &'static [LayoutItem]) {
         self.start_repeated(items, 1);
     }
 
     /// Starts skipping `repetitions` repetitions of `items`. There must be at least one.
-    pub fn start_repeated(&mut self, items: &'static [LayoutItem], repetitions: u64) {
+    pub(crate) fn start_repeated(&mut self, items: &'static [LayoutItem], repetitions: u64) {
         self.frames.clear();
         self.frames.push(Frame { items, next: 0, repetitions });
         self.skip = 0;
@@ -47,7 +47,7 @@ impl ValueSkipper {
     ///
     /// # Errors
     /// Fails if the data is malformed.
-    pub fn advance(&mut self, bytes: &[u8]) -> Result<(usize, bool), SplitError> {
+    pub(super) fn advance(&mut self, bytes: &[u8]) -> Result<(usize, bool), SplitError> {
         let mut at = 0;
         loop {
             let skipped = usize::try_from(self.skip).unwrap_or(usize::MAX).min(bytes.len() - at);
@@ -117,7 +117,7 @@ fn module_opcode_layout(kind: u64) -> Result<Option<&'static [LayoutItem]>, Spli
 ///
 /// # Errors
 /// Fails if the encoding is invalid.
-pub fn decode_length(bytes: &[u8]) -> Decoded {
+pub(crate) fn decode_length(bytes: &[u8]) -> Decoded {
     let Some(&first) = bytes.first() else {
         return Ok(None);
     };
@@ -137,7 +137,7 @@ pub fn decode_length(bytes: &[u8]) -> Decoded {
 ///
 /// # Errors
 /// Fails if the encoding is invalid.
-pub fn decode_string_header(bytes: &[u8]) -> Decoded {
+pub(crate) fn decode_string_header(bytes: &[u8]) -> Decoded {
     match bytes.first() {
         Some(&opcode::STRING_INT8) => Ok(Some((1, 1))),
         Some(&opcode::STRING_INT16) => Ok(Some((1, 2))),

@@ -11,7 +11,7 @@ use crate::rdb::read::Listpack;
 
 /// A snapshot's hash templates.
 #[derive(Debug, Default)]
-pub struct Templates {
+pub(super) struct Templates {
     /// For each template ID, the field count and the serialized names, including their count prefix.
     names: BTreeMap<u64, (u64, Vec<u8>)>,
 }
@@ -23,7 +23,7 @@ impl Templates {
     ///
     /// # Errors
     /// Fails if the template is truncated or has no fields.
-    pub fn add(&mut self, bytes: &[u8]) -> Result<(), SplitError> {
+    pub(super) fn add(&mut self, bytes: &[u8]) -> Result<(), SplitError> {
         let (id_bytes, id) = decode_length(bytes)?.ok_or(TRUNCATED_ERROR)?;
         let names = &bytes[id_bytes..];
         let (_, count) = decode_length(names)?.ok_or(TRUNCATED_ERROR)?;
@@ -39,7 +39,7 @@ impl Templates {
     ///
     /// # Errors
     /// Fails if the template is unknown.
-    pub fn payload_prefix(&self, id: u64) -> Result<(Vec<u8>, u64), SplitError> {
+    pub(crate) fn payload_prefix(&self, id: u64) -> Result<(Vec<u8>, u64), SplitError> {
         let (count, names) = self.get(id)?;
         Ok((inline_header(opcode::TYPE_REDIS_HASH_TEMPLATE, names), *count))
     }
@@ -48,7 +48,7 @@ impl Templates {
     ///
     /// # Errors
     /// Fails if the listpack does not start with a known template ID.
-    pub fn inline_template(&self, string: &[u8]) -> Result<Vec<u8>, SplitError> {
+    pub(crate) fn inline_template(&self, string: &[u8]) -> Result<Vec<u8>, SplitError> {
         let (head_bytes, _) = decode_string_header(string)?.ok_or(TRUNCATED_ERROR)?;
         let pack = decode_string(&string[..head_bytes], &string[head_bytes..])?;
         let first = Listpack::new(&pack).ok().and_then(|mut elements| elements.next()?.ok()?.integer());

@@ -15,7 +15,7 @@ pub(super) struct ExtensionWriter {
 
 impl ExtensionWriter {
     /// Writes fields until `out` holds `until` bytes. Returns true when the value is complete.
-    pub fn step(&mut self, value: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
+    pub(super) fn step(&mut self, value: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         value.with_extension(|value| {
             if self.cursor.is_none() {
                 let value_type = value.value_type();

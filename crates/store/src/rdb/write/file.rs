@@ -120,7 +120,7 @@ pub fn write_select_db(index: usize, database: &Database, out: &mut Encoder) {
 }
 
 /// Writes a database selector, with the approximate numbers of keys and of keys with an expiry.
-pub fn write_db_header(index: usize, keys: u64, volatile: u64, out: &mut Encoder) {
+pub(crate) fn write_db_header(index: usize, keys: u64, volatile: u64, out: &mut Encoder) {
     out.write_byte(op::OP_SELECT_DB);
     out.write_length(index as u64);
     out.write_byte(op::OP_RESIZE_DB);

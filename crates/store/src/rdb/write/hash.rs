@@ -14,7 +14,7 @@ const REDIS_EXPIRY_MS_MAX: i64 = (1 << 46) - 1;
 
 /// The encoding of field expiries.
 #[derive(Clone, Copy, Debug)]
-pub enum ExpiryEncoding {
+pub(super) enum ExpiryEncoding {
     None,
     /// An absolute time follows each value.
     Valkey,
@@ -24,7 +24,7 @@ pub enum ExpiryEncoding {
 
 /// An incremental writer for a hash. Expired fields that have not been removed yet are included.
 #[derive(Debug)]
-pub enum HashWriter {
+pub(super) enum HashWriter {
     Listpack,
     Fields { walk: TableWalk, expiries: ExpiryEncoding },
 }
@@ -32,7 +32,7 @@ pub enum HashWriter {
 impl HashWriter {
     /// Creates a writer for the encoding that `OBJECT ENCODING` reports. Field expiries are omitted if
     /// `format` does not support them.
-    pub fn new(hash: Collection<'_>, format: Format) -> Self {
+    pub(super) fn new(hash: Collection<'_>, format: Format) -> Self {
         let (listpack, earliest_ms) = match hash {
             Collection::Object(Object::Hash(hash)) => {
                 let small = hash.memory_bytes() <= PACKED_MEMORY_BYTES_MAX;
@@ -55,7 +55,7 @@ impl HashWriter {
         Self::Fields { walk: TableWalk::new(), expiries }
     }
 
-    pub fn type_code(&self) -> u8 {
+    pub(super) fn type_code(&self) -> u8 {
         match self {
             Self::Listpack => TYPE_HASH_LISTPACK,
             Self::Fields { expiries: ExpiryEncoding::None, .. } => TYPE_HASH,
@@ -65,7 +65,7 @@ impl HashWriter {
     }
 
     /// Writes until `out` holds `until` bytes. Returns true when the hash is complete.
-    pub fn step(&mut self, hash: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
+    pub(super) fn step(&mut self, hash: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         // With the time set to `i64::MIN`, no field counts as expired.
         let view = HashView::new(hash, i64::MIN);
         let Self::Fields { walk, expiries } = self else {

@@ -8,22 +8,22 @@ use crate::rdb::Encoder;
 use crate::rdb::opcode::{NODE_PACKED, NODE_PLAIN, TYPE_LIST_QUICKLIST_2};
 
 /// The RDB type code for lists.
-pub const LIST_TYPE_CODE: u8 = TYPE_LIST_QUICKLIST_2;
+pub(crate) const LIST_TYPE_CODE: u8 = TYPE_LIST_QUICKLIST_2;
 
 /// An incremental writer for a list.
 #[derive(Debug, Default)]
-pub struct ListWriter {
+pub(super) struct ListWriter {
     /// The number of elements written so far.
     written: usize,
 }
 
 impl ListWriter {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::default()
     }
 
     /// Writes until `out` holds `until` bytes. Returns true when the list is complete.
-    pub fn step(&mut self, list: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
+    pub(super) fn step(&mut self, list: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let list = match list {
             Collection::Object(Object::List(list)) => list,
             Collection::Object(_) => panic!("ListWriter was given a value that is not a list"),

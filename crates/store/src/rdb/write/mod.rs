@@ -12,9 +12,10 @@ mod sorted_set;
 mod stream;
 mod table_walk;
 
+pub(crate) use file::write_db_header;
 pub use file::{
-    FileInfo, POSITION_FIELD, ReplicationInfo, is_replication_id, write_aux, write_db_header, write_eof,
-    write_header, write_key, write_library, write_memcached_metadata, write_select_db,
+    FileInfo, POSITION_FIELD, ReplicationInfo, is_replication_id, write_aux, write_eof, write_header,
+    write_key, write_library, write_memcached_metadata, write_select_db,
 };
 
 use super::encoder::{Encoder, Format};

@@ -12,7 +12,7 @@ const INTSET_WIDTHS: [usize; 3] = [2, 4, 8];
 
 /// An incremental writer for a set.
 #[derive(Debug)]
-pub enum SetWriter {
+pub(super) enum SetWriter {
     Intset,
     Listpack,
     Members(TableWalk),
@@ -20,7 +20,7 @@ pub enum SetWriter {
 
 impl SetWriter {
     /// Creates a writer for the encoding that `OBJECT ENCODING` reports, if `format` supports it.
-    pub fn new(set: Collection<'_>, format: Format) -> Self {
+    pub(super) fn new(set: Collection<'_>, format: Format) -> Self {
         let small = match set {
             Collection::Object(Object::Set(set)) => set.memory_bytes() <= PACKED_MEMORY_BYTES_MAX,
             _ => true,
@@ -32,7 +32,7 @@ impl SetWriter {
         }
     }
 
-    pub fn type_code(&self) -> u8 {
+    pub(super) fn type_code(&self) -> u8 {
         match self {
             Self::Intset => TYPE_SET_INTSET,
             Self::Listpack => TYPE_SET_LISTPACK,
@@ -41,7 +41,7 @@ impl SetWriter {
     }
 
     /// Writes until `out` holds `until` bytes. Returns true when the set is complete.
-    pub fn step(&mut self, set: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
+    pub(super) fn step(&mut self, set: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let view = SetView::new(set);
         match self {
             Self::Intset => write_intset(view, out),

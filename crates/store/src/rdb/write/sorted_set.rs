@@ -12,7 +12,7 @@ use crate::rdb::opcode::{TYPE_SORTED_SET, TYPE_SORTED_SET_LISTPACK};
 
 /// An incremental writer for a sorted set.
 #[derive(Debug)]
-pub enum SortedSetWriter {
+pub(super) enum SortedSetWriter {
     Listpack,
     /// `remaining` is the number of lowest-ranked members still to write, or `None` before the first step.
     Members {
@@ -22,7 +22,7 @@ pub enum SortedSetWriter {
 
 impl SortedSetWriter {
     /// Creates a writer for the encoding that `OBJECT ENCODING` reports.
-    pub fn new(set: Collection<'_>) -> Self {
+    pub(super) fn new(set: Collection<'_>) -> Self {
         match set {
             Collection::Object(Object::SortedSet(set))
                 if set.skiplist || set.memory_bytes() > PACKED_MEMORY_BYTES_MAX =>
@@ -33,7 +33,7 @@ impl SortedSetWriter {
         }
     }
 
-    pub fn type_code(&self) -> u8 {
+    pub(super) fn type_code(&self) -> u8 {
         match self {
             Self::Listpack => TYPE_SORTED_SET_LISTPACK,
             Self::Members { .. } => TYPE_SORTED_SET,
@@ -41,7 +41,7 @@ impl SortedSetWriter {
     }
 
     /// Writes until `out` holds `until` bytes. Returns true when the sorted set is complete.
-    pub fn step(&mut self, set: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
+    pub(super) fn step(&mut self, set: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         match (self, set) {
             (Self::Members { remaining }, Collection::Object(Object::SortedSet(set))) => {
                 let remaining = remaining.get_or_insert_with(|| {

@@ -31,7 +31,7 @@ const ACTIVE_TIME_NEVER: i64 = -1;
 
 /// An incremental writer for a stream.
 #[derive(Debug)]
-pub struct StreamWriter {
+pub(super) struct StreamWriter {
     /// True if the format includes consumer active times.
     active_times: bool,
     stage: Stage,
@@ -58,16 +58,16 @@ enum Stage {
 }
 
 impl StreamWriter {
-    pub fn new(format: Format) -> Self {
+    pub(super) fn new(format: Format) -> Self {
         Self { active_times: format.supports_version_11(), stage: Stage::Blocks(None) }
     }
 
-    pub fn type_code(&self) -> u8 {
+    pub(super) fn type_code(&self) -> u8 {
         if self.active_times { TYPE_STREAM_3 } else { TYPE_STREAM_2 }
     }
 
     /// Writes until `out` holds `until` bytes. Returns true when the stream is complete.
-    pub fn step(&mut self, stream: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
+    pub(super) fn step(&mut self, stream: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let Collection::Object(Object::Stream(stream)) = stream else {
             panic!("StreamWriter was given a value that is not a stream");
         };

@@ -4,7 +4,7 @@ use crate::rdb::Encoder;
 
 /// The position of an iteration. The table must not change meanwhile, or a record could be visited twice.
 #[derive(Debug)]
-pub struct TableWalk {
+pub(super) struct TableWalk {
     started: bool,
     /// The cursor of the next batch, or `None` at the end.
     next: Option<u64>,
@@ -12,18 +12,18 @@ pub struct TableWalk {
 
 impl TableWalk {
     /// Creates an iteration that has not started.
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { started: false, next: Some(0) }
     }
 
     /// Returns true on the first call only, when the caller must write the header that precedes the records.
-    pub fn take_first_step(&mut self) -> bool {
+    pub(crate) fn take_first_step(&mut self) -> bool {
         !std::mem::replace(&mut self.started, true)
     }
 
     /// Calls `batch` until `out` holds `until` bytes. `batch` receives a cursor and returns the next one, or
     /// 0 at the end. Returns true when the iteration is complete.
-    pub fn step(
+    pub(super) fn step(
         &mut self,
         out: &mut Encoder,
         until: usize,

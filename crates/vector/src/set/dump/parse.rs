@@ -27,7 +27,7 @@ pub(super) struct HeaderParser {
 
 impl HeaderParser {
     /// Consume a field. Returns the header after its last field.
-    pub fn push(&mut self, field: Field<'_>) -> Result<Option<Header>, Malformed> {
+    pub(super) fn push(&mut self, field: Field<'_>) -> Result<Option<Header>, Malformed> {
         match (field, &self.integers[..]) {
             (Field::String(matrix), &[.., input_dimensions]) if self.integers.len() == 5 => {
                 let mut header = self.header()?;
@@ -103,16 +103,16 @@ enum Expected {
 }
 
 impl RecordParser {
-    pub fn new(params: SetParams, has_attributes: bool) -> Self {
+    pub(super) fn new(params: SetParams, has_attributes: bool) -> Self {
         Self { params, has_attributes, next: Expected::Name, record: Record::default(), integers: Vec::new() }
     }
 
-    pub fn is_between_records(&self) -> bool {
+    pub(super) fn is_between_records(&self) -> bool {
         self.next == Expected::Name
     }
 
     /// Consume a field. Returns an element after its last field.
-    pub fn push(&mut self, field: Field<'_>) -> Result<Option<Record>, Malformed> {
+    pub(super) fn push(&mut self, field: Field<'_>) -> Result<Option<Record>, Malformed> {
         self.next = match (self.next, field) {
             (Expected::Name, Field::String(name)) => {
                 self.record.name = name.to_vec();

@@ -19,7 +19,7 @@ pub(super) struct Lexer<'a>(pub &'a [u8]);
 
 impl<'a> Lexer<'a> {
     /// The tokens of `text`, or the unread rest after an invalid token.
-    pub fn tokenize(text: &'a [u8]) -> Result<Vec<Token<'a>>, &'a [u8]> {
+    pub(super) fn tokenize(text: &'a [u8]) -> Result<Vec<Token<'a>>, &'a [u8]> {
         let (mut lexer, mut tokens) = (Self(text), Vec::new());
         while let Some(first) = lexer.peek() {
             let expects_operand = matches!(tokens.last(), None | Some(Token::Operator(_) | Token::Open));
@@ -29,18 +29,18 @@ impl<'a> Lexer<'a> {
     }
 
     /// Skip white space, and return the next byte.
-    pub fn peek(&mut self) -> Option<u8> {
+    pub(super) fn peek(&mut self) -> Option<u8> {
         self.take_while(|byte| matches!(byte, b' ' | b'\t'..=b'\r'));
         self.0.first().copied()
     }
 
     /// Skip white space, and then `text` if it follows.
-    pub fn skip(&mut self, text: &str) -> bool {
+    pub(super) fn skip(&mut self, text: &str) -> bool {
         self.peek();
         self.0.strip_prefix(text.as_bytes()).map(|rest| self.0 = rest).is_some()
     }
 
-    pub fn take_while(&mut self, accepts: impl Fn(u8) -> bool) -> &'a [u8] {
+    pub(super) fn take_while(&mut self, accepts: impl Fn(u8) -> bool) -> &'a [u8] {
         let length = self.0.iter().position(|&byte| !accepts(byte)).unwrap_or(self.0.len());
         let (taken, rest) = self.0.split_at(length);
         self.0 = rest;
@@ -48,7 +48,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Read a string that starts with its quote, and return its content with the escapes unchanged.
-    pub fn quoted(&mut self) -> Option<&'a [u8]> {
+    pub(super) fn quoted(&mut self) -> Option<&'a [u8]> {
         let (&quote, text) = self.0.split_first()?;
         let mut end = 0;
         self.0 = &[];

@@ -24,7 +24,7 @@ pub(super) enum Operator {
 
 impl Operator {
     /// The spellings. Each comes before those that are a prefix of it.
-    pub const SPELLINGS: [(&str, Self); 19] = [
+    pub(super) const SPELLINGS: [(&str, Self); 19] = [
         ("or", Self::Or),
         ("||", Self::Or),
         ("and", Self::And),
@@ -46,17 +46,17 @@ impl Operator {
         ("!", Self::Not),
     ];
 
-    pub fn is_unary(self) -> bool {
+    pub(super) fn is_unary(self) -> bool {
         self == Self::Not
     }
 
     /// Whether this operator is applied before the operator `later`, which follows it in the text.
-    pub fn precedes(self, later: Self) -> bool {
+    pub(super) fn precedes(self, later: Self) -> bool {
         self.precedence() >= later.precedence() && (self, later) != (Self::Power, Self::Power)
     }
 
     /// The result, with 1 for true and 0 for false. A unary operator ignores `left`.
-    pub fn apply(self, left: &Value<'_>, right: &Value<'_>) -> f64 {
+    pub(super) fn apply(self, left: &Value<'_>, right: &Value<'_>) -> f64 {
         match self {
             Self::Or => (left.is_true() || right.is_true()).into(),
             Self::And => (left.is_true() && right.is_true()).into(),

@@ -20,7 +20,7 @@ pub(super) enum Value<'a> {
 }
 
 impl Value<'_> {
-    pub fn is_true(&self) -> bool {
+    pub(super) fn is_true(&self) -> bool {
         match self {
             Self::Null => false,
             Self::Number(number) => *number != 0.0,
@@ -30,7 +30,7 @@ impl Value<'_> {
     }
 
     /// The numeric value, which is 0 for anything but a number or a string that spells one.
-    pub fn to_number(&self) -> f64 {
+    pub(super) fn to_number(&self) -> f64 {
         match self {
             Self::Number(number) => *number,
             Self::String(text) if text.len() <= NUMBER_BYTES_MAX => {
@@ -41,7 +41,7 @@ impl Value<'_> {
         }
     }
 
-    pub fn equals(&self, other: &Value<'_>) -> bool {
+    pub(super) fn equals(&self, other: &Value<'_>) -> bool {
         match (self, other) {
             (Self::String(a), Value::String(b)) => a == b,
             (Self::Null, Value::Null) => true,
@@ -51,7 +51,7 @@ impl Value<'_> {
     }
 
     /// Whether `item` is an element of this array or a substring of this string.
-    pub fn contains(&self, item: &Value<'_>) -> bool {
+    pub(super) fn contains(&self, item: &Value<'_>) -> bool {
         match (self, item) {
             (Self::Tuple(elements), _) => elements.iter().any(|element| element.equals(item)),
             (Self::Array(text), _) => attributes::any_element(text, |element| element.equals(item)),
@@ -61,7 +61,7 @@ impl Value<'_> {
     }
 
     /// The approximate work of an operation on this value, in bytes compared.
-    pub fn work(&self) -> usize {
+    pub(super) fn work(&self) -> usize {
         match self {
             Self::Null | Self::Number(_) => 0,
             Self::String(text) => text.len(),

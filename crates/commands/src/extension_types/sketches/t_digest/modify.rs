@@ -111,7 +111,7 @@ fn limit_error(limit: LimitError) -> CommandError {
     })
 }
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     write_command("tdigest.create", -2, Category::TDIGEST, create)
         .flags(FAST_WRITE)
         .keys(INSERT_KEYS)

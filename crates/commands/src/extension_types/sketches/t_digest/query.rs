@@ -139,7 +139,7 @@ fn parse_rank(text: &[u8]) -> Result<u64, CommandError> {
     u64::try_from(rank).map_err(|_| error("rank needs to be non negative"))
 }
 
-pub const TABLE: &[Command] = &[
+pub(crate) const TABLE: &[Command] = &[
     read_command("tdigest.min", 2, Category::TDIGEST, min)
         .flags(FAST_READ)
         .usage("key")

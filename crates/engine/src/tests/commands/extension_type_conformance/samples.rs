@@ -5,7 +5,7 @@ use pycluster_store::collections::extension::ExtensionType;
 use super::{CommandArgs, Sample, args};
 
 /// Returns the sample of a type. Every type must have one.
-pub fn sample_of(value_type: &ExtensionType) -> &'static Sample {
+pub(super) fn sample_of(value_type: &ExtensionType) -> &'static Sample {
     match value_type.name {
         "ReJSON-RL" => &JSON,
         "MBbloom--" => &BLOOM,

@@ -7,17 +7,17 @@ use pycluster_system::text::escape_controls;
 
 /// The fields of a section.
 #[derive(Debug, Default)]
-pub struct Fields(Vec<(Vec<u8>, String)>);
+pub(super) struct Fields(Vec<(Vec<u8>, String)>);
 
 impl Fields {
     /// Adds a field.
-    pub fn add(&mut self, name: impl Into<String>, value: impl Display) {
+    pub(super) fn add(&mut self, name: impl Into<String>, value: impl Display) {
         self.add_raw(name.into().into_bytes(), value);
     }
 
     /// Adds a field whose name may not be UTF-8. Control characters are escaped, so that client-supplied text
     /// cannot inject another field.
-    pub fn add_raw(&mut self, name: Vec<u8>, value: impl Display) {
+    pub(crate) fn add_raw(&mut self, name: Vec<u8>, value: impl Display) {
         let mut escaped = Vec::with_capacity(name.len());
         for chunk in name.utf8_chunks() {
             escaped.extend(
@@ -28,30 +28,30 @@ impl Fields {
     }
 
     /// Adds several fields with the same value, typically Redis metrics that do not apply to pycluster.
-    pub fn add_all(&mut self, names: &[&str], value: impl Display) {
+    pub(crate) fn add_all(&mut self, names: &[&str], value: impl Display) {
         for name in names {
             self.add(*name, &value);
         }
     }
 
     /// Adds a byte count and its `_human` variant.
-    pub fn add_bytes(&mut self, name: &str, bytes: u64) {
+    pub(crate) fn add_bytes(&mut self, name: &str, bytes: u64) {
         self.add(name, bytes);
         self.add(format!("{name}_human"), format_memory(bytes));
     }
 
     /// Adds a number with two decimal places.
-    pub fn add_ratio(&mut self, name: &str, ratio: f64) {
+    pub(crate) fn add_ratio(&mut self, name: &str, ratio: f64) {
         self.add(name, format_args!("{ratio:.2}"));
     }
 
     /// Adds `part` as a percentage of `total`.
-    pub fn add_percent(&mut self, name: &str, part: u64, total: u64) {
+    pub(crate) fn add_percent(&mut self, name: &str, part: u64, total: u64) {
         self.add(name, format_args!("{:.2}%", 100.0 * part as f64 / total.max(1) as f64));
     }
 
     /// Returns the fields as pairs of name and value.
-    pub fn into_pairs(self) -> Vec<(Vec<u8>, String)> {
+    pub(crate) fn into_pairs(self) -> Vec<(Vec<u8>, String)> {
         self.0
     }
 }

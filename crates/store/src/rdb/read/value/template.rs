@@ -16,11 +16,11 @@ const COUNT_MISMATCH_ERROR: RdbErrorKind =
     RdbErrorKind::Malformed("hash value count does not match its template");
 
 /// A hash's field names, in the order of its values.
-pub type FieldNames = Arc<[Box<[u8]>]>;
+pub(super) type FieldNames = Arc<[Box<[u8]>]>;
 
 /// A snapshot's templates, by ID.
 #[derive(Debug, Default)]
-pub struct Templates {
+pub(crate) struct Templates {
     complete: BTreeMap<u64, FieldNames>,
     /// The template that is being read: its ID and the names so far.
     current: (u64, Vec<Box<[u8]>>),
@@ -28,7 +28,7 @@ pub struct Templates {
 
 impl Templates {
     /// Reads a template's ID and field count, and returns the count.
-    pub fn begin_template(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
+    pub(crate) fn begin_template(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
         let (id, count) = (cursor.read_length()?, cursor.read_length()?);
         if count == 0 || self.complete.contains_key(&id) {
             return Err(RdbErrorKind::Malformed("hash template is empty or has a duplicate ID").into());
@@ -38,7 +38,7 @@ impl Templates {
     }
 
     /// Reads the next field name. `last` completes the template.
-    pub fn read_field_name(
+    pub(crate) fn read_field_name(
         &mut self,
         cursor: &mut Cursor<'_>,
         buffer: &mut StringBuffer,
@@ -57,7 +57,7 @@ impl Templates {
     ///
     /// # Errors
     /// Fails if the snapshot has no template with this ID.
-    pub fn get(&self, id: u64) -> Result<FieldNames, RdbErrorKind> {
+    pub(crate) fn get(&self, id: u64) -> Result<FieldNames, RdbErrorKind> {
         self.complete.get(&id).cloned().ok_or(RdbErrorKind::Malformed("hash references an unknown template"))
     }
 }
