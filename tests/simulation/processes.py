@@ -37,7 +37,7 @@ class SimulatedNode:
         full_sync: The run id of the source of its full sync, and the time at which the sync completes.
         is_shutting_down: Whether it is shutting down and accepts no more writes.
         blocked_since: When the packets between it and its primary began to be dropped.
-        was_unreachable: Whether, as a primary, it failed a probe and has acknowledged no write since.
+        unreachable_offset: The length of its log when, as a primary, it last failed a probe.
     """
 
     world: "World"
@@ -78,7 +78,7 @@ class SimulatedNode:
     no_failover: bool = False
     is_shutting_down: bool = False
     blocked_since: float = float("inf")
-    was_unreachable: bool = False
+    unreachable_offset: int = -1
     is_probing: bool = False
     probe: ProbeReport | None = None
     lag_tracker: ReplicaLagTracker = attrs.field(factory=ReplicaLagTracker)
@@ -132,6 +132,13 @@ class SimulatedNode:
             no_failover=self.no_failover,
             probe=self.probe,
         )
+
+    @property
+    def was_unreachable(self) -> bool:
+        """Whether, as a primary, it failed a probe and has acknowledged no later write. The delayed
+        acknowledgement of an earlier write does not stop a failover that the probe has started.
+        """
+        return self.confirmed_offset <= self.unreachable_offset
 
     @property
     def is_loading(self) -> bool:
@@ -288,7 +295,6 @@ class SimulatedNode:
             ):
                 return
             self.confirmed_offset += 1
-            self.was_unreachable = False
             entry = self.log[self.confirmed_offset - 1]
             # The source shard replies to imported writes.
             if isinstance(entry, int) and self.world.accepted_by[entry] == self.incarnation:

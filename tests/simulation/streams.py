@@ -128,8 +128,9 @@ class ReplicationStreams:
             if world.network.connects(process.host_id, each.host_id)
         }
 
-        if (primary := world.process(process.shard.primary)) is not None:
-            primary.was_unreachable |= primary.incarnation.node_id in peers - reachable
+        primary = world.process(process.shard.primary)
+        if primary is not None and primary.incarnation.node_id in peers - reachable:
+            primary.unreachable_offset = len(primary.log)
 
         def report() -> None:
             process.is_probing = False
