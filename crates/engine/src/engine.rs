@@ -117,7 +117,7 @@ impl Engine {
     ///
     /// # Errors
     /// Same as [`Engine::listen`].
-    pub(crate) fn listen_tls(&mut self, host: &str, port: u16) -> Result<u16, EngineError> {
+    pub fn listen_tls(&mut self, host: &str, port: u16) -> Result<u16, EngineError> {
         self.prepare_to_listen()?;
         let port = self.reactor.listen(&mut self.core, host, port, true)?;
         let config = &mut self.core.server.config;
@@ -131,7 +131,7 @@ impl Engine {
     ///
     /// # Errors
     /// No certificates are configured for outgoing connections, or `host` is not a valid server name.
-    pub(crate) fn connect_tls(&mut self, host: &str) -> Result<TlsStream, EngineError> {
+    pub fn connect_tls(&mut self, host: &str) -> Result<TlsStream, EngineError> {
         self.ensure_open()?;
         let connector = self.core.server.tls.connector.clone();
         let connector = connector.ok_or_else(|| {
@@ -142,7 +142,7 @@ impl Engine {
 
     /// Stores the TLS state of the connection that will be passed to the next call of [`Engine::attach`] or
     /// [`Engine::export_slots`].
-    pub(crate) fn attach_tls(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
+    pub fn attach_tls(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
         self.pending_tls = Some((fd.as_raw_fd(), stream));
     }
 
@@ -167,7 +167,7 @@ impl Engine {
     ///
     /// # Errors
     /// Another server is listening there, the path exists and is not a socket, or a system call failed.
-    pub(crate) fn listen_unix(&mut self, path: &Path, access: SocketPermissions) -> Result<(), EngineError> {
+    pub fn listen_unix(&mut self, path: &Path, access: SocketPermissions) -> Result<(), EngineError> {
         self.prepare_to_listen()?;
         Ok(self.reactor.listen_unix(&mut self.core, path, access)?)
     }
@@ -195,7 +195,7 @@ impl Engine {
     ///
     /// # Errors
     /// Shared memory can't be allocated, or the engine is closed.
-    pub(crate) fn heartbeat_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
+    pub fn heartbeat_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
         self.ensure_open()?;
         let server = &mut self.core.server;
         Ok(server.monitoring.heartbeat.share_via_memfd(server.commands.registry)?)
@@ -205,7 +205,7 @@ impl Engine {
     ///
     /// # Errors
     /// The file does not contain a lease page, or the engine is closed.
-    pub(crate) fn set_lease_file(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
+    pub fn set_lease_file(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
         self.ensure_open()?;
         let lease = &mut self.core.server.ownership.lease;
         match file {
@@ -221,7 +221,7 @@ impl Engine {
     ///
     /// # Errors
     /// The descriptor can't be polled, or the engine is closed.
-    pub(crate) fn watch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
+    pub fn watch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
         self.ensure_open()?;
         Ok(self.reactor.watch(fd)?)
     }
@@ -230,7 +230,7 @@ impl Engine {
     ///
     /// # Errors
     /// The descriptor is not watched.
-    pub(crate) fn unwatch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
+    pub fn unwatch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
         Ok(self.reactor.unwatch(fd)?)
     }
 
@@ -275,7 +275,7 @@ impl Engine {
     ///
     /// # Errors
     /// Another node holds the lock.
-    pub(crate) fn lock_directory(&mut self) -> Result<(), DirectoryLockedError> {
+    pub fn lock_directory(&mut self) -> Result<(), DirectoryLockedError> {
         let Server { config, persistence, .. } = &mut self.core.server;
         let locks = &mut persistence.file_locks;
         if config.aof.enabled {
@@ -296,7 +296,7 @@ impl Engine {
 
     /// Sets the hosts and ports at which this node reaches the primaries that own slots, ordered by their
     /// first slot.
-    pub(crate) fn set_primaries(&mut self, primaries: Vec<(String, u16)>) {
+    pub fn set_primaries(&mut self, primaries: Vec<(String, u16)>) {
         let addresses = primaries.into_iter().map(|(host, port)| Address { host, port });
         self.core.server.ownership.search.set_primaries(addresses.collect());
     }
@@ -347,7 +347,7 @@ impl Engine {
     }
 
     /// Closes the files and every connection. Blocks for a few seconds if a client is slow to read its replies.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         if !self.closed {
             self.closed = true;
             self.reactor.stop_listening();

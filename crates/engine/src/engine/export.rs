@@ -14,7 +14,7 @@ impl Engine {
     /// # Errors
     /// This node does not serve these slots, an export is already running, the descriptor is unusable, or the
     /// engine is closed.
-    pub(crate) fn export_slots(
+    pub fn export_slots(
         &mut self,
         fd: BorrowedFd<'_>,
         slots: SlotSet,
@@ -41,7 +41,7 @@ impl Engine {
     }
 
     /// Returns the progress of the export, or `None` if there is no export.
-    pub(crate) fn export_state(&self) -> Option<ExportState> {
+    pub fn export_state(&self) -> Option<ExportState> {
         self.core.server.export_state()
     }
 
@@ -49,7 +49,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn pause_slots(&mut self) -> Result<(), EngineError> {
+    pub fn pause_slots(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.server.pause_exported_slots(&mut self.core.keyspace);
         self.continue_export()
@@ -59,7 +59,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn resume_slots(&mut self) -> Result<(), EngineError> {
+    pub fn resume_slots(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.server.resume_exported_slots(&mut self.core.keyspace);
         self.continue_export()
@@ -69,7 +69,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn end_export(&mut self) -> Result<(), EngineError> {
+    pub fn end_export(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.server.end_export(&mut self.core.keyspace);
         Ok(self.reactor.run_post_batch(&mut self.core)?)

@@ -15,7 +15,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn publish(&mut self, channel: &[u8], message: &[u8]) -> Result<(), EngineError> {
+    pub fn publish(&mut self, channel: &[u8], message: &[u8]) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.server.publish_and_replicate(channel, message);
         Ok(self.reactor.run_post_batch(&mut self.core)?)
@@ -23,29 +23,29 @@ impl Engine {
 
     /// Returns whether subscriptions have changed or links have closed since the last call to
     /// [`Engine::take_closed_links`].
-    pub(crate) fn has_pubsub_changes(&self) -> bool {
+    pub fn has_pubsub_changes(&self) -> bool {
         self.core.server.pubsub.announcements.needs_wakeup() || self.core.server.peers.has_closed_links()
     }
 
     /// Takes the links that have closed since the last call.
-    pub(crate) fn take_closed_links(&mut self) -> Vec<ClosedLink> {
+    pub fn take_closed_links(&mut self) -> Vec<ClosedLink> {
         self.core.server.pubsub.announcements.mark_woken();
         self.core.server.peers.take_closed()
     }
 
     /// Queues all local subscriptions for a newly connected bus. [`Engine::take_subscriptions`] returns them.
-    pub(crate) fn announce_subscriptions(&mut self) {
+    pub fn announce_subscriptions(&mut self) {
         self.core.server.pubsub.announcements.announce_all();
     }
 
     /// Records that the bus connection was lost. New subscriptions wait a bounded time for a reconnect before
     /// they are confirmed.
-    pub(crate) fn on_bus_lost(&mut self) {
+    pub fn on_bus_lost(&mut self) {
         self.core.server.pubsub.announcements.on_bus_lost();
     }
 
     /// Takes the next batch of subscription changes to announce, if any.
-    pub(crate) fn take_subscriptions(&mut self) -> Option<AnnouncementBatch> {
+    pub fn take_subscriptions(&mut self) -> Option<AnnouncementBatch> {
         self.core.server.pubsub.announcements.take_batch()
     }
 
@@ -53,14 +53,14 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn confirm_subscriptions(&mut self, sequence: u64) -> Result<(), EngineError> {
+    pub fn confirm_subscriptions(&mut self, sequence: u64) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.server.pubsub.announcements.acknowledge(sequence);
         Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 
     /// Adds and removes subscriptions of a peer. `link` names the socket through which the peer is reached.
-    pub(crate) fn update_peer_subscriptions(
+    pub fn update_peer_subscriptions(
         &mut self,
         node_id: &str,
         link: &str,
@@ -73,21 +73,21 @@ impl Engine {
 
     /// Starts a full resync of a peer's subscriptions. The old subscriptions stay in effect until the resync
     /// finishes.
-    pub(crate) fn begin_peer_resync(&mut self, node_id: &str) {
+    pub fn begin_peer_resync(&mut self, node_id: &str) {
         if let Some(subscriptions) = self.core.server.peers.subscriptions_of(node_id) {
             subscriptions.begin_resync();
         }
     }
 
     /// Finishes a full resync of a peer's subscriptions.
-    pub(crate) fn finish_peer_resync(&mut self, node_id: &str) {
+    pub fn finish_peer_resync(&mut self, node_id: &str) {
         if let Some(subscriptions) = self.core.server.peers.subscriptions_of(node_id) {
             subscriptions.finish_resync();
         }
     }
 
     /// Removes a peer that has left. Returns true if its link was closed because no other peer uses it.
-    pub(crate) fn remove_peer(&mut self, node_id: &str) -> bool {
+    pub fn remove_peer(&mut self, node_id: &str) -> bool {
         self.reactor.remove_peer(&mut self.core, node_id)
     }
 
@@ -95,11 +95,7 @@ impl Engine {
     ///
     /// # Errors
     /// The stream is unusable, or the engine is closed.
-    pub(crate) fn attach_outgoing_link(
-        &mut self,
-        stream: BorrowedFd<'_>,
-        link: &str,
-    ) -> Result<(), EngineError> {
+    pub fn attach_outgoing_link(&mut self, stream: BorrowedFd<'_>, link: &str) -> Result<(), EngineError> {
         self.ensure_open()?;
         Ok(self.reactor.add_outgoing_link(&mut self.core, stream.try_clone_to_owned()?, link)?)
     }
@@ -108,7 +104,7 @@ impl Engine {
     ///
     /// # Errors
     /// The stream is unusable, or the engine is closed.
-    pub(crate) fn attach_incoming_link(&mut self, stream: BorrowedFd<'_>) -> Result<(), EngineError> {
+    pub fn attach_incoming_link(&mut self, stream: BorrowedFd<'_>) -> Result<(), EngineError> {
         self.ensure_open()?;
         Ok(self.reactor.add_incoming_link(stream.try_clone_to_owned()?)?)
     }

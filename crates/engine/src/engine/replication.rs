@@ -25,7 +25,7 @@ impl Engine {
     ///
     /// # Errors
     /// This node is not a replica, the descriptor is unusable, or the engine is closed.
-    pub(crate) fn attach_primary_link(
+    pub fn attach_primary_link(
         &mut self,
         fd: BorrowedFd<'_>,
         handshake: Handshake,
@@ -45,7 +45,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed.
-    pub(crate) fn set_data_version(&mut self, version: u64, shard: &str) -> Result<(), EngineError> {
+    pub fn set_data_version(&mut self, version: u64, shard: &str) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.set_data_version(version, shard);
         Ok(())
@@ -63,12 +63,12 @@ impl Engine {
     }
 
     /// Returns whether replication events are pending for Python.
-    pub(crate) fn has_events(&self) -> bool {
+    pub fn has_events(&self) -> bool {
         self.core.server.replication.has_events()
     }
 
     /// Takes the replication events since the last call.
-    pub(crate) fn take_events(&mut self) -> Vec<ReplicationEvent> {
+    pub fn take_events(&mut self) -> Vec<ReplicationEvent> {
         self.core.server.replication.take_events()
     }
 }

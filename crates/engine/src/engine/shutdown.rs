@@ -16,7 +16,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed.
-    pub(crate) fn pause_writes(
+    pub fn pause_writes(
         &mut self,
         reason: WritePause,
         shutdown_in_ms: Option<u64>,
@@ -41,7 +41,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed.
-    pub(crate) fn resume_writes(&mut self, reason: WritePause) -> Result<(), EngineError> {
+    pub fn resume_writes(&mut self, reason: WritePause) -> Result<(), EngineError> {
         self.ensure_open()?;
         if reason != WritePause::SWITCHOVER {
             self.core.server.replication.is_stream_ended = false;
@@ -61,7 +61,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed.
-    pub(crate) fn set_in_sync_replicas(&mut self, replicas: InSyncReplicas) -> Result<(), EngineError> {
+    pub fn set_in_sync_replicas(&mut self, replicas: InSyncReplicas) -> Result<(), EngineError> {
         self.ensure_open()?;
         let server = &mut self.core.server;
         if replicas.next.is_none() {
@@ -74,7 +74,7 @@ impl Engine {
     }
 
     /// Returns whether enough of the replicas with these run ids have every confirmed write.
-    pub(crate) fn is_confirmed_by(&self, run_ids: &Vec<Vec<u8>>) -> bool {
+    pub fn is_confirmed_by(&self, run_ids: &Vec<Vec<u8>>) -> bool {
         let count = self.core.server.config.replication.ack_replicas;
         self.core.server.replication.is_confirmed_by(&self.core.server.clients, run_ids, count as usize)
     }
@@ -82,7 +82,7 @@ impl Engine {
     /// Returns whether every replica has acknowledged the stream up to `offset`. A replica in a full sync
     /// counts as lagging, because, without this node's knowledge, it may already have loaded the snapshot and
     /// be serving that data.
-    pub(crate) fn is_replicated(&self, offset: u64) -> bool {
+    pub fn is_replicated(&self, offset: u64) -> bool {
         let server = &self.core.server;
         // A replica does not wait: the data belongs to its primary, whose stream keeps advancing.
         server.replication.is_replica()
@@ -97,7 +97,7 @@ impl Engine {
     ///
     /// # Errors
     /// The save could not be started, in which case writes resume; or the engine is closed.
-    pub(crate) fn begin_final_save(&mut self, name: Option<&str>) -> Result<(), EngineError> {
+    pub fn begin_final_save(&mut self, name: Option<&str>) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.abort_script();
         let Core { keyspace, server, .. } = &mut self.core;
@@ -121,7 +121,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed.
-    pub(crate) fn begin_final_rewrite(&mut self) -> Result<(), EngineError> {
+    pub fn begin_final_rewrite(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.abort_script();
         let Core { keyspace, server, .. } = &mut self.core;
@@ -133,18 +133,18 @@ impl Engine {
     }
 
     /// Returns whether the AOF still lacks its first base file.
-    pub(crate) fn is_aof_base_missing(&self) -> bool {
+    pub fn is_aof_base_missing(&self) -> bool {
         self.core.server.persistence.aof.awaits_first_rewrite()
     }
 
     /// Returns whether an AOF rewrite is scheduled or running, and the AOF has no disk error.
-    pub(crate) fn is_rewriting(&self) -> bool {
+    pub fn is_rewriting(&self) -> bool {
         let aof = &self.core.server.persistence.aof;
         (aof.rewrites.scheduled || aof.rewrites.is_running()) && aof.failure().is_none()
     }
 
     /// Returns whether a save is in progress.
-    pub(crate) fn is_saving(&self) -> bool {
+    pub fn is_saving(&self) -> bool {
         self.core.server.persistence.saves.is_running()
     }
 
@@ -153,7 +153,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn end_final_save(&mut self) -> Result<bool, EngineError> {
+    pub fn end_final_save(&mut self) -> Result<bool, EngineError> {
         self.ensure_open()?;
         let succeeded = self.core.server.persistence.saves.last_succeeded;
         if !succeeded {

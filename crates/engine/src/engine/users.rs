@@ -22,7 +22,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn close_clients_of(&mut self, user: &[u8]) -> Result<(), EngineError> {
+    pub fn close_clients_of(&mut self, user: &[u8]) -> Result<(), EngineError> {
         let links = SessionFlags::PRIMARY | SessionFlags::REPLICA;
         self.close_clients(|session| session.user.name() == user && !session.flags.intersects(links))
     }
@@ -31,7 +31,7 @@ impl Engine {
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
-    pub(crate) fn close_replica_links(&mut self) -> Result<(), EngineError> {
+    pub fn close_replica_links(&mut self) -> Result<(), EngineError> {
         self.close_clients(|session| session.flags.contains(SessionFlags::REPLICA))
     }
 
@@ -58,7 +58,7 @@ impl Engine {
     }
 
     /// Returns all users in ACL file format.
-    pub(crate) fn users_text(&self) -> Vec<u8> {
+    pub fn users_text(&self) -> Vec<u8> {
         self.core.server.access.users.to_text()
     }
 }

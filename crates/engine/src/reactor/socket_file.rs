@@ -12,7 +12,7 @@ use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 /// The permissions of the socket file. `None` keeps the default from the process's umask or group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct SocketPermissions {
+pub struct SocketPermissions {
     pub mode: Option<u32>,
     pub group: Option<u32>,
 }

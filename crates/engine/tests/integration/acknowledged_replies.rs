@@ -142,6 +142,7 @@ const EXAMPLE_COMMANDS: &[&str] = &[
     "VLOADCHUNK chunked 0 \x02\x02\x02\x04\x03x\x01\x03A\x0a\x02\0\0\0\0",
     "VREM vectors x",
     "VSETATTR vectors x {}",
+    "WAITGETDEL {string}2 0",
     "XACKDEL stream x IDS 1 0-1",
     "XCFGSET stream IDMP-MAXSIZE 3",
     "XIDMPRECORD stream x y 1-1",
