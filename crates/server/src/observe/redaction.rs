@@ -1,6 +1,6 @@
 //! Redacts passwords from command arguments before they are logged or monitored.
 
-use pycluster_config::is_sensitive;
+use pycluster_config::{find_setting, is_sensitive};
 use pycluster_protocol::{CommandSpec, Registry};
 use pycluster_resp::Args;
 use pycluster_store::once::TOKEN_ARGS;
@@ -25,7 +25,9 @@ pub fn redacted_args<'a>(
             "auth" => index > 0,
             "acl|setuser" | "acl|getuser" | "acl|deluser" => index > 1,
             // The value of a sensitive setting.
-            "config|set" => index > 2 && index % 2 == 1 && is_sensitive(args.get(at - 1)),
+            "config|set" if index % 2 == 1 => index > 2 && is_sensitive(args.get(at - 1)),
+            // A missing value shifts the following pairs by one.
+            "config|set" => index > 2 && find_setting(args.get(at - 1)).is_some_and(|row| row.sensitive),
             "hello" | "migrate" if !is_past_options => {
                 if secrets_left == 0 && !is_valid_arg_at(name, index, arg, args.get(at.saturating_sub(1))) {
                     // This may be a mistyped AUTH, so redact everything that follows.

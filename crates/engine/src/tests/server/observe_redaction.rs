@@ -34,6 +34,7 @@ const REDACTION_CASES: &[(&str, &str)] = &[
     ("ACL DELUSER s s", "ACL DELUSER * *"),
     ("CONFIG SET hz 1 RequirePass s hz 2", "CONFIG SET hz 1 RequirePass * hz 2"),
     ("CONFIG SET hz 1 requirepas s", "CONFIG SET hz 1 requirepas *"),
+    ("CONFIG SET hz requirepass s", "CONFIG SET hz requirepass *"),
     ("ACL DRYRUN me AUTH s", "ACL DRYRUN me AUTH *"),
     (
         "ACL DRYRUN me ACL DRYRUN me CONFIG SET masterauth s",
