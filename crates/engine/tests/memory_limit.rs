@@ -51,6 +51,8 @@ impl Node {
         ] {
             node.run(command);
         }
+        // With a time budget, eviction would stop early whenever the test's process is preempted.
+        assert_eq!(node.run("CONFIG SET maxmemory-eviction-tenacity 100"), "+OK\r\n");
         node
     }
 
