@@ -399,6 +399,7 @@ def supervise(
         credentials=client_credentials(config),
         maxclients=int(config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
         origin=claimed.describe_origin(),
+        is_password_ignored=claimed.is_password_ignored,
         is_foreground=not detach,
     )
     try:

@@ -135,6 +135,15 @@ def describe_overridden_options(
     return [*kept_at_ports, *kept_settings, *kept_users]
 
 
+def ignored_password_warning(directory: ClusterDirectory) -> str:
+    """Return the warning for a start whose password differs from the cluster-wide one."""
+    return (
+        "warning: the password was NOT changed, and the previous password still works. It was set "
+        "cluster-wide, so a start ignores the given password, which may be outdated. To change it, run "
+        f"`{format_command('up --requirepass-file FILE', directory.path)}` while the cluster is running"
+    )
+
+
 def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:
     return [f"removed the per-node override of {name} on {nodes}" for name, nodes in names.items()]
 

@@ -26,7 +26,7 @@ from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.hints import program_name, save_points_hint
+from pycluster.supervisor.hints import save_points_hint
 from pycluster.supervisor.processes.process import stop_all
 from pycluster.supervisor.provisioning.eviction_policies import describe_noeviction_overrides
 from pycluster.supervisor.provisioning.joining import write_joined_state
@@ -49,6 +49,7 @@ from pycluster.supervisor.startup.change_messages import (
     describe_config_changes,
     describe_dropped_overrides,
     describe_overridden_options,
+    ignored_password_warning,
     multi_host_advice,
     print_notes,
 )
@@ -76,6 +77,7 @@ class DirectoryClaim:
         origin: How this process obtained the cluster.
         applied: The result of applying changed settings to the nodes that were already running.
         initial_files: The initial persistence files that running nodes are writing for the new settings.
+        is_password_ignored: `up` was given a password that differs from the cluster-wide one.
     """
 
     directory: ClusterDirectory
@@ -84,6 +86,7 @@ class DirectoryClaim:
     origin: Origin = "loaded"
     applied: ApplyResult = attrs.field(factory=ApplyResult)
     initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
+    is_password_ignored: bool = False
 
     def describe_origin(self) -> str:
         """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
@@ -162,7 +165,9 @@ def _claim_existing(
     common = before.common
     if allow_running and not is_start:
         before = apply_cluster_wide_options(directory, before, up_options)
-    up_options = _without_overridden_password(before, up_options)
+    up_options, is_password_ignored = _without_overridden_password(before, up_options)
+    if is_password_ignored:
+        print_notes([ignored_password_warning(directory)])
     override_notes = describe_overridden_options(before, up_options, common)
     if is_start and USERS in up_options.settings and has_other_hosts(directory):
         settings, notes = without_user_changes(directory.path, before, up_options.settings)
@@ -195,7 +200,8 @@ def _claim_existing(
                     f"{join_truncated([plan.name for plan in missing_nodes])}"
                 ]
             )
-        return _resume_cluster(directory, before, config, lock, up_options)
+        claim = _resume_cluster(directory, before, config, lock, up_options)
+        return attrs.evolve(claim, is_password_ignored=is_password_ignored)
 
 
 def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim:
@@ -311,22 +317,17 @@ def _resume_cluster(
     )
 
 
-def _without_overridden_password(before: ClusterConfig, up_options: UpOptions) -> UpOptions:
+def _without_overridden_password(before: ClusterConfig, up_options: UpOptions) -> tuple[UpOptions, bool]:
     """Drop `requirepass` from the options if the default user is defined cluster-wide.
 
-    A start script passes the same options every time, so a note is printed only if the password differs.
+    Also returns whether the dropped password differs from the cluster's. A starting host cannot distinguish a
+    new password from a revoked one that a start script still passes, so it never applies the password.
     """
     password = up_options.settings.get("requirepass")
     if password is None or USER_SETTING_PREFIX + DEFAULT_USER not in before.common:
-        return up_options
-    if not accepts_password(before.settings, password):
-        text = (
-            "ignoring the given password, because the default user is defined cluster-wide; to "
-            f"change it, run `{program_name()} acl set {DEFAULT_USER} resetpass '>PASSWORD'`"
-        )
-        print_notes([text])
+        return up_options, False
     remaining = {name: value for name, value in up_options.settings.items() if name != "requirepass"}
-    return attrs.evolve(up_options, settings=remaining)
+    return attrs.evolve(up_options, settings=remaining), not accepts_password(before.settings, password)
 
 
 def _print_lock_wait_note() -> None:

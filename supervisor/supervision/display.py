@@ -1,12 +1,13 @@
 """The output of `up`: a table of nodes as they start, connection instructions, then one line per event.
 
-On a terminal the table is redrawn in place with rich. Otherwise each node's row is printed once it serves.
+On a terminal the table is redrawn in place with rich. Otherwise rows are printed in order as nodes serve.
 """
 
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 import attrs
@@ -15,7 +16,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
-from pycluster.supervisor.report.report import SERVING, ClusterReport
+from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
 from pycluster.supervisor.report.table import COLUMNS, INITIAL_WIDTHS, fit_columns, format_row
 
 if TYPE_CHECKING:
@@ -39,6 +40,7 @@ class DisplayOptions:
         credentials: What clients need in order to connect.
         maxclients: The number of clients that each node should accept; 0 skips the check.
         origin: Whether the cluster was created or loaded, and where; empty to omit the line.
+        is_password_ignored: Whether the cluster kept its password although `up` was given another one.
         is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is
             dropped, because it would go to the log, which already contains the same information.
     """
@@ -51,6 +53,7 @@ class DisplayOptions:
     credentials: Credentials = attrs.field(factory=Credentials)
     maxclients: int = 0
     origin: str = ""
+    is_password_ignored: bool = False
     is_foreground: bool
 
 
@@ -113,6 +116,10 @@ class Display(ABC):
             f"status    {self._options.status_command}\n{console}stop      "
             f"{self._options.stop_command}{ctrl_c_hint}"
         )
+        if self._options.is_password_ignored:
+            self._print(
+                "password  NOT changed; repeat `up` with the new password while the cluster is running"
+            )
         for line in unwritten:
             self._print(line)
         wanted = self._options.maxclients
@@ -151,10 +158,11 @@ class Display(ABC):
 
 
 class PlainDisplay(Display):
-    """Prints one line per node once it serves, for pipes and log files."""
+    """Prints one line per serving node, in the order of `status`, for pipes and log files."""
 
     def __init__(self, options: DisplayOptions) -> None:
         super().__init__(options)
+        self._serving: set[str] = set()
         self._shown: set[str] = set()
         self._widths: Sequence[int] = INITIAL_WIDTHS
 
@@ -163,8 +171,18 @@ class PlainDisplay(Display):
             return
         if event.name in ("EXITED", "FAILED", "LOADING"):
             self._print(describe_event(child, event))
-        elif event.name == "SERVING" and child.name not in self._shown:
-            node = next(node for node in report.nodes if node.name == child.name)
+        elif event.name == "SERVING":
+            self._serving.add(child.name)
+            self._print_rows(report, takewhile(lambda node: node.name in self._serving, report.nodes))
+
+    def _finish_table(self, report: ClusterReport) -> None:
+        self._print_rows(report, (node for node in report.nodes if node.name in self._serving))
+
+    def _print_rows(self, report: ClusterReport, nodes: Iterable[NodeReport]) -> None:
+        """Print the rows of those `nodes` that have not been printed yet."""
+        for node in nodes:
+            if node.name in self._shown:
+                continue
             # Remote primaries have longer names, and migrated slots form several ranges. Both are usually
             # known by the time the first node serves.
             self._widths = [
@@ -173,11 +191,8 @@ class PlainDisplay(Display):
             ]
             if not self._shown:
                 self._print(format_row([column.title for column in COLUMNS], self._widths))
-            self._shown.add(child.name)
+            self._shown.add(node.name)
             self._print(format_row([column.cell(node) for column in COLUMNS], self._widths))
-
-    def _finish_table(self, report: ClusterReport) -> None:
-        pass
 
 
 class LiveDisplay(Display):

@@ -106,6 +106,18 @@ def test_column_widths_account_for_later_rows(
     assert {titles.index("state")} == {row.index(PRIMARY.state) for row in rows}
 
 
+def test_rows_are_sorted_regardless_of_startup_order(capsys: pytest.CaptureFixture[str]) -> None:
+    nodes = tuple(attrs.evolve(PRIMARY, name=str(port)) for port in range(7000, 7004))
+    report, display = attrs.evolve(REPORT, nodes=nodes), PlainDisplay(DISPLAY_OPTIONS)
+    # 7002 never serves, which must not hide 7003.
+    for port in (7003, 7001, 7000):
+        child = Child(name=str(port), plan=NodePlan(node_id=str(port), port=port))
+        display.show_event(child, ChildEvent.SERVING, lambda: report)
+    display.show_ready(report)
+    rows = capsys.readouterr().out.partition("\n\n")[0].splitlines()
+    assert [row.split()[0] for row in rows] == ["port", "7000", "7001", "7003"]
+
+
 def test_connection_instructions_prompt_for_password() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
     output = connection_instructions(report, Credentials(needs_password=True), "pycluster cli --dir data")
