@@ -15,6 +15,8 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 
 if TYPE_CHECKING:
     from pycluster.cli.shell.session import Session
+    from pycluster.supervisor.directory.cluster_config import ClusterConfig
+    from pycluster.supervisor.directory.layout import ClusterDirectory
     from pycluster.transfer.endpoints import Endpoint
 
 REDIS_CLI_ALTERNATIVES = {
@@ -165,12 +167,11 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
 def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
-    from pycluster.runtime.secret_settings import client_password
     from pycluster.supervisor.connections.probe import Target
     from pycluster.supervisor.directory.opening import open_running_cluster
     from pycluster.transfer.endpoints import endpoints_by_port
 
-    _directory, config = open_running_cluster(path)
+    directory, config = open_running_cluster(path)
     endpoints = endpoints_by_port(path)
     if port is None:
         if not endpoints:
@@ -187,11 +188,24 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
     address = (target.host, target.port)
     if port in proxy_ports:
         # A proxy cannot prove that it knows the cluster secret, so log in like an application.
-        password = client_password(None)
-        if password is None and config.settings.get("requirepass"):
-            raise InputError(f"port {port} is a proxy port, which needs the password in REDISCLI_AUTH")
-        return ([address], {"password": password}), None
+        return ([address], {"password": _proxy_password(directory, config, port)}), None
     return ([address], endpoints[min(endpoints)][1]), address
+
+
+def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port: int) -> str | None:
+    """Return the password for a local proxy port: REDISCLI_AUTH if it is set, otherwise the stored one."""
+    from pycluster.runtime.secret_settings import client_password
+    from pycluster.supervisor.directory.adoption import running_supervisor
+    from pycluster.supervisor.settings.users import accepts_password, find_default_user_line
+
+    password, stored = client_password(None), config.settings.get("requirepass")
+    if password is not None or not stored:
+        return password
+    is_current = not find_default_user_line(config.settings) or accepts_password(config.settings, stored)
+    # The supervisor holds the listening socket. Without it, another program could have bound the port.
+    if not is_current or running_supervisor(directory) is None:
+        raise InputError(f"port {port} is a proxy port, which needs the password in REDISCLI_AUTH")
+    return stored
 
 
 def _url_endpoint(url: str) -> "Endpoint":

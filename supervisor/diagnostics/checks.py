@@ -40,7 +40,11 @@ from pycluster.supervisor.diagnostics.remedies import (
 )
 from pycluster.supervisor.diagnostics.replication_checks import check_replication
 from pycluster.supervisor.diagnostics.resource_checks import check_resources
-from pycluster.supervisor.diagnostics.setting_checks import check_database_counts, check_setting_drift
+from pycluster.supervisor.diagnostics.setting_checks import (
+    check_cache_overrides,
+    check_database_counts,
+    check_setting_drift,
+)
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import state_file_problem
@@ -152,6 +156,7 @@ def _check_running_cluster(
     yield from check_users(cluster, partial(_configured_users, host.directory, host.config))
     yield from check_open_slots(cluster)
     yield from _check_settings(host, cluster.format_cmd)
+    yield from check_cache_overrides(cluster.config, cluster.format_cmd)
     yield from _check_sockets(host.directory, cluster)
 
 

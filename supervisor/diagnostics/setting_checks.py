@@ -1,11 +1,16 @@
-"""Finds nodes whose settings differ from the rest of the cluster, for `doctor`. No I/O."""
+"""Finds nodes whose settings differ from the rest of the cluster or from `--cache`, for `doctor`. No I/O."""
 
 import shlex
 from collections.abc import Collection, Iterable, Iterator
 
+from pycluster.node.settings.layers import Source
 from pycluster.supervisor.diagnostics.cluster_settings import REDACTED_VALUE, ObservedSetting
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.node_settings import maxmemory_bytes, shard_settings
+from pycluster.supervisor.report.limits import describe_limit
+from pycluster.supervisor.settings.port_entries import port_entries
 
 
 def check_setting_drift(
@@ -38,6 +43,29 @@ def check_setting_drift(
                     remedy=Remedy(action, command, needs_supervisor=True),
                     is_note=node not in rejecting,
                 )
+
+
+def check_cache_overrides(config: ClusterConfig, format_cmd: CommandFormatter) -> Iterator[Finding]:
+    """Find ports at which CONFIG SET has replaced the `maxmemory` that `--cache` allots to local nodes.
+
+    A higher limit is a problem, because the nodes can exceed the budget. Any other limit is only a note.
+    """
+    local_ports = {plan.plain_port for plan in config.active_nodes}
+    for entry in port_entries(config.common) if config.cache else ():
+        if entry.setting != "maxmemory" or entry.port not in local_ports:
+            continue
+        without = config.with_cluster_wide_change({}, [entry.name])
+        if shard_settings(without, entry.port).source("maxmemory") not in (Source.CACHE, Source.PORT):
+            continue
+        limit, share = (maxmemory_bytes(each, entry.port) for each in (config, without))
+        yield Finding(
+            kind="cache-override",
+            where=entry.scope,
+            problem=f"CONFIG SET maxmemory overrides --cache {config.cache}: the limit is "
+            f"{describe_limit(limit)} instead of {describe_limit(share)}",
+            remedy=Remedy("remove the override", format_cmd("config unset maxmemory"), needs_supervisor=True),
+            is_note=not share or 0 < limit <= share,
+        )
 
 
 def check_database_counts(observed: Iterable[ObservedSetting]) -> Iterator[Finding]:

@@ -238,8 +238,29 @@ def test_default_user_password_applies_to_all_nodes(up: Up, command_line: Comman
         assert _node(each, password="other").acl_users() == ["default"]
     command_line.succeed("down")
     started = command_line.run("up", "--detach", "--requirepass", "secret")
-    assert (started.returncode, "ignoring the given password" in started.stderr) == (0, True)
+    assert (started.returncode, "the password was NOT changed" in started.stderr) == (0, True)
+    assert "up --requirepass-file FILE" in started.stderr
+    assert "password  NOT changed" in started.stdout
     assert _node(port, password="other").ping()
+    assert "NOT changed" not in command_line.run("up", "--detach", "--requirepass", "secret").stderr
+    assert _node(port, password="secret").ping()
+
+
+def test_cli_and_doctor_follow_changes_at_a_proxy_port(command_line: CommandLine) -> None:
+    port = find_free_port_range(2)
+    proxy = ("cli", "--port", str(port + 1))
+    command_line.succeed(
+        *("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--cache", "100mb"),
+        *("--proxy-port", str(port + 1), "--requirepass", "secret"),
+    )
+    command_line.succeed(*proxy, "CONFIG", "SET", "maxmemory", "200mb")
+    done = command_line.run("doctor")
+    assert (done.returncode, "config unset maxmemory" in done.stdout) == (1, True)
+    command_line.succeed("config", "unset", "maxmemory")
+    assert _node(port, password="secret").config_get("maxmemory") == {"maxmemory": str(100 * MIB)}
+    # Only the hash of this password is stored.
+    command_line.succeed(*proxy, "CONFIG", "SET", "requirepass", "other")
+    assert "REDISCLI_AUTH" in _expect_error(command_line, *proxy, "PING")
 
 
 def test_acl_delete_removes_a_user_that_exists_on_only_one_node(up: Up, command_line: CommandLine) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from pycluster.cli.options.parser import parse_options
 from pycluster.runtime import redis_conf
+from pycluster.supervisor.diagnostics.setting_checks import check_cache_overrides
 from pycluster.supervisor.directory import adoption, node_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -192,3 +193,23 @@ def test_memory_limit_below_unevictable_memory_is_rejected(
     ]
     with pytest.raises(InputError, match="add a unit, such as 60mb"):
         node_settings.check_maxmemory_share(before.with_cache_budget("60"))
+
+
+@pytest.mark.parametrize(
+    ("cache", "entry", "value", "are_notes"),
+    [
+        ("600mb", "port 0 maxmemory", "1gb", [False]),
+        ("600mb", "port 6379 maxmemory", "0", [False]),
+        ("600mb", "port 0 maxmemory", "50mb", [True]),
+        ("600mb", "port 6380 maxmemory", "1gb", []),
+        ("600mb", "port 0 hz", "20", []),
+        (None, "port 0 maxmemory", "1gb", []),
+    ],
+)
+def test_doctor_reports_a_port_limit_that_overrides_the_cache_size(
+    cache: str | None, entry: str, value: str, are_notes: list[bool]
+) -> None:
+    config = make_config(cache=cache, ports="6379").with_cluster_wide_change({entry: value})
+    findings = list(check_cache_overrides(config, str))
+    assert [each.is_note for each in findings] == are_notes
+    assert all(each.command == "config unset maxmemory" for each in findings)
