@@ -1,6 +1,7 @@
 nav:
   - Connect an application:
       - choose-a-port.md
+      - redis-py.md
       - django.md
       - fastapi.md
       - celery.md
@@ -13,7 +14,6 @@ nav:
       - testing.md
   - Python client and patterns:
       - client.md
-      - redis-py.md
       - patterns.md
       - locks.md
       - rate-limits.md

@@ -35,7 +35,7 @@ SEE_ALSO: Final = {
     "acl": "[Users](../../guides/users.md)",
     "cli": "[Routing and restrictions](shell.md)",
     "import": "[Migrating from Redis](../../guides/import.md)",
-    "backup": "[Backups](../../guides/backup.md)",
+    "backup": "[Back up and restore](../../guides/backup.md)",
     "restore": "[Restore a backup](../../guides/restore.md)",
     "bench": "[Benchmarks](../../benchmarks.md#benchmark-your-own-server)",
     "chaos": "[Fault injection](chaos.md)",

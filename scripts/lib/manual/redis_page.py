@@ -1,6 +1,8 @@
 """Generates the list of supported Redis commands from the `COMMAND DOCS` reply of a temporary node."""
 
+import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, Final
 
 from manual import markup
@@ -9,7 +11,9 @@ from pycluster.supervisor import LocalServer
 
 INTRODUCTION: Final = """\
 A node supports the commands on this page. `COMMAND DOCS NAME` returns the arguments of a command.
-[Compatibility](compatibility.md) lists the unsupported commands and the differences from Redis and Valkey."""
+[Compatibility](compatibility.md) lists the differences from Redis and Valkey."""
+
+COMPATIBILITY_PAGE: Final = Path(__file__).resolve().parents[3] / "docs/reference/compatibility.md"
 
 # The section titles, by the group that `COMMAND DOCS` reports, or by a built-in module's command prefix.
 SECTIONS: Final = {
@@ -49,10 +53,22 @@ def generate() -> str:
     for name, docs in sorted(commands.items()):
         module = name.partition(".")[0] if "." in name else name[0]
         rows[module if docs["group"] == "module" else docs["group"]] += _rows(name, docs)
-    blocks = [INTRODUCTION]
+    blocks = [INTRODUCTION, "## Which Redis commands are not supported?", _describe_unsupported()]
     for key, title in SECTIONS.items():
         blocks += (f"## {title}", markup.table(("Command", "Description"), rows[key]))
     return markup.page("the engine's command table", "Supported Redis commands", blocks)
+
+
+def _describe_unsupported() -> str:
+    """Name the commands in the compatibility page's tables, which tests compare with Valkey and Redis."""
+    tables = re.findall(r"<!-- missing.*?<!-- end -->", COMPATIBILITY_PAGE.read_text(), re.DOTALL)
+    names = re.findall(r"^\| (`.*?) \|", "\n".join(tables), re.MULTILINE)
+    return (
+        f"These commands are not supported: {', '.join(names)}, time series (`TS.*`), Redis 8's arrays "
+        "(`AR*`) and Sentinel's administrative commands. See the "
+        "[alternatives](compatibility.md#unsupported-commands). A proxy port "
+        "[refuses some more commands](../guides/proxy-differences.md#unsupported-commands)."
+    )
 
 
 def _rows(name: str, docs: dict[str, Any]) -> Iterator[tuple[str, str]]:
