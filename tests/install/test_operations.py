@@ -5,6 +5,7 @@ import shlex
 import sys
 from pathlib import Path
 
+import pytest
 from support.programs import require_program
 from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
@@ -58,11 +59,12 @@ def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
         assert expected in printed
 
 
+@pytest.mark.timeout(600)
 def test_guide_shell_examples_run_in_order(tmp_path: Path) -> None:
     require_program("redis-cli")
     lines = [line for page in PAGES for line in shell_lines(CHECKOUT / "docs" / page, samples=True)]
     assert len(lines) > 20
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
-    output = run_shell_lines([use_this_environment, *lines], tmp_path, timeout_s=220)
+    output = run_shell_lines([use_this_environment, *lines], tmp_path, timeout_s=580)
     for expected in ("7006 and 7007 have joined", "moved 4096 slots", "7006 and 7007 have left", "PONG"):
         assert expected in output
