@@ -1,11 +1,13 @@
 """The ACL file, which is read at startup and by ``ACL LOAD``, and written by ``ACL SAVE``."""
 
 import logging
+from collections.abc import Mapping
 from pathlib import Path
 
 from pycluster.node._engine import Engine, EngineError
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
+from pycluster.runtime.redis_conf import split_args
 
 log = logging.getLogger(__name__)
 
@@ -42,6 +44,17 @@ def load(engine: Engine, path: str, text: bytes) -> None:
     except TextEncodingError as exc:
         raise EngineError(f"Error loading ACLs from '{path}': {exc}") from exc
     engine.load_users(decoded.encode("utf-8", "surrogateescape"), path)
+
+
+def replace_users(engine: Engine, rules: Mapping[str, str]) -> None:
+    """Replace the rules of the given users. Empty rules delete a user, and other users are unchanged.
+
+    Raises `EngineError`, in which case nothing changes.
+    """
+    current = engine.users_text().decode("utf-8", "surrogateescape").split("\n")
+    lines = [line for line in current if line and line.split(" ")[1] not in rules]
+    lines += [" ".join(["user", name, *split_args(each)]) for name, each in rules.items() if each]
+    engine.load_users("\n".join(lines).encode("utf-8", "surrogateescape"), "the cluster map")
 
 
 def read(path: str) -> bytes:

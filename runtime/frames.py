@@ -143,7 +143,7 @@ def encode_frame(message: Mapping[str, Any]) -> bytes:
     """
     try:
         body = cbor2.dumps(message)
-    except cbor2.CBOREncodeError as exc:
+    except (cbor2.CBOREncodeError, UnicodeEncodeError) as exc:
         raise FrameError(f"cannot encode message: {exc}") from exc
     if len(body) > FRAME_BYTES_MAX:
         raise FrameError(f"message of {len(body)} bytes exceeds the limit of {FRAME_BYTES_MAX}")

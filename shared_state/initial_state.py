@@ -1,17 +1,21 @@
 """Creates `bus.state` for a new cluster, and rebuilds it if it has been lost."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 import attrs
 
 from pycluster.cluster.consensus.persistent_state import (
+    PersistentState,
     cluster_map_from_view,
     initial_cluster_map,
     initial_state,
     with_planned_members,
 )
+from pycluster.cluster.map.changes import apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import NodeId
 from pycluster.runtime import clock
@@ -69,11 +73,34 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
         raise PlanError(
             "cannot add nodes while the bus is stopped: the cluster has other voters, which must agree"
         )
-    state_file.save(
-        attrs.evolve(
-            state, acceptor_state=attrs.evolve(state.acceptor_state, accepted=cluster_map), cluster_map=None
-        )
-    )
+    _save_committed(state_file, state, cluster_map)
+
+
+def unset_settings(directory: Path, names: Collection[str]) -> bool:
+    """Remove cluster-wide settings directly from the state file. The bus must not be running.
+
+    Returns False, and changes nothing, unless this host is the sole voter.
+
+    Raises:
+        StateFileError: the file is corrupt.
+        OSError: the file cannot be read or written.
+    """
+    state_file, saved = load(directory / STATE_FILE_NAME)
+    state = to_persistent_state(saved, clock.new_node_id)
+    if not state.committed_map.has_quorum({state.host_id}):
+        return False
+    settings = state.committed_map.settings
+    present = tuple(each.name for each in settings.entries if each.name in names)
+    change = ChangeSettings(since=settings.version, taken_back=present)
+    cluster_map, _rejected = apply_changes(state.committed_map, [change])
+    _save_committed(state_file, state, cluster_map)
+    return True
+
+
+def _save_committed(state_file: StateFile, state: PersistentState, cluster_map: ClusterMap) -> None:
+    """Save a new cluster map version of a host that is the sole voter."""
+    acceptor_state = attrs.evolve(state.acceptor_state, accepted=cluster_map)
+    state_file.save(attrs.evolve(state, acceptor_state=acceptor_state, cluster_map=None))
 
 
 def rebuild_state(

@@ -15,7 +15,7 @@ from pycluster.runtime.setting_scopes import MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map
-from pycluster.supervisor.directory.opening import open_running_cluster
+from pycluster.supervisor.directory.opening import open_cluster, open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, join_with_and
 
@@ -49,7 +49,8 @@ def config(
 
     `set` applies a change to all nodes of all hosts or to none; offline nodes apply it when they return.
     `unset` removes the cluster-wide value, and any set with CONFIG SET at a plain port or a proxy port, so
-    that each host reverts to the value given to its `up`.
+    that each host reverts to the value given to its `up`. It also works on a stopped cluster, in case a value
+    prevents the start.
 
     \b
     Examples:
@@ -65,7 +66,7 @@ def config(
     if not words:
         raise InputError(f"`config {action}` needs a setting name")
     if action == "unset":
-        _change_settings(path, {}, words, assume_yes=yes)
+        _unset(path, words, assume_yes=yes)
         return
     words = _join_multi_value(words)
     if len(words) % 2:
@@ -100,6 +101,24 @@ def _canonical_name(name: str) -> str:
     if name.lower() not in known:
         raise InputError(f"unknown setting {name!r}{did_you_mean_suffix(name.lower(), known)}")
     return known[name.lower()]["name"]
+
+
+def _unset(path: Path, args: Sequence[str], *, assume_yes: bool) -> None:
+    from pycluster.supervisor.directory.adoption import running_nodes
+    from pycluster.supervisor.provisioning.offline_unset import unset_while_stopped
+
+    directory, config = open_cluster(path)
+    if not config.nodes or running_nodes(directory, config):
+        _change_settings(path, {}, args, assume_yes=assume_yes)
+        return
+    names = [_canonical_name(name) for name in args]
+    is_committed = unset_while_stopped(directory, config, names)
+    for name in names:
+        click.echo(
+            f"unset {name}: each host uses its value from `up` again"
+            if is_committed
+            else f"unset {name} for this host's next start only; repeat this once all hosts are running"
+        )
 
 
 def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assume_yes: bool) -> None:

@@ -4,30 +4,48 @@ Such a port outlives the node behind it, so the supervisor commits the change to
 has validated the command, and has replaced its arguments as each handler describes.
 """
 
-from collections.abc import Mapping
+import logging
+from collections.abc import Awaitable, Mapping
 from pathlib import Path
+from typing import Any
 
-from pycluster.node._engine import Engine
+from pycluster.node._engine import EngineError
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
-from pycluster.runtime.sockets.supervisor_request import RefusedError, request_supervisor
+from pycluster.node.settings.entries import EarlyChange, NodeEntries, rules_of
+from pycluster.runtime.sockets.supervisor_request import RefusedError, UnknownOutcomeError, request_supervisor
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
+
+log = logging.getLogger(__name__)
+
+PLAIN_PORT_TIMEOUT_S = 10.0
+PROXY_PORT_TIMEOUT_S = 4.0
+"""How long a command waits for a silent supervisor, or for nodes that have missed the change. By default, a
+proxy waits 5 s for the reply.
+"""
 
 _TRUE = b"1"
+_CLI_COMMANDS = {"CONFIG SET": "config set", "ACL SETUSER": "acl set", "ACL DELUSER": "acl delete"}
 
 
 class PortChangeCommands:
     """Handlers that reply once the change is committed and applied.
 
+    A handler inspects the engine before it returns its awaitable, which may only run after further commands.
+
     Args:
-        engine: The engine that holds the current settings.
+        entries: The node's settings and users.
         directory: The cluster directory, which contains the supervisor's socket.
+        node_id: The node's id.
         plain_port: The plain port of the node's shard, or 0 for a shard with slots.
     """
 
-    def __init__(self, engine: Engine, directory: Path, plain_port: int) -> None:
-        self._engine = engine
+    def __init__(self, entries: NodeEntries, directory: Path, node_id: str, plain_port: int) -> None:
+        self._entries = entries
         self._directory = directory
+        self._node_id = node_id
         self._plain_port = plain_port
+        self._timeout_s = PLAIN_PORT_TIMEOUT_S if plain_port else PROXY_PORT_TIMEOUT_S
 
     def table(self) -> HandlerTable:
         """Return the handlers by command name."""
@@ -37,41 +55,79 @@ class PortChangeCommands:
             "ACL DELUSER": self.delete_users,
         }
 
-    async def set_settings(self, call: CommandCall) -> CommandReply:
+    def set_settings(self, call: CommandCall) -> Awaitable[CommandReply]:
         """The arguments are pairs of a canonical name and a normalized value."""
         args = call.arguments
         given = {name.decode(): value for name, value in zip(args[::2], args[1::2], strict=True)}
-        unchanged = [
-            name
+        changes = [
+            EarlyChange(name, self._entries.previous(name), value.decode("utf-8", "replace"))
             for name, value in given.items()
-            if self._engine.config_get(name).get(name) == value.decode("utf-8", "replace")
         ]
-        request = {"t": "SetPortSettings", "port": self._plain_port, "given": given, "unchanged": unchanged}
-        await self._commit("CONFIG SET", "config set", request)
-        return OK
+        unchanged = [
+            name for name, before, after in changes if before == after == self._entries.current(name)
+        ]
+        request = {"t": "SetPortSettings", "given": given, "unchanged": unchanged}
+        return self._commit("CONFIG SET", request, self._entries.early_changes(changes), OK)
 
-    async def set_user(self, call: CommandCall) -> CommandReply:
+    def set_user(self, call: CommandCall) -> Awaitable[CommandReply]:
         """The arguments are the name, whether the user exists, its ACL file lines before and after the
         command, and the rules.
         """
         name, exists, before, after, *rules = call.arguments
         user = {"name": name, "exists": exists == _TRUE, "before": before, "after": after, "rules": rules}
-        await self._commit("ACL SETUSER", "acl set", {"t": "SetUser", **user})
-        return OK
+        change = EarlyChange(_entry_name(name), rules_of(before) if exists == _TRUE else "", rules_of(after))
+        return self._commit(
+            "ACL SETUSER", {"t": "SetUser", **user}, self._entries.early_changes([change]), OK
+        )
 
-    async def delete_users(self, call: CommandCall) -> CommandReply:
+    def delete_users(self, call: CommandCall) -> Awaitable[CommandReply]:
         """The arguments are pairs of a name and whether that user exists."""
         names, flags = call.arguments[::2], call.arguments[1::2]
         existing = {name for name, exists in zip(names, flags, strict=True) if exists == _TRUE}
         request = {"t": "DeleteUsers", "names": [*names], "existing": [*existing]}
-        await self._commit("ACL DELUSER", "acl delete", request)
-        return len(existing)
+        deleted = [name for name in map(_entry_name, existing) if not self._entries.current(name)]
+        early = [EarlyChange(name, self._entries.previous(name), "") for name in deleted]
+        return self._commit("ACL DELUSER", request, early, len(existing))
 
-    async def _commit(self, command: str, alternative: str, request: Mapping[str, object]) -> None:
+    async def _commit(
+        self, command: str, request: Mapping[str, object], early: list[EarlyChange], result: CommandReply
+    ) -> CommandReply:
+        """Return `result` once all nodes have the change. Roll `early` back if the commit fails."""
         try:
-            await request_supervisor(self._directory, request)
+            commit = await self._request(request)
         except RefusedError as exc:
             reason = str(exc)
             if reason.startswith("unknown request"):
-                reason = f"the supervisor runs an older version; use `pycluster {alternative}`"
+                reason = f"the supervisor runs an older version; use `pycluster {_CLI_COMMANDS[command]}`"
+            if isinstance(exc, UnknownOutcomeError):
+                reason += "; the change may still take effect"
+            if kept := self._entries.roll_back(early):
+                names = ", ".join(map(ascii, kept))
+                reason += f"; this node alone keeps the transaction's change of {names}"
             raise CommandError(f"ERR {command} failed - {reason}") from exc
+        self._entries.keep(early)
+        if "since" not in commit:
+            return result
+        # The supervisor cannot connect to a node that has reached `maxclients`.
+        applied = commit["missed"]
+        try:
+            self._entries.apply(applied)
+        except EngineError as exc:
+            log.error("cannot apply a committed %s: %s", command, exc)
+            applied = {}
+        versions = {key: commit[key] for key in ("since", "version")}
+        try:
+            await self._request(
+                {"t": "ConfirmPortChange", **versions, "applied": [*applied], "timeout_s": self._timeout_s}
+            )
+        except RefusedError as exc:
+            raise CommandError(f"ERR {command} is committed, but not in effect on all nodes - {exc}") from exc
+        return result
+
+    async def _request(self, request: Mapping[str, object]) -> Mapping[str, Any]:
+        request = {**request, "node": self._node_id, "port": self._plain_port}
+        return await request_supervisor(self._directory, request, heartbeat_timeout_s=self._timeout_s)
+
+
+def _entry_name(user: bytes) -> str:
+    return USER_SETTING_PREFIX + user.decode("utf-8", "surrogateescape")

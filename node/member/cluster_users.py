@@ -12,8 +12,7 @@ from collections.abc import Mapping
 
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import Engine, EngineError
-from pycluster.node.acl_file import acl_file_path
-from pycluster.runtime.redis_conf import split_args
+from pycluster.node.acl_file import acl_file_path, replace_users
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX
 
 log = logging.getLogger(__name__)
@@ -33,11 +32,14 @@ class ClusterUsers:
     def __init__(self, engine: Engine, versions: Mapping[str, int]) -> None:
         self._engine = engine
         self._versions = dict(versions)
+        self.committed: dict[str, str] = {}
+        """The rules of each cluster-wide user, by its name in the cluster map."""
 
     def handle(self, update: UsersUpdate) -> None:
         """Apply the cluster map's users. Afterwards, no session has permissions that a missed change
         revoked.
         """
+        self.committed |= {each.name: each.value for each in update.users}
         newer = [each for each in update.users if each.version > self._versions.get(each.name, -1)]
         self._versions |= {each.name: each.version for each in newer}
         rules = {each.name.removeprefix(USER_SETTING_PREFIX): each.value for each in newer}
@@ -60,12 +62,8 @@ class ClusterUsers:
         self._set_rules(rules)
 
     def _set_rules(self, rules: Mapping[str, str]) -> None:
-        """Replace the rules of the given users. Empty rules delete a user, and other users are unchanged."""
-        current = self._engine.users_text().decode("utf-8", "surrogateescape").split("\n")
-        lines = [line for line in current if line and line.split(" ")[1] not in rules]
-        lines += [" ".join(["user", name, *split_args(each)]) for name, each in rules.items() if each]
         try:
-            self._engine.load_users("\n".join(lines).encode("utf-8", "surrogateescape"), "the cluster map")
+            replace_users(self._engine, rules)
         except EngineError as exc:
             # For example, rules from a newer version. The affected users stay locked out, and the others
             # still work.

@@ -44,6 +44,7 @@ from pycluster.node.replication.shard_state import ShardState
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.server import Server, prepare_process
 from pycluster.node.settings.baseline import current_settings
+from pycluster.node.settings.entries import NodeEntries
 from pycluster.node.settings.override_file import SettingOverrides
 from pycluster.node.spec import STATUS_UNSAVED, NodeSpec
 from pycluster.runtime import clock
@@ -183,7 +184,8 @@ async def serve_member(
     acl_table, replication_table = AclFileCommands(engine).table(), ReplicationCommands(None).table()
     meet_table = MeetCommand(spec.bus_socket.parent).table()
     table = {**cluster_table, **meet_table, **config_table, **acl_table, **replication_table}
-    table |= PortChangeCommands(engine, spec.bus_socket.parent, spec.plain_port).table()
+    entries = NodeEntries(engine, users.committed)
+    table |= PortChangeCommands(entries, spec.bus_socket.parent, spec.node_id, spec.plain_port).table()
     if spec.plain_port:
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"
@@ -191,6 +193,7 @@ async def serve_member(
     loading.begin_loading(engine, stored)
 
     def apply_settings() -> None:
+        entries.record_settings()
         member.apply_settings()
         shard_state.report_state_change()
 

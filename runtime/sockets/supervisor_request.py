@@ -25,7 +25,13 @@ class RefusedError(Exception):
         self.is_input_error = is_input_error
 
 
-async def request_supervisor(directory: Path, request: Mapping[str, object]) -> Mapping[str, Any]:
+class UnknownOutcomeError(RefusedError):
+    """The supervisor stopped responding, and may still carry out the request."""
+
+
+async def request_supervisor(
+    directory: Path, request: Mapping[str, object], *, heartbeat_timeout_s: float | None = None
+) -> Mapping[str, Any]:
     """Send a request to the cluster's supervisor and return its reply. Raises RefusedError."""
     try:
         async with FrameStream(await trio.open_unix_socket(directory / SUPERVISOR_SOCKET)) as frames:
@@ -33,10 +39,10 @@ async def request_supervisor(directory: Path, request: Mapping[str, object]) -> 
             reply: dict[str, Any] | None = {"t": "Working"}
             # Skip the heartbeats that precede the reply.
             while reply is not None and reply.get("t") == "Working":
-                with trio.fail_after(HEARTBEAT_TIMEOUT_S):
+                with trio.fail_after(heartbeat_timeout_s or HEARTBEAT_TIMEOUT_S):
                     reply = await frames.receive()
     except trio.TooSlowError as exc:
-        raise RefusedError("the supervisor of this node is not responding") from exc
+        raise UnknownOutcomeError("the supervisor of this node is not responding") from exc
     except (OSError, trio.BrokenResourceError, FrameError):
         reply = None
     if reply is None:

@@ -127,6 +127,9 @@ class ControlServer:
                 )
         except (trio.TooSlowError, trio.BrokenResourceError, FrameError) as exc:
             log.warning("dropped a control connection: %r", exc)
+        except Exception:
+            # A failing connection must not crash the supervisor.
+            log.exception("dropped a control connection")
         finally:
             with trio.CancelScope(shield=True):
                 await stream.aclose()
@@ -153,23 +156,25 @@ class ControlServer:
 
     async def _reply(self, request: dict[str, Any]) -> dict[str, Any]:
         if request.get("v") != PROTOCOL_VERSION:
-            return {
-                "t": "Refused",
-                "reason": "the running supervisor uses a different control protocol version",
-                "input": False,
-            }
+            return _refusal("the running supervisor uses a different control protocol version")
         try:
             return await self._handler(request)
         except SupervisorError as exc:
-            return {"t": "Refused", "reason": str(exc), "input": isinstance(exc, InputError)}
+            return _refusal(str(exc), is_input_error=isinstance(exc, InputError))
         except OSError as exc:
             # Report system errors, such as a full disk or descriptor exhaustion, as the CLI does.
             log.error("request %r failed: %s", request.get("t"), exc)
-            return {"t": "Refused", "reason": str(exc), "input": False}
+            return _refusal(str(exc))
         except Exception as exc:
             # A failing request must not crash the supervisor.
             log.exception("request %r failed", request.get("t"))
-            return {"t": "Refused", "reason": f"{type(exc).__name__}: {exc}", "input": False}
+            return _refusal(f"{type(exc).__name__}: {exc}")
+
+
+def _refusal(reason: str, *, is_input_error: bool = False) -> dict[str, Any]:
+    """Build a `Refused` reply. The reason may quote input that is not UTF-8, which a frame cannot carry."""
+    text = reason.encode("utf-8", "backslashreplace").decode()
+    return {"t": "Refused", "reason": text, "input": is_input_error}
 
 
 def request(

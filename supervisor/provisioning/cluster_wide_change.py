@@ -85,6 +85,19 @@ def validate_cluster_settings(
     trio.run(_validate, directory, cluster_map, change)
 
 
+async def unapplied_problems(directory: ClusterDirectory, since: int) -> list[str]:
+    """Return a message for each host whose nodes lack a change that is newer than settings version `since`.
+
+    Fenced hosts are skipped, because their nodes do not serve.
+    """
+    cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    replies = await _query_hosts(
+        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=since)
+    )
+    return _problem_lines(cluster_map, replies)
+
+
 def _check_utf8(change: ChangeSettings) -> None:
     """Raise InputError for command-line bytes that cannot be stored in the cluster map, which holds only
     text.

@@ -38,6 +38,8 @@ from pycluster.supervisor.wording import group_by_problem
 MAXCLIENTS = "maxclients"
 RESERVED_FDS = 128
 """File descriptors that a node reserves for purposes other than clients. Must match the engine."""
+RESERVED_CLIENTS = 8
+"""Connections to a node that the supervisor and the command line need, in addition to those of replicas."""
 _CLUSTER_MANAGED_SETTINGS = {
     "dir": "each node has its own folder inside the cluster directory",
     "port": "a cluster keeps the ports that it was created with",
@@ -65,6 +67,7 @@ def check_change(
     after = config.with_cluster_wide_change(given, unset)
     check_combination(after.settings)
     _check_port_entries(directory, after, given)
+    _check_maxclients(after, given)
     if POLICY_SETTING not in names_of_settings([*given, *filter(is_port_entry, unset)]):
         check_no_new_eviction(config, after)
     if bus_startup_settings(after) != bus_startup_settings(config):
@@ -110,6 +113,17 @@ def _check_port_entries(directory: ClusterDirectory, after: ClusterConfig, given
         check_nodes(
             directory, after, names, only=[plan for plan in after.active_nodes if plan.plain_port == port]
         )
+
+
+def _check_maxclients(after: ClusterConfig, given: Mapping[str, str]) -> None:
+    """Raise `InputError` for a limit that would lock the cluster's own processes out of a node."""
+    # A replica that reconnects may briefly have two connections.
+    minimum = RESERVED_CLIENTS + 2 * after.replicas
+    for name, value in given.items():
+        if names_of_settings([name]) == {MAXCLIENTS} and int(value) < minimum:
+            raise InputError(
+                f"maxclients {value} is too low for the cluster's own connections; use at least {minimum}"
+            )
 
 
 def _check_maxmemory(after: ClusterConfig, maxmemory: str | None) -> None:

@@ -1,7 +1,8 @@
 """Commits the settings and users that clients change at a plain port or a proxy port to the cluster map.
 
 A proxy sends a command to all of its nodes, so the same change arrives several times, also on other hosts.
-Only the first request commits it.
+Only the first request commits it. A node sends a second request to wait until all nodes have applied the
+change. In between, it applies the change by itself if the supervisor could not connect to it.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -12,6 +13,7 @@ import trio
 
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.node._engine import read_setting
 from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
@@ -22,11 +24,17 @@ from pycluster.runtime.user_lines import (
     user_line,
     user_name,
 )
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
-from pycluster.supervisor.settings.port_entries import PortEntry
-from pycluster.supervisor.settings.settings import hash_password_rule
+from pycluster.supervisor.directory.node_settings import shard_settings
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.provisioning.cluster_wide_change import (
+    PartiallyAppliedError,
+    change_cluster_settings,
+    unapplied_problems,
+)
+from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
+from pycluster.supervisor.settings.settings import hash_password_rule, setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.settings.users import login_rule
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -34,6 +42,8 @@ from pycluster.supervisor.supervision.settings_sync import SettingsSync
 
 APPLY_TIMEOUT_S = 30.0
 """How long a client waits for this host's nodes after the commit. Another change may be in progress."""
+POLL_INTERVAL_S = 0.2
+"""Delay between queries of hosts whose nodes have not applied a change."""
 
 
 class _Wanted(NamedTuple):
@@ -55,29 +65,56 @@ class PortChanges:
         self._sync = sync
         self._lock = trio.Lock()
 
-    async def handle(self, request: Mapping[str, Any]) -> None:
-        """Commit a change, and wait until the nodes have applied it. Raises `SupervisorError`."""
+    async def commit(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Commit a change, and try to apply it. Raises `SupervisorError` unless it is known to be committed.
+
+        In the result, `since` is a settings version before the change. `missed` has the changed settings and
+        users that the requesting node still lacks, with their values at `version`. The result is empty if
+        the command changes nothing.
+        """
         compute = partial(_COMPUTE_ENTRIES[request["t"]], request)
         applied_version = self._sync.version
         async with self._lock:
-            version = await trio.to_thread.run_sync(self._commit, compute, applied_version)
+            since, names = await trio.to_thread.run_sync(self._commit, compute, applied_version)
+        if not names:
+            return {}
         with trio.move_on_after(APPLY_TIMEOUT_S):
-            await self._sync.wait_for_version(version)
-            return
-        raise SupervisorError("the change is committed, but this host's nodes have not applied it yet")
+            await self._sync.wait_for_version(since + 1)
+        common, pending = self._tree.config.common, self._sync.pending_names(request["node"])
+        settings = {each.name: each.setting for each in port_entries(names)}
+        missed = {
+            name_at_node: common[name].value
+            for name in names
+            if name in common and (name_at_node := settings.get(name, name)) in pending
+        }
+        return {"since": since, "version": self._sync.version, "missed": missed}
 
-    def _commit(self, compute: Callable[[ClusterConfig], _Wanted], applied_version: int) -> int:
-        """Commit the change unless that is redundant, and return the lowest settings version that has it.
+    async def confirm(self, request: Mapping[str, Any]) -> None:
+        """Wait until the running nodes of all hosts have applied a change. Raises `SupervisorError`."""
+        if request["applied"]:
+            await self._sync.record_applied(request["node"], request["applied"], request["version"])
+        deadline_s = trio.current_time() + request["timeout_s"]
+        while problems := await unapplied_problems(self._tree.directory, request["since"]):
+            if trio.current_time() >= deadline_s:
+                raise SupervisorError("; ".join(problems))
+            await trio.sleep(POLL_INTERVAL_S)
+
+    def _commit(
+        self, compute: Callable[[ClusterConfig], _Wanted], applied_version: int
+    ) -> tuple[int, Collection[str]]:
+        """Commit the change unless that is redundant. Return a settings version that precedes the change, and
+        the names of its entries.
 
         `applied_version` is the version that the nodes had when the request arrived. Blocks.
         """
-        base_version = 0
+        since = 0
+        entries: Mapping[str, str] = {}
 
         def build_change(common: ClusterSettings) -> ChangeSettings:
-            nonlocal base_version
-            base_version = common.version
+            nonlocal since, entries
             config = self._tree.config.with_cluster_wide_settings(common)
             wanted = compute(config)
+            since, entries = common.version, wanted.entries
             # An older entry is committed again if the node has deviated from it.
             if all(
                 (entry := config.common.get(name))
@@ -85,18 +122,24 @@ class PortChanges:
                 and (name in wanted.unchanged or entry.version > applied_version)
                 for name, value in wanted.entries.items()
             ):
+                since = min((config.common[name].version - 1 for name in entries), default=since)
                 raise _AlreadyCommittedError
             return ChangeSettings(since=common.version, given=wanted.entries)
 
         try:
             change_cluster_settings(self._tree.directory, build_change)
         except _AlreadyCommittedError:
-            return base_version
+            return since, entries
+        except PartiallyAppliedError:
+            # If the change is committed, `confirm` reports the nodes that lack it.
+            committed = load_cluster_map(self._tree.directory).settings.entries
+            if not entries.items() <= {(each.name, each.value) for each in committed if each.version > since}:
+                raise
         except SupervisorError as exc:
             if "unknown option --port " not in str(exc):
                 raise
             raise SupervisorError("a host runs an older version; use `pycluster config set`") from exc
-        return base_version + 1
+        return since, entries
 
 
 def _set_settings(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
@@ -107,9 +150,17 @@ def _set_settings(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
         rules = ["resetpass", login_rule(password)]
         entries[USER_SETTING_PREFIX + DEFAULT_USER] = _apply_rules(config, DEFAULT_USER, rules)
     for name, value in given.items():
-        if not (name in FAILOVER_SETTINGS and name in unchanged):
+        # The engine has already replaced any invalid bytes.
+        if "\N{REPLACEMENT CHARACTER}" in value:
+            raise InputError(f"{name}: the value is not valid UTF-8")
+        if not (name in FAILOVER_SETTINGS and name in unchanged and value == _configured(config, port, name)):
             entries[PortEntry(port, name).name] = value
     return _Wanted(entries, [PortEntry(port, name).name for name in unchanged])
+
+
+def _configured(config: ClusterConfig, port: int, name: str) -> str:
+    """Return the normalized value that the nodes behind a port start with."""
+    return read_setting(name, shard_settings(config, port).values.get(name, setting_default(name)))
 
 
 def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:

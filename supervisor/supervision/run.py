@@ -284,7 +284,9 @@ class SupervisorRun:
                 problem, settings_rejected = await self._settings_sync.wait_applied(request["since"])
                 return {"t": "Done", "problem": problem, "is_refused": settings_rejected}
             case "SetPortSettings" | "SetUser" | "DeleteUsers":
-                await self._port_changes.handle(request)
+                return {"t": "Done", **await self._port_changes.commit(request)}
+            case "ConfirmPortChange":
+                await self._port_changes.confirm(request)
                 return {"t": "Done"}
             case "ScheduleBackups":
                 wanted = BackupOptions(request["folder"], request["every"], request["keep"])

@@ -49,6 +49,18 @@ class SettingsRetrier:
         if self._pending:
             self._has_pending.set()
 
+    def pending_names(self, node_id: str) -> frozenset[str]:
+        """Return the names of the settings that a node's current process has not applied."""
+        for each in self._tree.nodes:
+            if each.plan and each.identity and each.plan.node_id == node_id:
+                return self._pending.get((node_id, each.identity), frozenset())
+        return frozenset()
+
+    def record_applied(self, node_id: str, names: Iterable[str]) -> None:
+        """Record that a node has applied pending settings by itself. The caller must hold the lock."""
+        for process in [each for each in self._pending if each[0] == node_id]:
+            self._pending[process] -= set(names)
+
     async def run(self) -> None:
         """Retry the pending settings until cancelled."""
         while True:
@@ -62,13 +74,17 @@ class SettingsRetrier:
         """Retry each node with pending settings once, and return the resulting messages. The caller must hold
         the lock.
         """
-        pending, self._pending, self._has_pending = self._pending, {}, trio.Event()
+        running = {(each.plan.node_id, each.identity) for each in self._tree.nodes if each.plan}
+        self._pending = {each: names for each, names in self._pending.items() if names and each in running}
+        self._has_pending = trio.Event()
         lines: list[str] = []
         for each in self._tree.nodes:
             if each.plan is None or each.identity is None:
                 continue
-            if names := pending.get((each.plan.node_id, each.identity)):
+            process = (each.plan.node_id, each.identity)
+            if names := self._pending.get(process):
                 outcome = await self._apply(each.plan, names)
+                del self._pending[process]
                 self.record_pending(outcome.unapplied_settings)
                 if not outcome.unapplied_settings:
                     lines.append(f"{each.name} has applied its pending settings")

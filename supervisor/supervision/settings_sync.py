@@ -56,6 +56,8 @@ class SettingsSync:
         self._problems: list[str] = []
         self._settings_rejected = False
         self._applied = trio.Event()
+        self._missed_versions: dict[str, int] = {}
+        """By node id, the latest version that the node did not apply at the first attempt."""
 
     @property
     def version(self) -> int:
@@ -84,10 +86,32 @@ class SettingsSync:
         """
         with trio.move_on_after(APPLY_TIMEOUT_S):
             await self.wait_for_version(since + 1)
-            return "; ".join(self._problems), self._settings_rejected
+            lagging = [
+                plan.name
+                for plan in self._tree.config.nodes
+                if self._missed_versions.get(plan.node_id, -1) > since and self.pending_names(plan.node_id)
+            ]
+            if not (lagging or self._settings_rejected):
+                return "", False
+            problems = self._problems or [f"{', '.join(lagging)}: the change is still pending"]
+            return "; ".join(problems), self._settings_rejected
         return "; ".join(
             self._problems
         ) or "its nodes will apply the change as soon as they can", self._settings_rejected
+
+    def pending_names(self, node_id: str) -> frozenset[str]:
+        """Return the settings and users (`user NAME`) that a running node has not applied."""
+        return self._retrier.pending_names(node_id)
+
+    async def record_applied(self, node_id: str, names: Collection[str], version: int) -> None:
+        """Record that a node has applied the values that pending settings had at `version` by itself."""
+        async with self._change_lock:
+            if version == self._version:
+                self._retrier.record_applied(node_id, names)
+            else:
+                # The node may have overwritten newer values.
+                self._missed_versions[node_id] = self._version
+                self._retrier.record_pending({node_id: names})
 
     async def _listen(self, frames: FrameStream) -> None:
         # An older bus closes the connection if the first message is unknown, but only replies with an error
@@ -106,7 +130,8 @@ class SettingsSync:
         while True:
             async with self._change_lock:
                 try:
-                    self._problems = await self._apply(self._tree.config.with_cluster_wide_settings(common))
+                    after = self._tree.config.with_cluster_wide_settings(common)
+                    self._problems = await self._apply(after, common.version)
                     break
                 except (SupervisorError, OSError) as exc:
                     log.error("cannot apply the cluster-wide settings: %s", exc)
@@ -116,7 +141,7 @@ class SettingsSync:
         self._applied.set()
         self._applied = trio.Event()
 
-    async def _apply(self, after: ClusterConfig) -> list[str]:
+    async def _apply(self, after: ClusterConfig, version: int) -> list[str]:
         """Apply the new settings to the nodes, and return the problems that they report."""
         before = self._tree.config
         self._settings_rejected = False
@@ -148,6 +173,7 @@ class SettingsSync:
         with trio.move_on_after(PROXY_TIMEOUT_S):
             await self._tree.proxy.wait_applied()
         self._retrier.record_pending(outcome.unapplied_settings)
+        self._missed_versions |= dict.fromkeys(outcome.unapplied_settings, version)
         for problem in outcome.problems:
             log.warning("%s", problem)
         self._settings_rejected = outcome.settings_rejected

@@ -1,7 +1,7 @@
 """Settings and users that clients change at a plain port last."""
 
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -92,6 +92,7 @@ def test_transaction_sees_its_own_change(plain: Any) -> None:
         ("CONFIG SET timeout 5 ack-replicas 2", "up --ack-replicas VALUE"),
         ("CONFIG SET timeout 5 availability-zone a", "up --availability-zone VALUE"),
         ("CONFIG SET timeout 5 hz many", "possibly related to argument 'hz'"),
+        ("CONFIG SET timeout 5 maxclients 1", "too low for the cluster's own connections"),
         ("ACL SETUSER eve on nonsense", "Error in ACL SETUSER modifier 'nonsense'"),
     ],
 )
@@ -99,6 +100,73 @@ def test_refused_change_has_no_effect(plain: Any, line: str, error: str) -> None
     with pytest.raises(redis.ResponseError, match=error):
         plain.execute_command(*line.split())
     assert (plain.config_get("timeout"), plain.acl_getuser("eve")) == ({"timeout": "0"}, None)
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+@pytest.mark.parametrize(
+    ("commands", "error"),
+    [
+        ([b"CONFIG SET consistency acknowledged"], "up --consistency VALUE"),
+        ([b"CONFIG SET ack-replicas 2", b"CONFIG SET ack-replicas 3"], "up --ack-replicas VALUE"),
+        ([b"CONFIG SET timeout 5 cluster-migration-barrier 2"], "up --cluster-migration-barrier VALUE"),
+        ([b"CONFIG SET eviction-protect \xff*"], "UTF-8"),
+        ([b"ACL SETUSER caf\xe9 on"], "UTF-8"),
+        ([b"ACL SETUSER default resetchannels &\xff*"], "UTF-8"),
+        ([b"ACL SETUSER eve ~\xff*", b"ACL SETUSER eve on"], "UTF-8"),
+    ],
+)
+def test_failed_commit_leaves_the_node_unchanged(
+    plain: Any, commands: list[bytes], error: str, *, in_transaction: bool
+) -> None:
+    before = plain.config_get("*"), plain.acl_list()
+    pipeline = plain.pipeline(transaction=in_transaction)
+    for command in commands if in_transaction else commands[:1]:
+        pipeline.execute_command(*command.split())
+    for reply in pipeline.execute(raise_on_error=False):
+        assert isinstance(reply, redis.ResponseError)
+        assert error in str(reply)
+    assert (plain.config_get("*"), plain.acl_list()) == before
+
+
+def fill_node(stack: ExitStack, port: int, clients: int) -> None:
+    """Open and hold this many connections to a node."""
+    for _ in range(clients):
+        stack.enter_context(redis.Redis(port=port, single_connection_client=True)).ping()
+
+
+def test_node_at_maxclients_applies_changes(cluster: LocalCluster, plain: Any) -> None:
+    primary, replica = node_ports(plain)
+    plain.execute_command("ACL", "SETUSER", "bob", "on", "nopass", "+@all")
+    with ExitStack() as stack:
+        fill_node(stack, primary, 12)
+        bob = stack.enter_context(redis.Redis(port=primary, single_connection_client=True))
+        bob.auth("any", username="bob")
+        bob_id = bob.client_id()
+        plain.config_set("maxclients", 12)
+        assert plain.acl_deluser("bob") == 1
+        assert "bob" not in plain.acl_users()
+        assert plain.client_list(client_id=[str(bob_id)]) == []
+        plain.config_set("maxclients", 100)
+        assert [setting(port, "maxclients") for port in (primary, replica)] == ["100", "100"]
+    CommandLine(cluster.directory).succeed("config", "unset", "maxclients")
+
+
+@pytest.mark.extended("test_node_at_maxclients_applies_changes covers a node that misses a change")
+def test_change_that_a_replica_has_missed_is_not_confirmed(cluster: LocalCluster, plain: Any) -> None:
+    _primary, replica = node_ports(plain)
+    with redis.Redis(port=replica, single_connection_client=True) as node:
+        limit = node.config_get("maxclients")["maxclients"]
+        node.config_set("maxclients", 1)
+        try:
+            with (
+                redis.Redis.from_url(cluster.plain_url, socket_timeout=None) as patient,
+                pytest.raises(redis.ResponseError, match=f"committed, but not in effect.*{replica}"),
+            ):
+                patient.config_set("slowlog-max-len", 7)
+        finally:
+            node.config_set("maxclients", limit)
+    plain.config_set("slowlog-max-len", 7)
+    assert setting(replica, "slowlog-max-len") == "7"
 
 
 def test_settings_and_users_survive_failovers_and_restarts(cluster: LocalCluster, plain: Any) -> None:
@@ -143,3 +211,20 @@ def test_valkey_replica_is_unaffected(plain: Any, tmp_path: Path) -> None:
         wait_until(lambda: valkey.get("after") == b"1", "the write after CONFIG SET")
         assert valkey.config_get("hz") == {"hz": "10"}
         assert valkey.info("stats")["unexpected_error_replies"] == 0
+
+
+@pytest.mark.extended("test_command_line_replaces_a_value_set_at_the_port covers a running cluster")
+def test_unset_works_on_a_stopped_cluster(tmp_path: Path) -> None:
+    cli = CommandLine(tmp_path / "cluster")
+    with LocalCluster(nodes=1, replicas=0, plain_port=0, directory=cli.path) as running:
+        url = running.plain_url
+        with redis.Redis.from_url(url) as client:
+            client.config_set("hz", 21, "timeout", 900)
+    cli.succeed("config", "unset", "hz")
+    cli.succeed("up", "--detach")
+    try:
+        with redis.Redis.from_url(url, decode_responses=True) as client:
+            client.config_set("timeout", 901)
+            assert client.config_get("hz", "timeout") == {"hz": "10", "timeout": "901"}
+    finally:
+        cli.succeed("down")
