@@ -53,6 +53,8 @@ def main(process: str, checkout: Path) -> None:
     for name, module in sys.modules.items():
         if name.partition(".")[0] == "pycluster" and hasattr(module, "__path__"):
             module.__path__ = [str(checkout.joinpath(*name.split(".")[1:] or ["package"]))]
+    # An upgrade also installs the new release's dependencies.
+    sys.path.extend(map(str, checkout.glob(".venv/lib/python*/site-packages")))
     for _importer, name, attributes in deferred:
         module = __import__(name, fromlist=attributes)
         for attribute in attributes:
