@@ -1,4 +1,4 @@
-"""The error of a benchmark that cannot run, and the check for programs that a benchmark needs."""
+"""Checks that a benchmark's required programs exist, and defines the error for one that cannot run."""
 
 import shutil
 

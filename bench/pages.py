@@ -28,7 +28,7 @@ class Summary:
 
 
 CPU = "cpu-per-operation"
-# By the name of the generated block, which is also the name of the chart's file.
+# Keyed by the name of the generated block, which is also the name of the chart's file.
 SUMMARIES = {
     CPU: Summary(
         "Server CPU time per operation",

@@ -61,7 +61,7 @@ log = logging.getLogger(__name__)
 CONNECTIONS_MAX = 4_096
 """Connection limit. A thousand nodes, a supervisor and a few CLI sessions need far fewer."""
 MEMBERSHIP_SAVE_TIMEOUT_S = 20.0
-"""How long a committed change of members waits to be saved. The supervisor waits 30 s for the reply."""
+"""Timeout for saving a committed membership change. The supervisor waits 30 s for the reply."""
 
 
 class Bus:

@@ -13,7 +13,7 @@ START_TIMEOUT_S = 150
 
 
 class Supervisor:
-    """The supervisor of one host, which stops the host when this process exits."""
+    """The supervisor of one host. It stops the host when the calling process exits."""
 
     def __init__(self, directory: ClusterDirectory, host_name: str) -> None:
         self._directory = directory

@@ -223,7 +223,7 @@ class Source:
                 if stream.snapshot_done or items:
                     done = stream.snapshot_done
                     await sender.send(Batch(items, done, stream.offset if done else -1, self.resyncs))
-            # A reset during the snapshot would restart it, which is slower than waiting for TCP's backoff.
+            # A connection reset would restart the snapshot, which is slower than waiting for TCP's backoff.
             receive = connection.receive_unless_stalled if stream.snapshot_done else connection.receive_some
             try:
                 with trio.fail_after(READ_TIMEOUT_S):

@@ -306,7 +306,7 @@ class HostRunner:
         return record
 
     def _lost_bytes(self, change: PrimaryChange) -> int | None:
-        """Return the loss of a change, or None if it is unknown. The controller does not know it after a full
+        """Return the bytes lost in a failover, or None if unknown. The controller lacks them after a full
         stop.
         """
         if change.lost_bytes is not None or change.old_primary is None:

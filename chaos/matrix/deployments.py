@@ -56,7 +56,7 @@ class Profile:
     hosts: int = 3
 
 
-# No failure of these two may lose an acknowledged write.
+# With STORE and CACHE, no failure may lose an acknowledged write.
 _DURABLE = ("--consistency", "acknowledged", "--appendonly", "yes", "--appendfsync", "always")
 STORE = Profile(options=(*_DURABLE, "--maxmemory", "32mb"))
 CACHE = Profile(

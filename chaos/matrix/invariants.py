@@ -19,7 +19,7 @@ class ViolationError(Exception):
 
 @attrs.define
 class GrowingSet:
-    """A set whose elements are never removed. A listing has all acknowledged elements, and no foreign one."""
+    """A set whose elements are never removed. A listing has all acknowledged elements and no unknown ones."""
 
     what: str
     attempted: set[str] = attrs.field(factory=set)
@@ -59,7 +59,7 @@ class CounterBounds:
         self.lowest += 1
 
     def check(self, value: int) -> None:
-        """Check a value that was read, below which the counter can then never fall."""
+        """Check a value that was read. Later reads must not return a lower value."""
         if value < self.lowest:
             raise ViolationError(f"a counter is {value} instead of at least {self.lowest}")
         if value > self.attempts:

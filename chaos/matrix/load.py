@@ -37,7 +37,7 @@ class _Loop:
 
 
 class CellRun:
-    """The workload of one cell. Its first violation or other verdict is final, and stops its threads."""
+    """The workload of one cell. The cell's first verdict is final, and stops the workload's threads."""
 
     def __init__(self, cell: Cell, kind: type[Workload], deployment: Deployment, seed: int) -> None:
         self.cell = cell
@@ -178,7 +178,7 @@ class Load:
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """Wait for the running steps, and start no other during the block."""
+        """Wait for the running steps to finish, and pause all workloads during the block."""
         self._may_run.clear()
         try:
             for run in self.runs:

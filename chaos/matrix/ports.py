@@ -4,7 +4,7 @@ import enum
 
 
 class Port(enum.StrEnum):
-    """A kind of port. The relay is on the second host, and the other single addresses on the first."""
+    """A kind of port. The relay is on the second host; other single-address ports are on the first."""
 
     NODE = "node"
     UNIX = "unix"

@@ -89,7 +89,7 @@ def _run_event(event: Event, stage: Stage) -> bool:
 
 
 def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
-    """Cause the event, and require progress from the promoted replicas and then from the old primaries."""
+    """Cause the event. Require progress on the promoted replicas, then on the restored primaries."""
     deployment = stage.deployment
     event.act(stage)
     _wait_for_recovery(deployment)

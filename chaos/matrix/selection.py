@@ -39,7 +39,7 @@ class Selection:
         return cls.parse(*parts)
 
     def sample(self, count: int, seed: int) -> Self:
-        """Keep at most ``count`` random events. The cells of one event take no longer than one of them."""
+        """Keep at most ``count`` random events. The cells of an event run concurrently, so all are kept."""
         chosen = random.Random(seed).sample(self.events, min(count, len(self.events)))
         return attrs.evolve(self, events=[each for each in self.events if each in chosen])
 

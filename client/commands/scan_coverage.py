@@ -20,7 +20,7 @@ from pycluster.client.slots import SLOT_COUNT
 
 ALL_SLOTS: Final = (1 << SLOT_COUNT) - 1
 ROUNDS_MAX: Final = 5
-"""How often a scan tries to cover a slot."""
+"""The maximum number of attempts to scan a slot."""
 
 _PORTABLE_CURSORS_SINCE: Final = (0, 5)
 _STALE_CURSOR_PREFIX: Final = "ERR the scan would miss keys"

@@ -168,7 +168,7 @@ class AsyncConnection(Channel):
                 await self._wait(wait_writable)
                 sent += self.send_some(view[sent:])
         except BaseException:
-            self.abort()  # the next command would continue this one
+            self.abort()  # the server would read the next command as part of this one
             raise
 
     async def read(self, *, binary: bool) -> Any:

@@ -163,7 +163,7 @@ class Connection(Channel):
                     raise DeadlineExceededError("the command to be sent", self.address, maybe_executed=False)
                 sent += self.send_some(view[sent:])
         except BaseException:
-            self.abort()  # the next command would continue this one
+            self.abort()  # the server would read the next command as part of this one
             raise
 
     def read(self, *, binary: bool, deadline_ms: int) -> Any:

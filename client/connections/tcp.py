@@ -24,7 +24,7 @@ IDLE_KEEPALIVE_S: Final = (60, 15)
 Firewalls drop idle connections, some after four minutes.
 """
 WAITING_KEEPALIVE_S: Final = (1, 1)
-"""The same for a connection on which a caller is waiting."""
+"""The keepalive idle time and probe interval while a caller is waiting on the connection."""
 KEEPALIVE_PROBES: Final = 3
 """The number of unanswered probes after which the kernel drops a connection."""
 

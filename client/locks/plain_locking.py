@@ -26,7 +26,7 @@ TOKEN_PREFIX: Final = b"pyc-lock".hex()
 """
 
 MARKER_SUFFIX: Final = b":pyc-lock"
-"""Ends the name of a second key, which protects a lock with a custom token from eviction instead."""
+"""The suffix of the marker key, which protects a lock with a custom token from eviction."""
 _OWN_TOKEN: Final = re.compile(TOKEN_PREFIX.encode() + rb"[0-9a-f]{16}")
 _HASH_TAG: Final = re.compile(rb"[^{]*\{[^}]+\}")
 
@@ -114,7 +114,7 @@ class PlainLocking:
         return request
 
     def _marker_for(self, token: bytes) -> bytes:
-        """Return the name of the lock's marker key, or an empty name if it needs none or can have none."""
+        """Return the name of the lock's marker key, or an empty name if no marker is needed or possible."""
         if _OWN_TOKEN.fullmatch(encode(token)):
             return b""
         name = encode(self.name)

@@ -71,7 +71,7 @@ class TokenSession:
 
 
 class TokenSource:
-    """One client's idle sessions, and what it knows about its servers' support. It is shared between threads.
+    """One client's idle sessions, and whether its servers support tokens. Shared between threads.
 
     Attributes:
         block_ms_max: How long a command with a token may block, so that its session outlives any retry.

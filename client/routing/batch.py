@@ -383,7 +383,7 @@ class Batch:
             and not _was_sent_to_target(ambiguous, error, source)
             and not self._is_repeatable(item.request)
         ):
-            # A key that migrates on its own leaves the token's record behind, so the write could run twice.
+            # A key-by-key migration does not move the token's record, so the write could run twice.
             add_note(ambiguous, "it was not retried, because its key has since migrated to another node")
             self._fail(item, ambiguous)
             return
@@ -473,7 +473,7 @@ class Batch:
 
 
 def _was_sent_to_target(ambiguous: Exception, ask: AskError, source: Address | None) -> bool:
-    """Return whether the attempt that failed with ``ambiguous`` went to the node that ``ask`` names."""
+    """Return whether the lost connection was to the ASK redirect's target."""
     if source is None or not isinstance(ambiguous, ConnectionLostError):
         return False
     try:

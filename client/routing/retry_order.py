@@ -60,7 +60,7 @@ class RetryOrder:
     def _release(self, first: BatchItem, node: Address | None) -> list[BatchItem]:
         followers = self.take_followers(first)
         is_answered = not isinstance(first.reply, NodeError) and not first.asking
-        # ASK applies to one key. Unless all followers got it, they go to one node again to stay in order.
+        # ASK applies to one key. Unless all later commands got ASK too, one node gets them, in order.
         keeps_asking = first.asking and all(item.asking for item in followers)
         for item in followers:
             item.due_ms = 0

@@ -204,7 +204,7 @@ class Failover:
             node_id, report = member.node_id, incarnations.get(member.node_id)
             if report is not None and report.incarnation in candidates.reported:
                 continue
-            # These files are awaited however late their node starts.
+            # The failover waits for these files, however late their node starts.
             has_required_files = (
                 is_fsynced and (node_id in in_map or not incarnations.is_host_down(member.host_id))
             ) or (end is not None and end.is_persisted and node_id == end.incarnation.node_id)

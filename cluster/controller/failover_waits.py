@@ -19,7 +19,7 @@ COMMIT_WAIT = "a quorum to commit the change"
 _HUNG = "the hung replica {} to respond or exit"
 _OFFSETS = "the replication offsets of {}"
 _FILES = "the data files of {} to be loaded"
-_HOST = "the host of {} to respond"
+_HOST_WAIT_TEMPLATE = "the host of {} to respond"
 _START = "{} to start"
 
 
@@ -56,7 +56,7 @@ class WaitLog:
             return False
         name = display_names(cluster_map.members_by_shard[shard.shard_id])[shard.primary_id]
         host_id = cluster_map.members_by_id[shard.primary_id].host_id
-        silent_host = _HOST.format(name)
+        silent_host = _HOST_WAIT_TEMPLATE.format(name)
         if incarnations.is_host_down(host_id):
             # The voters declare a host unreachable after it has been silent for the node timeout.
             self._totals_ms.setdefault(silent_host, 0 if self._current else node_timeout_ms)
@@ -88,13 +88,15 @@ def describe_awaited_nodes(
     there are none.
     """
     names, pending = display_names(members), {report.incarnation.node_id for report in candidates.pending}
-    groups: dict[str, list[str]] = {template: [] for template in (_HUNG, _OFFSETS, _FILES, _HOST, _START)}
+    groups: dict[str, list[str]] = {
+        template: [] for template in (_HUNG, _OFFSETS, _FILES, _HOST_WAIT_TEMPLATE, _START)
+    }
     for member in members:
         if member.node_id not in (awaited or {shard.primary_id}):
             continue
         report = incarnations.get(member.node_id)
         if not incarnations.is_reporting(member.host_id):
-            template = _HOST
+            template = _HOST_WAIT_TEMPLATE
         elif report is not None and report.is_unresponsive and report.incarnation in shard.in_sync_set:
             template = _HUNG
         elif member.node_id in pending:

@@ -178,6 +178,6 @@ def is_up_to_date(
     if replica.data.upstream_run_id != primary_report.incarnation.run_id:
         return False
     confirmed = primary_report.data.up_to_date_replicas
-    # The first releases do not measure lag, so their replicas could otherwise never join the in-sync set. A
+    # Early releases do not measure lag, so their replicas could otherwise never join the in-sync set. A
     # failover does not rely on this answer.
     return confirmed is None or replica.incarnation.run_id in confirmed

@@ -48,7 +48,7 @@ class LocalNodeState:
         host, port: The address for clients. The port is 0 until the node has reported it.
         unresponsive_ms: How long the node has been observed without a heartbeat.
         empty_ms: How long the node has been observed without a copy of its shard's data.
-        is_empty: That has lasted for the node timeout. A quick first sync therefore changes no view.
+        is_empty: `empty_ms` has reached the node timeout. A quick first sync therefore changes no view.
         is_spared: The node is hung, but is not killed yet because it may hold the only current data.
         replication_fault: Set by :class:`ReplicationHealth`.
         replication_id: The replication id that the node's offsets refer to.

@@ -16,8 +16,8 @@ from pycluster.runtime.sockets.client_sockets import port_of
 ACTIVE_CLIENT_GRACE_S = 0.02
 """An active client sends its next command within this time, and is disconnected after the reply."""
 DRAIN_TIMEOUT_S = 0.25
-"""How long the requests that have arrived may still run before a switchover. Replies are delivered even
-after it.
+"""How long received requests may still run before a switchover. Their replies are delivered even
+after this timeout.
 """
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 

@@ -48,7 +48,7 @@ class NodeEntries:
         self.record_settings()
 
     def record_settings(self) -> None:
-        """Record the current settings. Call this after the requests of a turn that has changed them."""
+        """Record the current settings. Call this after the requests of an engine turn have changed them."""
         self._recorded = self._engine.config_get("*")
         for hidden in facts_by_name().keys() - self._recorded.keys():
             self._recorded |= self._engine.config_get(hidden)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 def import_now(*modules: str) -> None:
-    """Import pycluster modules that functions import on first use, to keep short commands fast.
+    """Preload the pycluster modules that are otherwise imported lazily to keep short commands fast.
 
     A later import could load a module of another release. `modules` omit the ``pycluster.`` prefix.
     """
@@ -15,7 +15,7 @@ def import_now(*modules: str) -> None:
 
 
 def loaded_code_fingerprint() -> int | None:
-    """Return a number that changes when a loaded pycluster module's file does, or None if a file is gone."""
+    """Return a fingerprint of the files of all loaded pycluster modules, or None if a file is missing."""
     files = [
         vars(module).get("__file__") for name, module in sys.modules.items() if name.startswith("pycluster.")
     ]

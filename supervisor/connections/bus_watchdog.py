@@ -24,7 +24,7 @@ A = TypeVar("A")
 
 SUSPENDED_MS_MAX = 1_000
 UNRESPONSIVE_MS_MAX = 5_000
-"""Time limits for the bus to be suspended or unresponsive."""
+"""How long the bus may stay suspended or unresponsive."""
 RECONNECT_DELAY_S = 0.02
 RETRY_DELAY_S = 0.1
 ATTEMPTS_MAX = 5

@@ -24,9 +24,9 @@ class HangDetector:
     def check(self, *, is_responsive: bool, is_stopped: bool, now_ms: int, starved_ms: int = 0) -> str:
         """Record a health check. Return the reason why the process counts as hung, or an empty string.
 
-        `starved_ms` is how long that process or this one has been starved of CPU since the last check.
+        `starved_ms` is how long the monitored process or the supervisor has lacked CPU since the last check.
         """
-        # A late check means that this process was suspended, so the gap is not counted against the other.
+        # A late check means that the supervisor was suspended, so the gap does not count as a hang.
         elapsed_ms = min(now_ms - self._last_check_ms, 2 * CHECK_INTERVAL_MS)
         self._last_check_ms = now_ms
         if is_responsive:

@@ -53,7 +53,7 @@ DEFERRED_MODULES = (
     "node.acl_file",
     "node.settings.units",
 )
-"""The modules that this process could otherwise import after its start."""
+"""The modules that this process preloads, because a lazy import could happen after an upgrade."""
 UP = ("redis_up", "Whether the node is responding")
 
 

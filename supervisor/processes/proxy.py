@@ -118,7 +118,7 @@ class ProxyManager(HelperManager):
     async def _is_responsive(self, identity: ProcessIdentity) -> bool:
         if not await is_proxy_hung(self._directory, CHECK_INTERVAL_MS / 1_000):
             return True
-        # Such a proxy cannot accept the probe, but still serves its clients.
+        # A proxy that is out of file descriptors cannot accept the probe, but still serves its clients.
         return await trio.to_thread.run_sync(_is_out_of_descriptors, identity.pid)
 
     async def _terminate(self, identity: ProcessIdentity) -> None:

@@ -38,7 +38,7 @@ def port_entries(names: Iterable[str]) -> list[PortEntry]:
 
 
 def entries_for_settings(names: Iterable[str], settings: Collection[str]) -> list[str]:
-    """Return the `names` that are entries of any port for one of `settings`."""
+    """Return the port entries in `names` that set one of `settings`, at any port."""
     return [each.name for each in port_entries(names) if each.setting in settings]
 
 

@@ -119,7 +119,7 @@ class Overview:
 
     @property
     def host_problems(self) -> list[str]:
-        """A sentence each for a missing bus and a missing supervisor on this host."""
+        """The warnings to show if this host's bus or supervisor is unavailable."""
         problems = []
         if not self.bus_answers:
             problems.append(

@@ -1,4 +1,4 @@
-"""The modules that a supervisor could otherwise import after its start, and so after an upgrade."""
+"""The modules that a supervisor preloads, because a lazy import could happen after an upgrade."""
 
 DEFERRED_MODULES = (
     "bus.peers.stream",

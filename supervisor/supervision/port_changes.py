@@ -2,7 +2,7 @@
 
 A proxy sends a command to all of its nodes, so the same change arrives several times, also on other hosts.
 Only the first request commits it. A node sends a second request to wait until all nodes have applied the
-change. In between, it applies the change by itself if the supervisor could not connect to it.
+change. Between the two requests, the node applies the change itself if the supervisor could not connect.
 """
 
 from collections.abc import Callable, Collection, Mapping

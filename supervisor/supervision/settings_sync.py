@@ -35,7 +35,7 @@ RETRY_DELAY_S = 5.0
 APPLY_TIMEOUT_S = 3.0
 """How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
 PROXY_TIMEOUT_S = 1.0
-"""How long a change waits for the proxy, which otherwise applies it later."""
+"""Timeout for the proxy to apply a setting; it may still apply it later."""
 
 
 class SettingsSync:
@@ -57,7 +57,7 @@ class SettingsSync:
         self._settings_rejected = False
         self._applied = trio.Event()
         self._missed_versions: dict[str, int] = {}
-        """By node id, the latest version that the node did not apply at the first attempt."""
+        """Maps each node id to the latest version that the node failed to apply at the first attempt."""
 
     @property
     def version(self) -> int:
@@ -104,7 +104,7 @@ class SettingsSync:
         return self._retrier.pending_names(node_id)
 
     async def record_applied(self, node_id: str, names: Collection[str], version: int) -> None:
-        """Record that a node has applied the values that pending settings had at `version` by itself."""
+        """Record that a node has itself applied its pending settings, with their values at `version`."""
         async with self._change_lock:
             if version == self._version:
                 self._retrier.record_applied(node_id, names)

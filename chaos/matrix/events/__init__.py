@@ -25,7 +25,7 @@ def _terminate(kind: str) -> Event:
     return Event(partial(processes.terminate, kinds=[kind]), is_planned=True, needs_hosts=kind == "relay")
 
 
-def _beside_suspended(kind: str, event: Event) -> Event:
+def _while_suspended(kind: str, event: Event) -> Event:
     return Event(partial(processes.beside_suspended, kind=kind, act=event.act))
 
 
@@ -53,11 +53,11 @@ EVENTS: Mapping[str, Event] = {
     **{f"suspend-{kind}": _suspend(kind) for kind in PROCESSES},
     **{f"suspend-primary+{kind}": _suspend("primary", kind) for kind in ("replica", "bus", "proxy")},
     **{
-        f"suspend-{kind}+crash-primary": _beside_suspended(kind, _crash("primary"))
+        f"suspend-{kind}+crash-primary": _while_suspended(kind, _crash("primary"))
         for kind in ("replica", "bus", "supervisor")
     },
-    "suspend-replica+restart-primary": _beside_suspended("replica", _RESTART_PRIMARY),
-    "suspend-proxy+restart-rolling": _beside_suspended("proxy", Event(processes.try_rolling_restart)),
+    "suspend-replica+restart-primary": _while_suspended("replica", _RESTART_PRIMARY),
+    "suspend-proxy+restart-rolling": _while_suspended("proxy", Event(processes.try_rolling_restart)),
     "restart-primary": _RESTART_PRIMARY,
     "restart-replica": Event(partial(processes.restart_nodes, node_ids=replica_ids), is_planned=True),
     "restart-proxy": Event(processes.restart_proxy, is_planned=True),

@@ -41,7 +41,7 @@ class Event:
     Attributes:
         act: Causes the event, and returns when its cause is removed. The runner waits for the recovery.
         is_planned: Whether the event must deliver the reply of every command that has run.
-        ports: The ports whose data the event concerns.
+        ports: The ports whose data the event affects.
     """
 
     act: Callable[[Stage], None]

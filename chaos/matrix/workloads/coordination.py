@@ -12,7 +12,7 @@ COUNTERS = 4
 
 
 class _Exclusive(Workload):
-    """Takes a new grant in each step, and requests all grants again at the end.
+    """Acquires a new lock or rate limit in each step, and requests all of them again at the end.
 
     The names are not protected from eviction, and are left idle so that an eviction policy would pick them.
     """

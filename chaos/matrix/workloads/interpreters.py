@@ -9,7 +9,7 @@ from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError
 
 INTERPRETERS = 2
 TIMEOUT_S = 120
-# The interpreters share the GIL, like those of mod_wsgi. Python creates such ones only in private modules.
+# The interpreters share the GIL, like those of mod_wsgi. Only private Python modules can create these.
 _HOST_PROGRAM = f"""
 import os, sys
 for _ in range({INTERPRETERS}):

@@ -13,7 +13,7 @@ TIMEOUT_S = 10.0
 
 
 class Memcached(Workload):
-    """Items that keep their last value, a counter, and a CAS token that stays outdated."""
+    """Checks that items and a counter keep their values, and that an outdated CAS token stays invalid."""
 
     ports = MEMCACHED_PORTS
     pause_s = 0.1

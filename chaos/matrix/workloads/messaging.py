@@ -15,7 +15,7 @@ BLOCK_S = 0.2
 PROMPT_S = 1.0
 """A planned step may disconnect a client that has waited longer than this, as on an overloaded machine."""
 SUBSCRIBE_ROUNDS, DROPS_MAX = 16, 1
-"""A failover can drop a counted message, but not in more than `DROPS_MAX` rounds on a healthy cluster."""
+"""At most `DROPS_MAX` rounds may lose a message that PUBLISH counted, which allows for a failover."""
 
 
 class Queues(Workload):
@@ -62,7 +62,7 @@ class Queues(Workload):
 
 
 class Subscriptions(Workload):
-    """A subscriber that must receive messages again after the event, and new subscribers afterwards."""
+    """Checks that existing and new subscribers receive messages after the event."""
 
     def prepare(self) -> None:
         self._client, self._channel = self.connect(), AtMostOnce()

@@ -10,7 +10,7 @@ from pycluster.chaos.matrix.workloads.base import Circumstances, Workload
 from pycluster.client import Cluster, ClusterError, ResponseError
 
 ELEMENTS = 600
-"""More than any compact encoding holds, which a scan would return in one page."""
+"""Exceeds the size of every compact encoding, because a scan returns such collections in one page."""
 PAGE = 50
 SWEPT_KEYS = 8
 _SWEEP_SCRIPT = """
@@ -79,7 +79,7 @@ class _Scans(Workload):
 
 
 class KeyScans(_Scans):
-    """``SCAN`` over keys in many slots, and over keys in one slot, within which a page then ends."""
+    """``SCAN`` over keys in many slots, and over keys in one slot, so that a page ends within a slot."""
 
     def _create(self, client: Cluster[str]) -> _Sources:
         spread, tagged = f"{self.prefix}spread:", f"{self.prefix}{{{self.name}}}:"

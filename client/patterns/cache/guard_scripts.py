@@ -93,7 +93,7 @@ return redis.call('BF.MEXISTS', KEYS[1], unpack(ARGV, 2))
 """,
     repeatable=True,
 )
-# The record is out of reach if it is being migrated, and a migration invalidates the seal.
+# The record is inaccessible while it is being migrated, but a migration invalidates the seal anyway.
 ADD: Final = Script(
     _MARKER_FUNCTIONS
     + _INSERT_FUNCTION

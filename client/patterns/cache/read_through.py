@@ -173,11 +173,11 @@ class ReadThrough(Lookup):
     ) -> Steps[tuple[Result, LoadOutcome]]:
         """Get the value for all callers in this process: wait for another process's load, or load it here.
 
-        ``read_at`` is a tick before the read that returned ``seen``.
+        ``read_at`` is a logical time before the read that returned ``seen``.
         """
         new = self.load_locks.new(request.key)
         until_ms = self.monotonic_ms() + 2 * request.policy.load_timeout_ms
-        locked_after = NEVER  # a tick before the lock in `seen` was stored
+        locked_after = NEVER  # a logical time before the lock in `seen` was stored
         while seen is not None:
             if seen.entry is not None:
                 result = self.decode_result(seen.entry, request)

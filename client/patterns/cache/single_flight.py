@@ -68,7 +68,7 @@ class InFlightLoad:
         self.verified_at, self.verified_tags = tick, tags
 
     def outcome_for(self, started_at: int, tags: Tags) -> LoadOutcome | None:
-        """Return the outcome, unless it may be stale for a call with these tags and this first tick."""
+        """Return the outcome, unless it may be stale for a call with these tags that began at this tick."""
         if tags.variant != self.variant:
             return None
         is_verified = started_at <= self.verified_at and tags == self.verified_tags

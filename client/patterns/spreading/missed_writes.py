@@ -117,7 +117,7 @@ class MissedWrites:
         return replies
 
     def _read_batch(self, node: Address) -> list[bytes]:
-        """Return some missed keys. If no set is readable, raise unless they were last seen empty."""
+        """Return some missed keys. Raise if all sets are unreadable and were not last seen empty."""
         try:
             batches = self._on_keepers(node, "SRANDMEMBER", _set_name(node), DELETE_BATCH_KEYS)
         except (ClusterError, TimeoutError) as exc:
@@ -133,7 +133,7 @@ class MissedWrites:
         return keys
 
     def _lost_batch(self, node: Address) -> list[bytes]:
-        """Return some keys that this client has recorded, if their sets are gone without a catch-up."""
+        """Return a batch of recorded keys whose sets were lost before any client deleted the keys."""
         recorded = self._recorded[node]
         snapshot = recorded.copy()
         markers = set(snapshot.values())

@@ -248,7 +248,7 @@ class Journal:
         for change in self.batch:
             args += [change.key, _format_entry_id(change.id) if self._prefix + change.key in uncached else ""]
         yield from _RETIRE_SCRIPT.call([self._key, self._receipts_key], *args)
-        # A caller of `set` may have cached its value since, and still have found its change in the journal.
+        # Meanwhile, a caller of `set` may have cached its value and found its change still in the journal.
         yield from settle(written)
 
     def _next_entries(self) -> Steps[Sequence[Any]]:
