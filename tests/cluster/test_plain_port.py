@@ -5,6 +5,7 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -21,6 +22,7 @@ from support.processes import running
 from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
+from pycluster.bus.plain.loading_responder import GRACE_PERIOD_S, LOADING_REPLY
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -70,6 +72,7 @@ def test_plain_port_behaves_like_a_standalone_server(cluster: LocalCluster, clie
 
 def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, client: redis.Redis) -> None:
     is_counting, stop = threading.Event(), threading.Event()
+    kill_times_s: list[float] = []
 
     def count() -> int:
         """Keep incrementing while primaries are killed, and return the number of calls."""
@@ -83,17 +86,21 @@ def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, clie
         return calls
 
     def connect() -> list[bytes]:
-        """PING over a new connection each time, and return the replies that were not PONG."""
+        """PING over a new connection each time, and return the unexpected replies."""
         replies = []
         port = client.connection_pool.connection_kwargs["port"]
         while not stop.is_set():
             with socket.create_connection(("127.0.0.1", port)) as connection:
                 connection.sendall(b"PING\r\n")
                 try:
-                    replies.append(connection.recv(64))
+                    reply = connection.recv(64)
                 except ConnectionResetError:
-                    replies.append(b"")
-        return [reply for reply in replies if reply != b"+PONG\r\n"]
+                    reply = b""
+            # On a loaded machine, a failover can outlast the time for which clients are kept waiting.
+            is_late = bool(kill_times_s) and time.monotonic() - kill_times_s[-1] >= GRACE_PERIOD_S
+            if reply != b"+PONG\r\n" and not (is_late and reply == LOADING_REPLY):
+                replies.append(reply)
+        return replies
 
     with ThreadPoolExecutor() as pool:
         counted, connected = pool.submit(count), pool.submit(connect)
@@ -101,6 +108,7 @@ def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, clie
             assert is_counting.wait(WAIT_TIMEOUT_S)
             for _ in range(2):
                 primary = client.info("server")["process_id"]
+                kill_times_s.append(time.monotonic())
                 os.kill(primary, signal.SIGKILL)
                 wait_until(
                     lambda: client.info("replication")["connected_slaves"] == 1, "the replica's reconnect"

@@ -45,7 +45,13 @@ def test_unresponsive_server_times_out_at_the_deadline(shell: str) -> None:
         # Deadlines have millisecond resolution.
         assert SHORT_S - 0.001 <= time.monotonic() - start_s < LONG_S
         assert caught.value.maybe_executed
-        await connect_then_hang(client)
+        # A pipeline may use another connection than a single command, and must not have to open it.
+        server.script = reply_sequence(b":1\r\n")
+        async with client.pipeline() as pipe:
+            pipe.incr("k")
+            pipe.incr("k")
+            assert await pipe.execute() == [1, 1]
+        server.script = reply_sequence(b"")
         async with client.pipeline(raise_on_error=False) as pipe:
             pipe.incr("k")
             pipe.get("k")
