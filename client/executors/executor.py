@@ -195,6 +195,8 @@ class Executor:
             self.refresh_slots_if_due(batch.deadline_ms)
             wait_ms = batch.ms_until_next_due(clock.monotonic_ms())
             if wait_ms and self._closing.wait(wait_ms / 1_000):
+                if not self._closed:
+                    continue  # a spurious wakeup, left by an interrupted wait
                 self._closing.set()  # wake the next waiting thread
                 batch.skip_backoff()  # each command then fails with ClosedError
             now_ms = clock.monotonic_ms()
