@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 import pytest
 from differential.pair import Pair
-from differential.server import Server
 from differential.wire import Wire
 
 KEYS_COUNT = 10_000
@@ -58,22 +57,28 @@ def limited(pair: Pair) -> Iterator[Pair]:
             wire.exchange([(b"FLUSHALL", b"SYNC"), (b"CONFIG", b"SET", *settings)])
 
 
-def _hit_rate(server: Server, policy: bytes, trace: list[bytes]) -> float:
-    """Replay the trace and return the hit rate. Missed keys are stored, as in a cache-aside client."""
-    hits = 0
-    with server.connect() as wire:
-        wire.call(b"CONFIG", b"SET", b"maxmemory-policy", policy)
+def _count_hits(wire: Wire, keys: list[bytes]) -> int:
+    """Read the keys and return the number of hits. Missed keys are stored, as in a cache-aside client."""
+    replies = wire.exchange([(b"GET", key) for key in keys])
+    missed = [key for key, reply in zip(keys, replies, strict=True) if reply.is_null]
+    wire.exchange([(b"SET", key, VALUE) for key in missed])
+    return len(keys) - len(missed)
+
+
+def _hit_rates(pair: Pair, policy: bytes, trace: list[bytes]) -> list[float]:
+    """Replay the trace on both servers in lockstep, because LRU gets more accurate as a replay slows down."""
+    hits = [0, 0]
+    with pair.subject.connect() as ours, pair.oracle.connect() as theirs:
+        for wire in (ours, theirs):
+            wire.call(b"CONFIG", b"SET", b"maxmemory-policy", policy)
         for start in range(0, len(trace), BATCH):
-            batch = trace[start : start + BATCH]
-            replies = wire.exchange([(b"GET", key) for key in batch])
-            missed = [key for key, reply in zip(batch, replies, strict=True) if reply.is_null]
-            hits += len(batch) - len(missed)
-            wire.exchange([(b"SET", key, VALUE) for key in missed])
-    return hits / len(trace)
+            for index, wire in enumerate((ours, theirs)):
+                hits[index] += _count_hits(wire, trace[start : start + BATCH])
+    return [count / len(trace) for count in hits]
 
 
 @pytest.mark.parametrize("policy", [b"allkeys-lru", b"allkeys-lfu", b"allkeys-random"])
 def test_hit_rate_is_close_to_that_of_valkey(limited: Pair, policy: bytes) -> None:
     trace = _trace(seed=1)
-    ours, theirs = (_hit_rate(server, policy, trace) for server in limited.servers)
+    ours, theirs = _hit_rates(limited, policy, trace)
     assert ours > theirs - MARGIN, f"hit rate is {ours:.3f}, but {theirs:.3f} with Valkey"

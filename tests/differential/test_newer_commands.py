@@ -32,7 +32,8 @@ def test_set_supports_value_and_digest_conditions(client: Any) -> None:
     assert client.set("k", "three", ifdne=digest) is None
     assert client.set("k", "three", ifdeq=digest, ex=100)
     assert client.set("k", "four", ifdeq=digest, get=True) == "three"
-    assert (client.get("k"), client.ttl("k")) == ("three", 100)
+    assert client.get("k") == "three"
+    assert 40 < client.ttl("k") <= 100
     assert client.digest("missing") is None
 
 

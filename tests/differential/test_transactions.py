@@ -1,7 +1,7 @@
 """Transactions involving several clients behave the same on pycluster and Valkey."""
 
 import pytest
-from differential.conversations import check_conversation
+from differential.conversations import argv_of, check_conversation
 from differential.pair import Pair
 
 # Commands that another client runs while the key is watched. Each is tested with and without an existing key.
@@ -115,14 +115,6 @@ CONVERSATIONS = {
         "a: PING",
         "a: EXEC",
     ],
-    "expired while it was watched": [
-        "b: SET k 1 PX 400",
-        "a: WATCH k",
-        "b: BLPOP nothing 0.45",
-        "a: MULTI",
-        "a: PING",
-        "a: EXEC",
-    ],
     "reset": ["a: WATCH k", "a: MULTI", "a: RESET", "b: SET k 1", "a: MULTI", "a: EXEC", "a: DISCARD"],
     "quit": ["a: MULTI", "a: SET k 1", "a: QUIT", "b: GET k"],
     "disconnect before EXEC": ["a: MULTI", "a: SET k 1", "a!", "b: GET k"],
@@ -196,3 +188,10 @@ CONVERSATIONS = {
 @pytest.mark.parametrize("name", CONVERSATIONS)
 def test_transactions_match_valkey(pair: Pair, name: str, resp: int) -> None:
     check_conversation(pair, CONVERSATIONS[name], resp=resp)
+
+
+@pytest.mark.parametrize("resp", [2, 3])
+def test_expiry_of_a_watched_key_matches_valkey(pair: Pair, resp: int) -> None:
+    # In one pipeline, no round trip can delay WATCH until after the expiry.
+    lines = ["SET k 1 PX 400", "WATCH k", "BLPOP nothing 0.45", "MULTI", "PING", "EXEC"]
+    pair.check([argv_of(line) for line in lines], resp=resp)

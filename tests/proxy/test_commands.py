@@ -250,8 +250,8 @@ def test_atomic_cross_slot_command_is_refused_with_a_remedy(wire: Wire, line: st
 # Transactions.
 
 UNSUPPORTED_TRANSACTIONS = {
-    # These conversations reconfigure or pause the server, or need two commands to run within a fixed time.
-    *("out of memory", "paused", "expired while it was watched"),
+    # These conversations reconfigure or pause the server.
+    *("out of memory", "paused"),
     # These conversations use SELECT or CLIENT inside MULTI.
     *("null replies inside MULTI", "runtime errors inside MULTI", "commands not allowed inside MULTI"),
     # SELECT after WATCH makes EXEC fail.
