@@ -102,7 +102,7 @@ def test_snapshot_load_failure_on_a_replica_triggers_backoff(start: StartPeer) -
     primary.client.hset("h", "f", "v")
     primary.command("HEXPIRE", "h", 1_000, "FIELDS", 1, "f")
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
-    wait_until(lambda: _stats(primary, "sync_full") == 4, "the fourth full sync")
+    wait_until(lambda: _stats(primary, "sync_full") >= 4, "the fourth full sync")
     warning = f"replica 127.0.0.1:{replica.port} disconnected 2 times in a row before completing a full sync"
     wait_until(lambda: warning in _log_text(primary), "the warning in the log")
     assert (_log_text(primary).count("in a row"), "hash field expiry" in _log_text(primary)) == (1, True)

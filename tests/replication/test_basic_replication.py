@@ -42,9 +42,10 @@ def test_chained_replicas_share_the_replication_id_and_offset(start: StartPeer) 
     first.command("SELECT", 0)
     run_writes(first)
     wait_in_sync(first, second, third)
-    ids = {peer.info["master_replid"] for peer in (first, second, third)}
-    offsets = {peer.info["master_repl_offset"] for peer in (first, second, third)}
-    assert (len(ids), len(offsets)) == (1, 1)
+    peers = first, second, third
+    assert len({peer.info["master_replid"] for peer in peers}) == 1
+    # An expiry or a heartbeat can still advance the offset.
+    wait_until(lambda: len({peer.info["master_repl_offset"] for peer in peers}) == 1, "equal offsets")
 
 
 def test_replicas_that_connect_together_share_a_snapshot(start: StartPeer) -> None:

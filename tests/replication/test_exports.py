@@ -3,6 +3,7 @@
 import random
 import socket
 import threading
+import time
 from array import array
 from collections.abc import Iterator
 
@@ -17,6 +18,7 @@ from pycluster.node._engine import Engine, EngineError, key_slot
 TAGS = [f"{{{letter}}}" for letter in "abcdefghijklmnopqrstuvwxyz"]
 MOVED = frozenset(key_slot(tag.encode()) for tag in TAGS)
 ALL_SLOTS = frozenset(range(SLOT_COUNT))
+SHORT_TTL_MS = 5
 
 
 def bitmap(slots: frozenset[int]) -> bytes:
@@ -80,7 +82,7 @@ def random_write(client: redis.Redis, rng: random.Random) -> None:
     name = f"{tag}{number}"
     match rng.randrange(16):
         case 0:
-            client.set(f"s{name}", value, px=rng.choice([None, 5, 1_000_000]))
+            client.set(f"s{name}", value, px=rng.choice([None, SHORT_TTL_MS, 1_000_000]))
         case 1:
             client.append(f"s{name}", value)
         case 2:
@@ -168,7 +170,9 @@ def test_slots_migrate_intact_while_clients_write(
 
     wait_until(lambda: state()["keys_sent"] == state()["keys_total"], "all keys to be sent")
     source.call(lambda engine: engine.pause_slots())
+    expired_s = time.time() + (SHORT_TTL_MS + 1) / 1_000
     wait_until(lambda: state()["is_level"] is True, "the target to catch up")
+    wait_until(lambda: time.time() > expired_s, "the last short TTL to pass")
     expected = digests(source)
     assign_slots(source, target, moved=True, importing=False)
     for writer in writers:

@@ -72,11 +72,15 @@ def test_backlog_overrun_forces_full_resync(start: StartPeer, proxy: Proxy) -> N
 
 
 def test_other_servers_use_partial_resync_after_a_promotion(start: StartPeer) -> None:
-    primary, promoted, other = start(), start(), start()
+    # A heartbeat or an expiry after the promotion would make the old primary diverge.
+    primary, promoted, other = start(repl_ping_replica_period="3600"), start(), start()
     fill(primary, 20)
     for replica in (promoted, other):
         replica.replicate_from(primary.port)
     run_writes(primary)
+    for db in (3, 0):
+        primary.command("SELECT", db)
+        primary.client.delete("soon")
     wait_in_sync(primary, promoted, other)
     old_id = primary.info["master_replid"]
     promoted.promote()
@@ -133,8 +137,10 @@ def test_primary_crash_during_full_sync_leaves_no_partial_data(start: StartPeer)
     replica.replicate_from(old.port)
     wait_in_sync(old, replica)
     primary.command("DEBUG", "POPULATE", 200_000, "key", 500)
+    # Slow down the snapshot, so that the sync cannot finish between two polls.
+    primary.client.config_set("rdb-key-save-delay", 300)
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
-    wait_until(lambda: replica.info["master_sync_in_progress"] == 1, "the sync to start")
+    wait_until(lambda: replica.info.get("master_sync_read_bytes", 0) > 10_000, "a part of the snapshot")
     primary.kill()
     wait_until(lambda: replica.info["master_sync_in_progress"] == 0, "the sync to end")
     assert not replica.is_linked

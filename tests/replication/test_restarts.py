@@ -83,6 +83,13 @@ def test_lagging_replica_catches_up_from_a_restarted_primarys_aof(start: StartPe
     assert sync_counts(primary) == (0, 1)
 
 
+def kill_once_written(peer: Peer) -> None:
+    """Kill a server once its background threads have written all of its data to the AOF, if it has one."""
+    fields = ("aof_buffer_length", "aof_rewrite_in_progress", "aof_rewrite_scheduled")
+    wait_until(lambda: not any(map(peer.client.info("persistence").get, fields)), "the AOF to be written")
+    peer.kill()
+
+
 def truncate_aof_before(folder: Path, word: bytes) -> None:
     """Truncate the AOF before the last command that contains `word`, as a power loss would."""
     [path] = (folder / "appendonlydir").glob("*.incr.aof")
@@ -105,7 +112,7 @@ def test_primary_that_lost_writes_forces_a_full_resync(
     primary.client.save()
     primary.client.set("lost", "by the files")
     wait_in_sync(primary, replica)
-    primary.kill()
+    kill_once_written(primary)
     if "appendonly" in options:
         truncate_aof_before(primary.folder, b"lost")
     restart(primary, proxy)
@@ -121,12 +128,12 @@ def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, p
     replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
-    primary.kill()
+    kill_once_written(primary)
     restart(primary, proxy)
     run_writes(primary)
     wait_in_sync(primary, replica)
     replica.options["replicaof"] = f"127.0.0.1 {proxy.port}"
-    replica.kill()
+    kill_once_written(replica)
     run_writes(primary)
     replica.restart()
     replica.wait_linked()
@@ -169,7 +176,7 @@ def test_replica_aof_keeps_the_selected_database_across_a_rewrite(start: StartPe
     wait_until(is_rewrite_done, "the rewrite")
     primary.client.set("behind", "the rewrite")
     wait_in_sync(primary, replica)
-    replica.kill()
+    kill_once_written(replica)
     replica.restart()
     assert replica.client.info("keyspace") == primary.client.info("keyspace")
 
