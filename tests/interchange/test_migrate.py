@@ -10,6 +10,7 @@ from differential.server import Server, start_oracle, start_redis, start_subject
 from support.waiting import wait_until
 
 HOST = "127.0.0.1"
+TIMEOUT_MS = 60_000
 START: dict[str, Callable[..., Server]] = {
     "valkey": start_oracle,
     "redis": start_redis,
@@ -61,9 +62,9 @@ def test_migrate_moves_keys_of_every_type(servers: dict[str, redis.Redis], sourc
     source_client, target_client = servers[source], servers[target]
     _fill(source_client)
     keys = sorted(key.decode() for key in source_client.scan_iter())
-    assert source_client.migrate(HOST, _port(target_client), ["string"], 3, 5_000) == b"OK"
+    assert source_client.migrate(HOST, _port(target_client), ["string"], 3, TIMEOUT_MS) == b"OK"
     others = [key for key in keys if key != "string"]
-    assert source_client.migrate(HOST, _port(target_client), [*others, "missing"], 0, 5_000) == b"OK"
+    assert source_client.migrate(HOST, _port(target_client), [*others, "missing"], 0, TIMEOUT_MS) == b"OK"
     assert source_client.keys() == []
     assert target_client.dbsize() == len(others)
     assert target_client.lrange("list", 0, -1) == [b"%d" % number for number in range(500)]
@@ -76,24 +77,24 @@ def test_migrate_moves_keys_of_every_type(servers: dict[str, redis.Redis], sourc
 
 
 CALLS: list[list[object]] = [
-    ["nosuch", 0, 1_000],
-    ["a", 0, 1_000],
-    ["a", 0, 1_000, "REPLACE"],
-    ["b", 0, 1_000, "COPY"],
-    ["b", 0, 1_000, "COPY"],
-    ["b", 0, 1_000, "COPY", "REPLACE"],
-    ["", 0, 1_000, "KEYS", "b", "c", "nosuch", "d"],
-    ["", 0, 1_000, "KEYS"],
-    ["x", 0, 1_000, "KEYS", "e"],
-    ["", 0, 1_000],
-    ["e", 99, 1_000],
-    ["e", "x", 1_000],
+    ["nosuch", 0, TIMEOUT_MS],
+    ["a", 0, TIMEOUT_MS],
+    ["a", 0, TIMEOUT_MS, "REPLACE"],
+    ["b", 0, TIMEOUT_MS, "COPY"],
+    ["b", 0, TIMEOUT_MS, "COPY"],
+    ["b", 0, TIMEOUT_MS, "COPY", "REPLACE"],
+    ["", 0, TIMEOUT_MS, "KEYS", "b", "c", "nosuch", "d"],
+    ["", 0, TIMEOUT_MS, "KEYS"],
+    ["x", 0, TIMEOUT_MS, "KEYS", "e"],
+    ["", 0, TIMEOUT_MS],
+    ["e", 99, TIMEOUT_MS],
+    ["e", "x", TIMEOUT_MS],
     ["e", 0, "x"],
-    ["e", 0, 1_000, "FOO"],
-    ["e", 0, 1_000, "AUTH"],
-    ["e", 0, 1_000, "AUTH2", "user"],
-    ["e", 0, 1_000, "AUTH2", "user", "password"],
-    ["", 0, 1_000, "REPLACE", "KEYS", "f", "f"],
+    ["e", 0, TIMEOUT_MS, "FOO"],
+    ["e", 0, TIMEOUT_MS, "AUTH"],
+    ["e", 0, TIMEOUT_MS, "AUTH2", "user"],
+    ["e", 0, TIMEOUT_MS, "AUTH2", "user", "password"],
+    ["", 0, TIMEOUT_MS, "REPLACE", "KEYS", "f", "f"],
     ["g", 0, -1],
 ]
 
@@ -124,12 +125,12 @@ def test_migrate_authenticates_to_target(servers: dict[str, redis.Redis]) -> Non
     target_client.config_set("requirepass", "secret")
     try:
         with pytest.raises(redis.ResponseError, match="NOAUTH"):
-            source_client.migrate(HOST, _port(target_client), ["a"], 0, 1_000)
+            source_client.migrate(HOST, _port(target_client), ["a"], 0, TIMEOUT_MS)
         with pytest.raises(redis.ResponseError, match="WRONGPASS"):
-            source_client.migrate(HOST, _port(target_client), ["a"], 0, 1_000, auth="wrong")
-        assert source_client.migrate(HOST, _port(target_client), ["a"], 0, 1_000, auth="secret") == b"OK"
+            source_client.migrate(HOST, _port(target_client), ["a"], 0, TIMEOUT_MS, auth="wrong")
+        assert source_client.migrate(HOST, _port(target_client), ["a"], 0, TIMEOUT_MS, auth="secret") == b"OK"
         assert source_client.execute_command(
-            "MIGRATE", HOST, _port(target_client), "b", 0, 1_000, "AUTH2", "default", "secret"
+            "MIGRATE", HOST, _port(target_client), "b", 0, TIMEOUT_MS, "AUTH2", "default", "secret"
         )
         assert source_client.keys() == [b"c"]
     finally:

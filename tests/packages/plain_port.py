@@ -20,9 +20,9 @@ class PlainPort:
     """
 
     def __init__(self):
-        self._cluster = LocalCluster(
-            nodes=3, replicas=REPLICAS, plain_port=0, settings={"consistency": "acknowledged"}
-        )
+        # After a failover, writes may wait for a second map version. The libraries do not handle NOACK.
+        settings = {"consistency": "acknowledged", "ack-timeout": "60000"}
+        self._cluster = LocalCluster(nodes=3, replicas=REPLICAS, plain_port=0, settings=settings)
         self._last_killed_port = 0
         self.port = 0
         self.kills = 0

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
-from support.waiting import wait_until
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.workload import retry
 from pycluster.client import Cluster, ClusterError
@@ -29,7 +29,7 @@ class Writer:
         seed: Determines which keys are deleted.
     """
 
-    def __init__(self, connect: Callable[[], Cluster[str]], seed: int) -> None:
+    def __init__(self, connect: Callable[..., Cluster[str]], seed: int) -> None:
         self._connect = connect
         self._rng = random.Random(seed)
         self.errors: list[str] = []
@@ -44,7 +44,7 @@ class Writer:
     @contextmanager
     def running(self) -> Iterator[None]:
         """Store some initial data, then keep writing until the block exits."""
-        with self._connect() as cluster:
+        with self._connect(timeout_s=WAIT_TIMEOUT_S) as cluster:
             for first in range(0, OLD_KEYS, BATCH_SIZE):
                 with cluster.pipeline() as pipeline:
                     for number in range(first, first + BATCH_SIZE):

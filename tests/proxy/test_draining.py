@@ -122,7 +122,8 @@ def test_drain_waits_for_the_outcome_of_a_blocking_command(cluster: ProxiedClust
         worker.exchange(commands("RPUSH jobs first second", "BLPOP jobs 0"))
         idle.call(b"PING")
         with suspended(primary.pid):
-            worker.send_raw(request("BLPOP jobs 0"))
+            # The reply to PING shows that the proxy has read both commands before the drain starts.
+            assert worker.exchange_raw(request("PING", "BLPOP jobs 0"), 1)[0].text == b"PONG"
             draining = pool.submit(drain)
             assert idle.read_to_end() == b""
         assert worker.read_to_end() == encode([b"jobs", b"second"])

@@ -104,7 +104,7 @@ def flask_cache(config: dict[str, Any]) -> Iterator[Step]:
 def cashews_cache(url: str) -> Iterator[Step]:
     """Use cashews's locked caching, counters and pattern deletion, with its error suppression turned off."""
     cache = cashews.Cache()
-    cache.setup(url, suppress=False, socket_timeout=120)
+    cache.setup(url, suppress=False)
     calls = []
 
     @cache(ttl="10m", key="square:{number}", lock=True)
@@ -164,9 +164,13 @@ def run_while_primaries_are_killed(cluster: ProxiedCluster, workloads: Mapping[s
 
 
 def test_python_libraries_see_no_error_and_no_duplicate(cluster: ProxiedCluster) -> None:
-    url, address = f"redis://{HOST}:{cluster.per_shard_port}", f"{HOST}:{cluster.memcached_port}"
+    def url(db: int) -> str:
+        # A write waits until the killed node has restarted, which can exceed redis-py's default of 5 s.
+        return f"redis://{HOST}:{cluster.per_shard_port}/{db}?socket_timeout=120"
+
+    address = f"{HOST}:{cluster.memcached_port}"
     workloads = {
-        "Django RedisCache": django_cache(RedisCache(f"{url}/1", {})),
+        "Django RedisCache": django_cache(RedisCache(url(1), {})),
         "Django PyMemcacheCache": django_cache(PyMemcacheCache(address, {"KEY_PREFIX": "text"})),
         "Django PyLibMCCache": django_cache(
             PyLibMCCache(
@@ -177,11 +181,11 @@ def test_python_libraries_see_no_error_and_no_duplicate(cluster: ProxiedCluster)
                 },
             )
         ),
-        "django-redis": django_cache(DjangoRedisCache(f"{url}/2", {})),
-        "django-redis extensions": django_redis_extensions(f"{url}/3"),
-        "Flask-Caching": flask_cache({"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": f"{url}/4"}),
-        "cashews": cashews_cache(f"{url}/5"),
-        **{name: rate_limits(f"{url}/6", name) for name in limits.strategies.STRATEGIES},
+        "django-redis": django_cache(DjangoRedisCache(url(2), {})),
+        "django-redis extensions": django_redis_extensions(url(3)),
+        "Flask-Caching": flask_cache({"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": url(4)}),
+        "cashews": cashews_cache(url(5)),
+        **{name: rate_limits(url(6), name) for name in limits.strategies.STRATEGIES},
     }
     run_while_primaries_are_killed(cluster, workloads)
 

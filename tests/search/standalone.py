@@ -12,7 +12,8 @@ from support.waiting import wait_until
 
 @contextmanager
 def running_node(folder: Path, **options: str) -> Iterator[Peer]:
-    peer = start("ours", folder, **options)
+    # The default time limit of 500 ms includes the time for which the node is descheduled.
+    peer = start("ours", folder, search_timeout="0", **options)
     try:
         yield peer
     finally:

@@ -50,7 +50,7 @@ def rows(result: Any) -> list[dict[str, Any]]:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Peer]:
-    with running_node(tmp_path_factory.mktemp("node"), search_timeout="0") as peer:
+    with running_node(tmp_path_factory.mktemp("node")) as peer:
         schema = f"title TEXT color TAG price NUMERIC SORTABLE place GEO v {VECTOR_FIELD}"
         run(peer, f"FT.CREATE shop PREFIX 1 p: SCHEMA {schema}")
         schema = f"$.thread AS thread TAG $.step AS step NUMERIC $.v AS v {VECTOR_FIELD}"
