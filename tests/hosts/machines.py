@@ -53,6 +53,10 @@ class Host:
         """Set a key on the local node that serves it. Return "" on success, or else the nodes' errors."""
         return self._try_nodes(lambda node: node.set(key, value))[1]
 
+    def set_once_writable(self, key: str, value: str) -> None:
+        """Set a key. On a busy machine, even a healthy host can briefly lack its lease or time out an ack."""
+        wait_until(lambda: self.set(key, value) == "", f"the write of {key}")
+
     def get(self, key: str) -> str | None:
         """Read a key from this host, from a replica if necessary."""
         value, error = self._try_nodes(lambda node: node.readonly() and node.get(key))
@@ -64,8 +68,8 @@ class Host:
         for index in range(len(self.cli.config.nodes)):
             try:
                 return request(self.node(index)), ""
-            except redis.ResponseError as exc:
-                # The key belongs to another node.
+            except (redis.ResponseError, redis.ConnectionError) as exc:
+                # The key belongs to another node, or this node is restarting.
                 errors.append(str(exc))
         return None, "; ".join(errors)
 

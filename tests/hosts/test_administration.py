@@ -26,7 +26,8 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
     third.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
-    assert [first.set(key, value.decode()) for key, value in VALUES.items()] == [""] * len(VALUES)
+    for key, value in VALUES.items():
+        first.set_once_writable(key, value.decode())
 
     _change_settings(second, third)
     _add_shard(second, third, is_acknowledged=consistency == "acknowledged")

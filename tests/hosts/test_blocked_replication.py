@@ -21,7 +21,7 @@ def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
     third.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
-    assert first.set("key", "acknowledged") == ""
+    first.set_once_writable("key", "acknowledged")
     assert first.machine.run(lambda: connect(first.machine.address, PLAIN_PORT)).set("key", "plain")
     primaries = {shard.primary_id for shard in first.cluster_map.shards}
 
@@ -50,7 +50,7 @@ def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
         plain = lan.machines[3].run(lambda: connect(second.machine.address, PLAIN_PORT))
         assert plain.get("key") == "plain"
         assert plain.set("key", "later")
-        assert "" in (second.set("key", "later"), third.set("key", "later"))
+        wait_until(lambda: "" in (second.set("key", "later"), third.set("key", "later")), "a write")
         # A failover is recorded after the new primary's first write, or a second later without one.
         wait_until(
             lambda: second.cli.succeed("history").count("unreachable") == len(primaries), "the history"

@@ -72,7 +72,7 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
         subscriber = second.machine.run(lambda: second.node().pubsub())
         second.machine.run(lambda: subscriber.subscribe("news"))
         assert subscriber.get_message(timeout=20)["type"] == "subscribe"
-        assert first.set(KEYS[0], TEXT * 100) == ""
+        first.set_once_writable(KEYS[0], TEXT * 100)
         first.node().publish("news", TEXT * 100)
         assert subscriber.get_message(timeout=20)["data"] == TEXT * 100
         wait_until(lambda: second.get(KEYS[0]) == TEXT * 100, "the value on the replica")

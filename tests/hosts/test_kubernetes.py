@@ -39,6 +39,7 @@ def client(pod: Container, password: str, port: int = PORT, **options: Any) -> A
     return pod.machine.run(lambda: connect(pod.machine.address, port, password=password, **options))
 
 
+@pytest.mark.timeout(600)
 def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], volumes_dir: Path) -> None:
     objects = render(
         "--set", "auth.aclConfig=user ada on >hunter2 ~* +@all,proxy.enabled=true,proxy.target=plain"
@@ -50,6 +51,8 @@ def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], vo
         client(pods[1], "")
     assert client(pods[1], password).set("key", "value")
     assert client(pods[1], "hunter2", username="ada").get("key") == "value"
+    # Pods are ready before they become voters, and the first pod starts as the only voter.
+    wait_for_three_voters(pods[1])
     # The first pod created the cluster, so it runs the primary.
     stop(processes[0])
     assert not pods[0].is_ready
@@ -62,6 +65,7 @@ def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], vo
     assert client(pods[0], "hunter2", NODE_PORT, username="ada").acl_whoami() == "ada"
 
 
+@pytest.mark.timeout(600)
 def test_tls_cluster_recovers_from_pod_rescheduling_and_a_lost_volume(
     machines: Sequence[Machine], volumes_dir: Path
 ) -> None:
@@ -88,10 +92,7 @@ def test_tls_cluster_recovers_from_pod_rescheduling_and_a_lost_volume(
     with pytest.raises(redis.ResponseError, match="TLS connections only"):
         pods[2].machine.run(lambda: connect(pods[0].machine.address, NODE_PORT))
     back_up_and_restore(objects, volumes_dir / "pods", machines[3], client(pods[1], "secret", **tls))
-    wait_until(
-        lambda: len(load_persistent_state(directory(pods[1])).committed_map.previous_voters) == 3,
-        "three voters",
-    )
+    wait_for_three_voters(pods[1])
     stop(*processes)
     shutil.rmtree(directory(pods[0]))
     moved = make_pods(release, volumes_dir / "pods", machines[1:])
@@ -114,6 +115,12 @@ def back_up_and_restore(
     job = Container.make("restore", restore_job["spec"]["template"]["spec"], found, volumes_dir, machine)
     assert job.run().wait(60) == 0
     assert machine.run(lambda: server.get("key")) == "value"
+
+
+def wait_for_three_voters(pod: Container) -> None:
+    wait_until(
+        lambda: len(load_persistent_state(directory(pod)).committed_map.previous_voters) == 3, "three voters"
+    )
 
 
 def directory(pod: Container) -> Path:

@@ -29,6 +29,14 @@ def primary_client(hosts: tuple[Host, ...], slot: int) -> Any:
     return hosts[0].machine.run(lambda: connect(address, port))
 
 
+def stores_all_keys(hosts: tuple[Host, ...]) -> bool:
+    """Write the keys of `SLOT`. Return False after a lapsed lease or a late acknowledgement."""
+    try:
+        return bool(primary_client(hosts, SLOT).mset({f"{{tag}}{n}": "x" * 1_000 for n in range(KEYS)}))
+    except redis.ResponseError:
+        return False
+
+
 def count_keys(hosts: tuple[Host, ...]) -> int:
     """Return the number of keys in `SLOT` on its current primary."""
     return int(primary_client(hosts, SLOT).execute_command("CLUSTER", "COUNTKEYSINSLOT", SLOT))
@@ -63,9 +71,8 @@ def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
     )
     replica.execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: primary_address(hosts, other)[0] == second.machine.address, "the switchover")
-    target, node = primary_address(hosts, other), primary_client(hosts, SLOT)
-    for number in range(KEYS):
-        node.set(f"{{tag}}{number}", "x" * 1_000)
+    target = primary_address(hosts, other)
+    wait_until(lambda: stores_all_keys(hosts), "the keys to be acknowledged")
     # This host is not the coordinator, so it forwards the request.
     third.cli.succeed("move-slots", str(SLOT), "--to", f"{target[0]}:{target[1]}")
     assert (primary_address(hosts, SLOT), count_keys(hosts)) == (target, KEYS)

@@ -4,6 +4,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
+import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
@@ -45,18 +46,21 @@ def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
     primary.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "a new primary")
 
-    primary_host = next(host for host in hosts if host.host_id == _primary_host_id(first))
+    # The first host saves the map that names the new primary in the background.
+    wait_until(lambda: _primary_host(hosts).set("key", "other") == "", "the first host's saved cluster map")
+    primary_host = _primary_host(hosts)
     wait_for_replicas(first, 2)
     for start in range(0, MANY_KEYS, BATCH_SIZE):
-        primary_host.node().eval(FILL, 1, "{key}", start, start + BATCH_SIZE - 1)
-    assert primary_host.node().wait(2, 20_000) == 2
-    primary_host.node().execute_command("WAITAOF", 1, 2, 20_000)
+        wait_until(partial(_fills, primary_host, start), "a batch of keys")
+    # Each call must end before the client's socket timeout.
+    wait_until(lambda: primary_host.node().waitaof(1, 2, 1_000) == [1, 2], "the fsync on all hosts")
     count = primary_host.node().dbsize()
     for host in hosts:
         host.machine.kill_all()
+    loads = sum(map(_count_loads, hosts))
     with ThreadPoolExecutor() as threads:
         starts = [threads.submit(host.cli.succeed, "up", "--detach") for host in hosts]
-        wait_until(lambda: any(map(_is_loading, hosts)), "a node to start loading")
+        wait_until(lambda: sum(map(_count_loads, hosts)) > loads, "a node to start loading")
         coordinator = load_persistent_state(first.cli.path).acceptor_state.promised.host_id
         _kill_bus(next(host for host in hosts if host.host_id == coordinator))
         for started in starts:
@@ -79,6 +83,7 @@ def test_recover_command_promotes_the_most_up_to_date_surviving_replica(hosts: t
     for number in range(VALUES):
         node.set("large", bytes(VALUE_BYTES))
         node.set("key", number)
+    assert node.wait(1, 0) == 1
     first.machine.kill_all()
     running_nodes[lagging.node_id].identity.send_signal(signal.SIGCONT)
     wait_until(lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire")
@@ -104,14 +109,25 @@ def _is_up(host: Host) -> bool:
     return bool(adoption.running_nodes(host.cli.directory, host.cli.config))
 
 
-def _primary_host_id(host: Host) -> str:
-    (shard,) = host.cluster_map.shards
-    return host.cluster_map.members_by_id[shard.primary_id].host_id
+def _primary_host(hosts: tuple[Host, ...]) -> Host:
+    """Return the primary's host according to the first host's saved cluster map."""
+    cluster_map = hosts[0].cluster_map
+    (shard,) = cluster_map.shards
+    return next(host for host in hosts if host.host_id == cluster_map.members_by_id[shard.primary_id].host_id)
 
 
-def _is_loading(host: Host) -> bool:
+def _fills(host: Host, start: int) -> bool:
+    """Write a batch of keys. Return False if the host's lease has lapsed."""
+    try:
+        host.node().eval(FILL, 1, "{key}", start, start + BATCH_SIZE - 1)
+    except redis.exceptions.ClusterDownError:
+        return False
+    return True
+
+
+def _count_loads(host: Host) -> int:
     log = host.cli.directory.node_log(host.cli.config.nodes[0]).read_text()
-    return log.rfind(" loading ") > log.rfind(" loaded ")
+    return log.count(" loading ")
 
 
 def _has_all(host: Host, count: int) -> bool:

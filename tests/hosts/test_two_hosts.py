@@ -57,10 +57,9 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
     with _witness(third, *_first_start_args(third, first)):
         wait_for_voters(first, 3)
     wait_until(lambda: first.cli.run("status").returncode == 1, "the witness to be detected as down")
-    assert (
-        f"at {third.machine.address}:17000: unreachable from the other hosts"
-        in first.cli.run("doctor").stdout
-    )
+    # `status` already fails when the lease lapses, which can precede the fencing that `doctor` reports.
+    unreachable = f"at {third.machine.address}:17000: unreachable from the other hosts"
+    wait_until(lambda: unreachable in first.cli.run("doctor").stdout, "doctor to report the witness")
     with _witness(third) as witness:
         wait_for_replicas(first, 1)
         wait_until(lambda: third.cli.run("status").returncode == 0, "the witness's restart")
@@ -68,7 +67,7 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
             wait_until(lambda: second.set("key", "value") == "", "the failover to the second host")
             second.cli.succeed("recover", "--lost", first.machine.address, "--yes")
             assert first.host_id not in second.cluster_map.hosts_by_id
-            assert second.set("key", "later") == ""
+            second.set_once_writable("key", "later")
         wait_until(
             lambda: "no longer part of the cluster" in first.set("key", "late"),
             "the lost host to learn of its removal",

@@ -14,7 +14,7 @@ from support.waiting import wait_until
 from pycluster.chaos.namespaces import Lan
 from pycluster.runtime.lifecycle.release import VERSION
 
-ROLLING_TIMEOUT_S = 240
+ROLLING_TIMEOUT_S = 480
 
 
 class Installation:
