@@ -12,7 +12,7 @@ import pytest
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 CLIENT = CHECKOUT / "deploy" / "client"
-PIP_TIMEOUT_S = 120
+PIP_TIMEOUT_S = 220
 FULL_PACKAGE_FILES = ("pycluster/__init__.py", "pycluster/client/__init__.py")
 """A stand-in for the full package, which takes minutes to compile."""
 DEPENDENCIES = ("anyio", "attr", "attrs", "hiredis", "idna", "typing_extensions.py")

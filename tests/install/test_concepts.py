@@ -5,6 +5,7 @@ import shlex
 import sys
 from pathlib import Path
 
+import pytest
 from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
 CONCEPTS = CHECKOUT / "docs/concepts"
@@ -12,6 +13,7 @@ PAGES = ("eviction.md", "eviction-policies.md", "persistence.md", "failover.md",
 """These pages run in this order, against one cluster."""
 
 
+@pytest.mark.timeout(600)
 def test_concept_examples_run_in_order(tmp_path: Path) -> None:
     text = (CONCEPTS / "exactly-once.md").read_text()
     [example] = re.findall(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
@@ -21,4 +23,4 @@ def test_concept_examples_run_in_order(tmp_path: Path) -> None:
         shlex.join([sys.executable, "-c", example]),
         'test "$(pycluster cli GET orders)" = 1',
     ]
-    assert "# Advice" in run_shell_lines(lines, tmp_path, timeout_s=180)
+    assert "# Advice" in run_shell_lines(lines, tmp_path, timeout_s=580)

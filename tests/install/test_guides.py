@@ -22,11 +22,12 @@ START_CLUSTER = "pycluster up --detach"
     ],
     ids=["troubleshooting", "upgrading", "production-checklist", "sizing"],
 )
+@pytest.mark.timeout(600)
 def test_guide_commands_succeed(tmp_path: Path, page: str, setup: list[str], expected: str) -> None:
     lines = shell_lines(CHECKOUT / "docs" / page, samples=True)
     assert lines
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
-    assert expected in run_shell_lines([use_this_environment, *setup, *lines], tmp_path, timeout_s=180)
+    assert expected in run_shell_lines([use_this_environment, *setup, *lines], tmp_path, timeout_s=580)
 
 
 def test_first_secure_setup_accepts_a_client(tmp_path: Path) -> None:

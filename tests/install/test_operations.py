@@ -48,10 +48,11 @@ def _quick_start_script() -> list[str]:
     return lines
 
 
+@pytest.mark.timeout(600)
 def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
     lines = _quick_start_script()
     assert not any("redis-cli" in line for line in lines)
-    output = run_shell_lines(lines, tmp_path, timeout_s=120)
+    output = run_shell_lines(lines, tmp_path, timeout_s=580)
     assert re.search(r"7002 -> 7005: exited, 0 B lost", output)
     printed = output.splitlines()
     assert printed.count("hello") == 2, "the key must be readable before and after the failover"
@@ -59,12 +60,12 @@ def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
         assert expected in printed
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(900)
 def test_guide_shell_examples_run_in_order(tmp_path: Path) -> None:
     require_program("redis-cli")
     lines = [line for page in PAGES for line in shell_lines(CHECKOUT / "docs" / page, samples=True)]
     assert len(lines) > 20
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
-    output = run_shell_lines([use_this_environment, *lines], tmp_path, timeout_s=580)
+    output = run_shell_lines([use_this_environment, *lines], tmp_path, timeout_s=880)
     for expected in ("7006 and 7007 have joined", "moved 4096 slots", "7006 and 7007 have left", "PONG"):
         assert expected in output

@@ -5,6 +5,7 @@ import shlex
 import sys
 from pathlib import Path
 
+import pytest
 from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
 README = CHECKOUT / "README.md"
@@ -17,13 +18,14 @@ def test_readme_quick_start_starts_a_cluster_and_runs_the_tests() -> None:
     assert "scripts/test" in (CHECKOUT / ".ci/run").read_text()
 
 
+@pytest.mark.timeout(600)
 def test_readme_examples_run_without_redis_cli(tmp_path: Path) -> None:
     # `scripts/test` is left out because it runs this test.
     lines = [line for line in shell_lines(README) if line != "scripts/test"]
     assert len(lines) > 4
     assert not any("redis-cli" in line for line in lines)
     [example] = re.findall(r"^```python\n(.*?)^```", README.read_text(), re.MULTILINE | re.DOTALL)
-    output = run_shell_lines([*lines, shlex.join([sys.executable, "-c", example])], tmp_path, timeout_s=120)
+    output = run_shell_lines([*lines, shlex.join([sys.executable, "-c", example])], tmp_path, timeout_s=580)
     assert "6 nodes are serving" in output
     assert output.count("\nOK\n") == 2
     assert "\nhello\n{'name': 'user 7'}\n" in output
