@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 import redis
+from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.forked_clusters import fork_with_lifeline
 from support.tiers import RUN_ALL
@@ -35,7 +36,7 @@ def command_line(tmp_path: Path) -> Iterator[CommandLine]:
 
 @pytest.fixture
 def up(command_line: CommandLine) -> Callable[..., int]:
-    """A function that starts a cluster in the background and returns its first port."""
+    """A function that starts a background cluster, waits for its replicas, and returns its first port."""
 
     def bring_up(*, nodes: int = 2, replicas: int = 0) -> int:
         # Leave free ports after the last node for nodes that a test adds.
@@ -43,6 +44,7 @@ def up(command_line: CommandLine) -> Callable[..., int]:
         command_line.succeed(
             *("up", "--detach", "--nodes", str(nodes), "--replicas", str(replicas), "--port", str(port))
         )
+        wait_in_sync(command_line.path)
         return port
 
     return bring_up
@@ -52,6 +54,7 @@ def up(command_line: CommandLine) -> Callable[..., int]:
 def cluster() -> Iterator[LocalCluster]:
     """Three primaries with one replica each, shared within a module. Tests must restore what they change."""
     with LocalCluster(nodes=6, replicas=1) as running:
+        wait_in_sync(running.directory)
         yield running
 
 

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import redis
 from differential.server import oracle_binary
+from support.cluster_state import complete_report
 from support.command_line import CommandLine
 from support.following_import import following_import
 from support.real_server import server
@@ -108,7 +109,9 @@ def test_all_databases_survive_slot_migration_under_writes_and_a_rolling_restart
     cluster: LocalCluster,
 ) -> None:
     expected, cli = fill(cluster.url), CommandLine(cluster.directory)
-    first, second = sorted(node.port for node in cluster.status().nodes if node.role == "primary")
+    first, second = sorted(
+        node.port for node in complete_report(cluster.directory).nodes if node.role == "primary"
+    )
     with concurrent_writes(cluster.url, expected):
         cli.succeed("move-slots", "0-6000", "--to", str(second))
         cli.succeed("move-slots", "3000-12000", "--to", str(first))

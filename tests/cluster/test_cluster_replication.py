@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import redis
+from support.cluster_state import complete_report, wait_in_sync
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
@@ -28,7 +29,7 @@ def node(report: NodeReport) -> Iterator[Any]:
 
 def pairs(cluster: LocalCluster) -> list[tuple[NodeReport, NodeReport]]:
     """Return a (primary, replica) pair for each replica."""
-    nodes = cluster.status().nodes
+    nodes = complete_report(cluster.directory).nodes
     by_name = {each.name: each for each in nodes}
     return [(by_name[each.primary], each) for each in nodes if each.primary]
 
@@ -68,6 +69,7 @@ def read(cluster: LocalCluster) -> set[str | None]:
 def replicated() -> Iterator[LocalCluster]:
     """Three primaries with one replica each, with the DEBUG command enabled."""
     with LocalCluster(nodes=6, replicas=1, settings={"enable-debug-command": "yes"}) as running:
+        wait_in_sync(running.directory)
         yield running
 
 
@@ -80,8 +82,11 @@ def test_writes_on_primaries_appear_on_replicas(replicated: LocalCluster) -> Non
             found += client.dbsize()
             with pytest.raises(redis.exceptions.MovedError):
                 client.set(KEYS[0], "on a replica")
-        assert (replica.link, replica.lag_bytes) == ("up", 0)
     assert found == len(KEYS)
+    # A replication ping between the probes of two nodes shows as lag.
+    wait_until(
+        lambda: {(each.link, each.lag_bytes) for _, each in pairs(replicated)} == {("up", 0)}, "zero lag"
+    )
 
 
 def test_a_killed_replica_catches_up(replicated: LocalCluster) -> None:
@@ -158,8 +163,9 @@ def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: C
     command_line.succeed("up", "--detach", "--nodes", "2", *args)
     command_line.succeed("down")
     command_line.succeed("up", "--detach")
-    report = command_line.succeed("status", "--json")
-    assert '"link": "up"' in report
+    wait_in_sync(command_line.path)
+    report = command_line.complete_status()
+    assert (report["state"], "up" in {each["link"] for each in report["nodes"]}) == ("ok", True)
     config = command_line.directory.load_config()
     assert config is not None
     with redis.Redis(port=config.port, decode_responses=True) as client:

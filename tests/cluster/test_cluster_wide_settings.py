@@ -230,7 +230,7 @@ def test_default_user_password_applies_to_all_nodes(up: Up, command_line: Comman
         with pytest.raises(redis.exceptions.AuthenticationError):
             _node(each, retry=NO_RETRY).ping()
         assert _node(each, password="secret").ping()
-    assert {node["state"] for node in command_line.status()["nodes"]} == {"serving"}
+    assert {node["state"] for node in command_line.complete_status()["nodes"]} == {"serving"}
     # `up` changes the cluster-wide password of a running cluster, but only warns when it starts one.
     command_line.succeed("up", "--requirepass", "other")
     command_line.succeed("restart", str(port))

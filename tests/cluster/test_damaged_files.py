@@ -20,7 +20,7 @@ def test_replica_is_promoted_if_the_primary_cannot_load_its_files(up: Up, comman
     assert "1 node is serving" in output
     assert f"{port} keeps crashing" in output
     assert redis.Redis(port=port + 1).get("key") == b"value"
-    assert command_line.status()["state"] == "degraded"
+    assert command_line.complete_status()["state"] == "degraded"
     # Without the corrupt file, the node starts and does a full sync.
     dump.unlink()
     wait_until(lambda: command_line.status()["state"] == "ok", "the node's recovery")

@@ -68,7 +68,7 @@ def test_failed_aof_rewrite_is_reported_by_up_status_and_doctor(
     assert (again.returncode, "could not rewrite its append-only file" in again.stderr) == (1, True)
     shutil.rmtree(obstacle)
     command_line.succeed("up", "--appendonly", "yes")
-    assert command_line.status()["state"] == "ok"
+    assert command_line.complete_status()["state"] == "ok"
     assert "is already running" in command_line.run("up", "--appendonly", "yes").stderr
 
 

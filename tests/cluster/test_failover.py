@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 import redis
 import trio
+from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, wait_until
@@ -29,7 +30,7 @@ Up = Callable[..., int]
 
 def report(command_line: CommandLine) -> ClusterReport:
     """Return the cluster's status report."""
-    return ClusterReport.from_plain(command_line.status())
+    return ClusterReport.from_plain(command_line.complete_status())
 
 
 def node(command_line: CommandLine, port: int) -> NodeReport:
@@ -97,7 +98,8 @@ def test_killed_primary_fails_over_without_data_loss(
     last = last_failover(command_line, str(port))
     assert last.reason == "exited"
     assert f"{port} -> {last.after}: exited" in command_line.succeed("history")
-    assert f"({port} exited)" in command_line.succeed("status")
+    assert f"({port} exited)" in command_line.run("status").stdout
+    assert report(command_line).state == "ok"
 
 
 def test_failover_works_without_a_supervisor(
@@ -135,7 +137,8 @@ def test_status_reports_an_unknown_loss_after_a_crash_but_not_after_down(
     command_line.succeed("down")
     command_line.succeed("up", "--detach")
     assert "started, 0 B lost" in command_line.succeed("history")
-    assert "missing" not in command_line.succeed("status")
+    assert "missing" not in command_line.run("status").stdout
+    assert report(command_line).state == "ok"
     bus = adoption.running_bus(command_line.directory)
     assert bus is not None
     nodes = adoption.running_nodes(command_line.directory, command_line.config)
@@ -144,7 +147,8 @@ def test_status_reports_an_unknown_loss_after_a_crash_but_not_after_down(
     kill_all([each.identity for each in nodes.values()])
     command_line.succeed("up", "--detach")
     assert "started, loss unknown" in command_line.succeed("history")
-    assert "may be missing writes after 1 failover" in command_line.succeed("status")
+    assert "may be missing writes after 1 failover" in command_line.run("status").stdout
+    assert report(command_line).state == "ok"
 
 
 def test_hung_primary_is_killed_and_replaced(
@@ -185,6 +189,7 @@ def test_nofailover_replica_is_promoted_only_manually(
     assert client.get(key) == "value"
     assert node(command_line, port).role == "primary"
     wait_until(lambda: is_healthy(command_line), "the replica's resync")
+    wait_in_sync(command_line.path)
     client.execute("CLUSTER", "FAILOVER", node=address)
     assert node(command_line, replica.port).role == "primary"
     assert client.get(key) == "value"
@@ -233,6 +238,7 @@ def test_failover_skips_a_disconnected_replica_and_loses_no_acked_write(
     assert node(command_line, port + 1).link == "down"
     primary.config_set("repl-diskless-sync-delay", 0)
     wait_until(lambda: is_healthy(command_line), "the full resync")
+    wait_in_sync(command_line.path)
     assert disconnected.execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: node(command_line, port + 1).role == "primary", "the replica's promotion")
     assert disconnected.get("count") == str(count).encode()
@@ -249,6 +255,7 @@ def test_replica_moved_to_another_shard_can_be_promoted_there(
     assert client.execute("CLUSTER", "REPLICATE", primary.node_id, node=("127.0.0.1", moved.port)) == "OK"
     wait_until(lambda: node(command_line, moved.port).primary == str(port + 1), "the replica migration")
     wait_until(lambda: is_healthy(command_line), "the sync with the new primary")
+    wait_in_sync(command_line.path)
     assert client.execute("CLUSTER", "FAILOVER", node=("127.0.0.1", moved.port)) == "OK"
     assert node(command_line, moved.port).role == "primary"
     assert [client.get(key) for key in keys] == keys

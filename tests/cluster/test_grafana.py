@@ -88,7 +88,8 @@ def test_every_dashboard_query_returns_data(
         for expression in expressions:
             expanded = expression.replace("$__rate_interval", "10s").replace("$instance", ".*")
             wait_until(lambda expanded=expanded: query(expanded) != [], f"data for {expanded}")  # type: ignore[misc]
-    assert query("ALERTS") == []
+    # A scrape that exceeds its timeout of 500 ms makes an alert pending until the next evaluation.
+    wait_until(lambda: query("ALERTS") == [], "no alerts")
 
 
 FAULTS = {

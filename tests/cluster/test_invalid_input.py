@@ -108,4 +108,4 @@ def test_input_that_conflicts_with_a_running_cluster_is_rejected(up: Up, command
     _assert_refused(command_line, ["up", "--maxmemory", "much"], "--maxmemory")
     _assert_refused(command_line, ["restart", "1"], f"{port}, {port + 1}")
     _assert_refused(command_line, ["logs", "1"], f"{port}, {port + 1}")
-    assert command_line.status()["state"] == "ok"
+    assert command_line.complete_status()["state"] == "ok"

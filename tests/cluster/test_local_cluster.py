@@ -7,6 +7,7 @@ from pathlib import Path
 import anyio
 import pytest
 import redis
+from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S
 from support.processes import running
 
@@ -54,7 +55,7 @@ def test_automatic_plain_and_memcached_ports_do_not_collide_with_node_ports(repl
 def test_async_context_manager_starts_a_cluster(backend: str, tmp_path: Path) -> None:
     async def use() -> str:
         async with LocalCluster(nodes=1, replicas=0, directory=tmp_path / "data") as cluster:
-            return cluster.status().state
+            return complete_report(cluster.directory).state
 
     assert anyio.run(use, backend=backend) == "ok"
     assert (tmp_path / "data" / "cluster.json").exists()

@@ -39,7 +39,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert client.set("kept", b"1", expire=1_000, noreply=False)
     again = command_line.run("up", "--memcached-port", str(port))
     assert (again.returncode, "is already running" in again.stderr) == (0, True)
-    nodes = [node for node in command_line.status()["nodes"] if node["plain_port"] == port]
+    nodes = [node for node in command_line.complete_status()["nodes"] if node["plain_port"] == port]
     assert {(node["maxmemory_bytes"], node["maxmemory_policy"]) for node in nodes} == {
         (100 << 20, "allkeys-s3fifo")
     }

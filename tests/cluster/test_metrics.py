@@ -16,9 +16,10 @@ import pytest
 import redis
 from prometheus_client.parser import text_string_to_metric_families
 from support.certificates import Authority
+from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.next_version import make_next_version
-from support.waiting import wait_until
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -46,6 +47,7 @@ def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     args = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
     cli.succeed("up", "--detach", "--nodes", "2", *args)
     wait_until(lambda: is_served(port + 2), "the metrics server's startup")
+    wait_in_sync(cli.path)
     yield cli
     cli.run("down")
 
@@ -99,7 +101,11 @@ def series_of(sample: str) -> tuple[str, frozenset[str]]:
 
 
 def test_cluster_level_metrics_are_exported(cli: CommandLine) -> None:
-    found = samples(get(cli)[1])
+    # A scrape omits the metrics of a bus that replies late.
+    for _ in attempts_until_timeout("a scrape with the bus's reply"):
+        found = samples(get(cli)[1])
+        if list(found["pycluster_bus_up"].values()) == [1]:
+            break
     primary, replica = (f"127.0.0.1:{plan.port}" for plan in cli.config.nodes)
     assert found["redis_up"] == {(("instance", primary),): 1, (("instance", replica),): 1}
     assert found["pycluster_slots"] == {(("instance", primary),): 16384, (("instance", replica),): 0}
@@ -141,7 +147,7 @@ def test_ready_endpoint_needs_no_authentication(cli: CommandLine) -> None:
     with redis.Redis(port=cli.config.port) as client:
         client.config_set("requirepass", "secret")
         try:
-            assert get(cli, "/ready") == (200, "ready\n")
+            wait_until(lambda: get(cli, "/ready") == (200, "ready\n"), "readiness")
         finally:
             client.config_set("requirepass", "")
 
@@ -152,7 +158,7 @@ def test_error_names_with_line_separators_are_escaped(cli: CommandLine) -> None:
         client.eval("return redis.error_reply(ARGV[1])", 0, f"{name} x")
     # INFO escapes both line separators, and the exposition format escapes the backslashes.
     wait_until(lambda: r'err="a\\x0c\\u2028b"} 1' in get(cli)[1], "the error's metric")
-    assert get(cli, "/ready") == (200, "ready\n")
+    wait_until(lambda: get(cli, "/ready") == (200, "ready\n"), "readiness")
 
 
 def test_processes_show_their_role_and_port_in_ps(command_line: CommandLine) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 import pytest
 import redis
+from support.cluster_state import complete_report, wait_in_sync
 from support.slot_transfers import SlotTransfer, transfer_between
 from support.waiting import wait_until
 
@@ -33,6 +34,7 @@ class CounterClient(Protocol):
 def cluster() -> Iterator[LocalCluster]:
     """Two primaries with one replica each."""
     with LocalCluster(nodes=4, replicas=1, settings={"enable-debug-command": "yes"}) as running:
+        wait_in_sync(running.directory)
         yield running
 
 
@@ -45,7 +47,7 @@ def client(cluster: LocalCluster) -> Iterator[Cluster[str]]:
 
 def ports(cluster: LocalCluster) -> tuple[int, int]:
     """Return the ports of the two primaries, starting with the one that owns the lowest slots."""
-    primaries = [node for node in cluster.status().nodes if node.role == "primary"]
+    primaries = [node for node in complete_report(cluster.directory).nodes if node.role == "primary"]
     first, second = sorted(primaries, key=lambda node: node.port)
     return first.port, second.port
 

@@ -20,7 +20,7 @@ from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
 from support.retries import NO_RETRY
-from support.waiting import WAIT_TIMEOUT_S, wait_until
+from support.waiting import WAIT_TIMEOUT_S, attempts_until_timeout, wait_until
 
 from pycluster.bus.plain.loading_responder import GRACE_PERIOD_S, LOADING_REPLY
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -207,7 +207,11 @@ def test_status_shows_the_primary_and_per_database_stats(cluster: LocalCluster, 
             pipeline.mset({"b": 1, "c": 2})
         pipeline.execute()
     client.select(0)
-    nodes = [node for node in cluster.status().nodes if node.plain_port]
+    # A report that lacks the primary's reply does not reset the primary's command rates.
+    for _ in attempts_until_timeout("the primary's reply"):
+        nodes = [node for node in cluster.status().nodes if node.plain_port]
+        if any(node.role == "primary" for node in nodes):
+            break
     primary = next(node for node in nodes if node.role == "primary")
     assert primary.port == client.info("server")["tcp_port"]
     found = {each.number: (each.keys_count, each.expires_count) for each in primary.databases}

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import redis
+from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -43,7 +44,7 @@ def test_killed_node_is_restarted(cluster: LocalCluster) -> None:
     node = cluster.status().nodes[0]
     assert node.pid not in (None, killed)
     assert node.restarts == restarts + 1
-    assert cluster.status().state == "ok"
+    assert complete_report(cluster.directory).state == "ok"
 
 
 def test_core_dumps_are_disabled_so_crashed_nodes_exit_quickly(cluster: LocalCluster) -> None:
@@ -57,7 +58,7 @@ def test_all_nodes_are_restarted_after_being_killed_at_once(cluster: LocalCluste
     for index in range(len(cluster.addresses)):
         cluster.kill(index)
     cluster.wait_serving()
-    assert cluster.status().state == "ok"
+    assert complete_report(cluster.directory).state == "ok"
     with redis.RedisCluster(*cluster.address) as client:
         assert client.set("key", "value")
 
@@ -77,7 +78,7 @@ def test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted(
         assert client.get("key") == b"other"
     assert command_line.pids() == before
     assert adoption.running_bus(command_line.directory) == bus
-    assert command_line.status()["state"] == "ok"
+    assert command_line.complete_status()["state"] == "ok"
 
 
 def test_primary_that_shuts_down_without_a_bus_is_preferred_to_a_lagging_replica(
@@ -114,7 +115,7 @@ def test_an_adopted_node_is_restarted_when_it_dies(up: Up, command_line: Command
     os.kill(victim, signal.SIGKILL)
     _wait_serving(command_line, victim)
     assert command_line.pids()[str(port)] != victim
-    assert command_line.status()["state"] == "ok"
+    assert command_line.complete_status()["state"] == "ok"
 
 
 def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandLine) -> None:

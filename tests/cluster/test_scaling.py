@@ -14,13 +14,13 @@ from typing import Any, Self
 
 import pytest
 import redis
+from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
 from pycluster.cluster.slots import SLOT_COUNT, key_slot
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
@@ -31,7 +31,7 @@ KEYS, VALUE_BYTES = 150, 1_000_000
 
 def nodes_of(command_line: CommandLine) -> dict[str, dict[str, Any]]:
     """Return the status of every node, by name."""
-    report = control.request_report(command_line.directory.control_socket)
+    report = complete_report(command_line.path)
     return {node["name"]: node for node in report.to_plain()["nodes"]}
 
 
@@ -142,7 +142,7 @@ def test_scaling_from_three_to_five_primaries_and_back_under_load(up: Up, comman
     nodes = nodes_of(command_line)
     assert len(nodes) == 6
     assert sum(map(slot_count, nodes.values())) == SLOT_COUNT
-    assert command_line.status()["state"] == "ok"
+    assert command_line.complete_status()["state"] == "ok"
 
 
 def test_interrupted_move_slots_is_consistent_and_resumable(up: Up, command_line: CommandLine) -> None:
@@ -162,7 +162,7 @@ def test_interrupted_move_slots_is_consistent_and_resumable(up: Up, command_line
         _, output = command.communicate(timeout=COMMAND_TIMEOUT_S)
     assert command.returncode == 130
     assert " slots; resume with `" in output
-    report = command_line.status()
+    report = command_line.complete_status()
     assert report["state"] == "ok"
     assert slot_count(report["nodes"][0]) > 0
     command_line.succeed("move-slots", "0-8191", "--to", str(port + 1))

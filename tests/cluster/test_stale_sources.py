@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import redis
 import trio
+from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.forked_commands import run_command
 from support.ports import free_port
@@ -58,6 +59,7 @@ def cluster() -> Iterator[LocalCluster]:
     """One shard in acknowledged mode, whose replica can be stopped without being replaced."""
     settings = {"consistency": "acknowledged", "cluster-node-timeout": "60000"}
     with LocalCluster(nodes=2, replicas=1, settings=settings) as local:
+        wait_in_sync(local.directory)
         yield local
 
 

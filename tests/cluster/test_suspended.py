@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterator
 import pytest
 from support.command_line import CommandLine
 from support.processes import running
+from support.waiting import attempts_until_timeout
 
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.report.report import SILENT
 from pycluster.supervisor.shutdown.host import stop_cluster
 
 Up = Callable[..., int]
@@ -84,7 +86,9 @@ def test_status_reports_a_suspended_supervisor_and_queries_nodes_directly(
     up()
     supervisor = command_line.supervisor
     suspend(supervisor.pid)
-    done = command_line.run("status")
+    for _ in attempts_until_timeout("a reply from every process"):
+        if SILENT not in (done := command_line.run("status")).stdout:
+            break
     # Status fails because nothing would restart a crashed node.
     assert done.returncode == 1
     text = done.stdout

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 import redis
 from support.command_line import CommandLine
-from support.waiting import wait_until
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.supervisor.directory import adoption
 
@@ -18,8 +18,11 @@ def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_
     port = up(nodes=2, replicas=1)
     with redis.Redis(port=port) as client:
         client.set("key", "value")
-    report = json.loads(command_line.succeed("top", "--once", "--json"))
-    assert report["state"] == "ok"
+    # A sample omits a process that replies late, and the bus records the first event after the write.
+    for _ in attempts_until_timeout("a complete sample"):
+        report = json.loads(command_line.succeed("top", "--once", "--json"))
+        if report["state"] == "ok" and report["events"]:
+            break
     assert [(row["name"], row["role"], row["slots"], row["state"]) for row in report["rows"]] == [
         (str(port), "primary", 16384, "ok"),
         (str(port + 1), "replica", 0, "ok"),
@@ -34,8 +37,10 @@ def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_
     assert replica is not None
     replica.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: not replica.identity.is_alive(), "the replica's exit")
-    lines = command_line.succeed("top", "--once").splitlines()
-    assert " is degraded " in lines[0]
+    for _ in attempts_until_timeout("a sample with the primary's reply"):
+        lines = command_line.succeed("top", "--once").splitlines()
+        if " is degraded " in lines[0]:
+            break
     assert (lines[4].split()[0], lines[4].split()[-1]) == (str(port + 1), "down")
 
     command_line.succeed("down")
@@ -60,6 +65,8 @@ def _assert_exits_on_closed_pipe(cli: CommandLine) -> None:
         cleanup.callback(top.kill)
         assert top.stdout is not None
         assert top.stderr is not None
-        assert " is ok " in top.stdout.readline()
+        for _ in attempts_until_timeout("a complete sample"):
+            if " is ok " in top.stdout.readline():
+                break
         top.stdout.close()
         assert (top.stderr.read(), top.wait()) == ("", 0)

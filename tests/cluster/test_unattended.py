@@ -60,7 +60,7 @@ def test_running_cluster_can_be_managed_after_its_directory_is_moved(
     port = up(nodes=1)
     assert redis.Redis(port=port).set("key", "value")
     moved = CommandLine(command_line.path.rename(command_line.path.with_name("moved")))
-    assert moved.status()["state"] == "ok"
+    assert moved.complete_status()["state"] == "ok"
     assert moved.succeed("down") == "stopped\n"
     moved.succeed("up", "--detach")
     assert redis.Redis(port=port).get("key") == b"value"
@@ -88,7 +88,7 @@ def test_failed_save_blocks_restart_but_not_down(up: Up, command_line: CommandLi
     assert refused.returncode == 1
     assert f"{port} could not save its data" in refused.stderr
     assert command_line.pids() == before
-    assert command_line.status()["state"] == "degraded"
+    assert command_line.complete_status()["state"] == "degraded"
     assert redis.Redis(port=port).set("key", "value")
     stopped = command_line.run("down")
     assert stopped.returncode == 1

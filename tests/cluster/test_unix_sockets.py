@@ -9,6 +9,7 @@ import anyio
 import pytest
 import redis
 from replication.proxy import Proxy
+from support.cluster_state import complete_report
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
@@ -57,7 +58,9 @@ def test_clients_prefer_unix_sockets_unless_disabled(cluster: LocalCluster) -> N
 
 def test_replica_uses_a_unix_socket_but_is_listed_by_its_tcp_address(cluster: LocalCluster) -> None:
     has_large_send_buffer = 2 * int(Path("/proc/sys/net/core/wmem_max").read_text()) >= SEND_BUFFER_BYTES
-    primary, replica = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
+    primary, replica = sorted(
+        (node for node in complete_report(cluster.directory).nodes if not node.plain_port), key=by_role
+    )
     with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
         client.set("key", "value")
         assert client.wait(1, 30_000) == 1
@@ -70,7 +73,9 @@ def test_replica_uses_a_unix_socket_but_is_listed_by_its_tcp_address(cluster: Lo
 
 
 def test_replica_falls_back_to_tcp_if_the_socket_is_missing_or_foreign(cluster: LocalCluster) -> None:
-    primary, _ = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
+    primary, _ = sorted(
+        (node for node in complete_report(cluster.directory).nodes if not node.plain_port), key=by_role
+    )
     path = socket_path(cluster.directory, primary.port)
     path.unlink()
     with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
@@ -164,7 +169,11 @@ def test_plain_port_socket_follows_the_primary_after_failover(cluster: LocalClus
         path = f"{socket_path(cluster.directory, plain_port)}:0".encode()
         assert client_address(client, plain_port) == path
         before = client.execute("INFO", "server")
-        primary = next(node for node in cluster.status().nodes if node.plain_port and node.role == "primary")
+        primary = next(
+            node
+            for node in complete_report(cluster.directory).nodes
+            if node.plain_port and node.role == "primary"
+        )
         cluster.kill(primary.port)
         assert client.execute("INFO", "server") != before
         assert client_address(client, plain_port) == path

@@ -11,7 +11,7 @@ import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
-from support.waiting import wait_until
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
@@ -23,9 +23,10 @@ from pycluster.supervisor.rolling_restart.replacement import replace_supervisor
 Up = Callable[..., int]
 
 
-def test_detached_cluster_is_serving_when_up_returns(up: Up, command_line: CommandLine) -> None:
-    port = up(nodes=4, replicas=1)
-    status = command_line.status()
+def test_detached_cluster_is_serving_when_up_returns(command_line: CommandLine) -> None:
+    port = find_free_port_range(4)
+    command_line.succeed("up", "--detach", "--nodes", "4", "--replicas", "1", "--port", str(port))
+    status = command_line.complete_status()
     assert status["state"] == "ok"
     assert [node["role"] for node in status["nodes"]] == ["primary", "primary", "replica", "replica"]
     assert [node["primary"] for node in status["nodes"][2:]] == [str(port), str(port + 1)]
@@ -44,7 +45,7 @@ def test_cluster_restarts_without_options_after_down(up: Up, command_line: Comma
     assert adoption.running_nodes(command_line.directory, command_line.config) == {}
     assert "the cluster was not running" in command_line.succeed("down")
     command_line.succeed("up", "--detach")
-    after = command_line.status()
+    after = command_line.complete_status()
     assert after["state"] == "ok"
     assert [node["node_id"] for node in after["nodes"]] == [node["node_id"] for node in before["nodes"]]
 
@@ -88,14 +89,17 @@ def test_restart_replaces_only_the_given_node(up: Up, command_line: CommandLine)
     after = command_line.pids()
     assert after[str(port)] != before[str(port)]
     assert after[str(port + 1)] == before[str(port + 1)]
-    assert command_line.status()["state"] == "ok"
+    assert command_line.complete_status()["state"] == "ok"
 
 
 def test_status_lists_nodes_and_exits_nonzero_when_the_cluster_is_down(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up()
-    text = command_line.succeed("status")
+    for _ in attempts_until_timeout("a healthy status"):
+        if (healthy := command_line.run("status")).returncode == 0:
+            break
+    text = healthy.stdout
     assert [line.split()[0] for line in text.splitlines()[-2:]] == [str(port), str(port + 1)]
     assert "0-8191" in text
     command_line.succeed("down")
@@ -144,7 +148,7 @@ def test_cluster_stopped_during_supervisor_reexec_stays_down(
             replaced.result()
     assert not adoption.is_up(command_line.directory, command_line.config)
     command_line.succeed("up", "--detach")
-    assert command_line.status()["state"] == "ok"
+    assert command_line.complete_status()["state"] == "ok"
 
 
 def test_down_stops_a_cluster_with_a_pending_supervisor_reexec(up: Up, command_line: CommandLine) -> None:

@@ -38,7 +38,7 @@ def test_cluster_works_with_the_default_user_disabled(command_line: CommandLine,
         assert _ada(node_port).config_get("aclfile") == {"aclfile": str(users)}
     _ada(port).set("key", "value")
     assert _ada(port).wait(1, 5_000) == 1
-    assert {node["state"] for node in command_line.status()["nodes"]} == {"serving"}
+    assert {node["state"] for node in command_line.complete_status()["nodes"]} == {"serving"}
     command_line.succeed("restart", str(port))
     wait_until(lambda: _ada(port + 1).info("replication")["role"] in ("master", "slave"), "role assignment")
     with redis.RedisCluster(

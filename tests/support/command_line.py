@@ -9,12 +9,14 @@ from typing import Any
 
 import attrs
 from support.forked_commands import run_command
+from support.waiting import attempts_until_timeout
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.process import wait_for_exit
+from pycluster.supervisor.report.report import SILENT
 
 # Longer than any command's own timeout.
 COMMAND_TIMEOUT_S = 150
@@ -56,6 +58,14 @@ class CommandLine:
     def status(self) -> dict[str, Any]:
         """Return the parsed output of `status --json`, even if the cluster is unhealthy."""
         fields: dict[str, Any] = json.loads(self.run("status", "--json").stdout)
+        return fields
+
+    def complete_status(self) -> dict[str, Any]:
+        """Return the first `status` in which no node has missed the short timeout of its probe."""
+        for _ in attempts_until_timeout("a reply from every node"):
+            fields = self.status()
+            if all(node["state"] != SILENT for node in fields["nodes"]):
+                break
         return fields
 
     def pids(self) -> dict[str, int]:
