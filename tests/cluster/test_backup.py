@@ -495,10 +495,11 @@ def test_supervisor_takes_scheduled_backups_and_reports_failures(command_line: C
     topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
     command_line.succeed("up", "--detach", *topology_args, "--backup-dir", str(folder), "--backup-keep", "1")
     wait_until(lambda: any(folder.glob("*Z/backup.json")), "the first backup")
-    # The backup directory is replaced by a regular file below, which makes backups fail.
+    # Creating a directory in place of a dangling symbolic link fails, and so do the backups.
+    (folder / "nowhere").symlink_to("file")
     changed = command_line.run("up", "--backup-dir", str(folder / "nowhere"), "--backup-every", "6h")
     assert changed.stderr == f"backing up every 6h to {folder}/nowhere, keeping the last 1\n"
-    (folder / "nowhere").write_text("")
+    (folder / "file").write_text("")
     refused = command_line.run("up", "--backup-dir", str(folder / "nowhere" / "deep"))
     assert (refused.returncode, "nowhere is not a directory" in refused.stderr) == (2, True)
     wait_until(lambda: "backup failed" in command_line.run("status").stdout, "the backup failure")

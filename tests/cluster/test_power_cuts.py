@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import redis
+from support.cluster_state import suspended_cluster
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
@@ -48,11 +49,13 @@ def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(
     replica.save()
     wait_until(lambda: not replica.info("persistence")["aof_buffer_length"], "the replica's AOF flush")
     replica_dir = Path("nodes", str(port + 1))
-    copy(command_line.path / replica_dir, tmp_path / "off")
+    with suspended_cluster(command_line.path):
+        copy(command_line.path / replica_dir, tmp_path / "off")
     primary.flushall()
     wait_until(lambda: not primary.info("persistence")["rdb_changes_since_last_save"], "the empty snapshot")
     wait_until(lambda: not primary.info("persistence")["aof_buffer_length"], "the primary's AOF flush")
-    copy(command_line.path, recovered.path)
+    with suspended_cluster(command_line.path):
+        copy(command_line.path, recovered.path)
     shutil.rmtree(recovered.path / replica_dir)
     copy(tmp_path / "off", recovered.path / replica_dir)
     command_line.succeed("down")

@@ -7,14 +7,15 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 import redis
+from support.cluster_state import suspended_cluster
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
 from support.waiting import wait_until
 
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
@@ -46,7 +47,8 @@ def test_copied_directory_is_a_separate_cluster(up: Up, command_line: CommandLin
     up(nodes=1)
     before = command_line.pids()
     path = command_line.path.with_name("copy")
-    shutil.copytree(command_line.path, path, ignore=shutil.ignore_patterns("*.sock"))
+    with suspended_cluster(command_line.path):
+        shutil.copytree(command_line.path, path, ignore=shutil.ignore_patterns("*.sock"))
     copy = CommandLine(path)
     assert copy.succeed("down") == "the cluster was not running\n"
     assert copy.status()["state"] == "down"
@@ -83,7 +85,8 @@ def test_supervisor_is_found_after_its_lock_and_socket_are_deleted(up: Up, comma
 def test_failed_save_blocks_restart_but_not_down(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     before = command_line.pids()
-    shutil.rmtree(command_line.path / "nodes" / str(port))
+    with suspended_cluster(command_line.path):
+        shutil.rmtree(command_line.path / "nodes" / str(port))
     refused = command_line.run("restart", str(port))
     assert refused.returncode == 1
     assert f"{port} could not save its data" in refused.stderr
@@ -95,7 +98,7 @@ def test_failed_save_blocks_restart_but_not_down(up: Up, command_line: CommandLi
     assert f"{port} could not save its data" in stopped.stderr
     # The node is ordered to exit without saving, rather than killed after a timeout.
     assert "killed" not in stopped.stderr
-    assert not Path(f"/proc/{before[str(port)]}").exists()
+    assert ProcessIdentity.from_pid(before[str(port)]) is None
 
 
 def test_down_stops_a_cluster_in_another_pid_namespace(up: Up, command_line: CommandLine) -> None:
@@ -127,7 +130,7 @@ def test_a_cluster_whose_directory_was_deleted_can_be_stopped(up: Up, command_li
     stopped = command_line.run("down")
     assert stopped.returncode == 1
     assert "were deleted while the cluster was running" in stopped.stderr
-    assert not any(Path(f"/proc/{pid}").exists() for pid in pids)
+    assert not any(map(ProcessIdentity.from_pid, pids))
     assert "no cluster" in command_line.run("down").stderr
 
 

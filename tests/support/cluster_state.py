@@ -1,9 +1,13 @@
 """Observes a running cluster on one host without depending on how promptly its processes are scheduled."""
 
+import signal
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from support.waiting import attempts_until_timeout, wait_until
 
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
@@ -36,3 +40,30 @@ def wait_in_sync(path: Path) -> None:
         return len(running & in_map) == len(config.nodes)
 
     wait_until(is_in_sync, "all replicas to be in sync")
+
+
+@contextmanager
+def suspended_cluster(path: Path) -> Iterator[None]:
+    """Suspend the supervisor, the bus and all nodes during the block, so that none of their files changes."""
+    directory = ClusterDirectory(path)
+    config = directory.load_config()
+    assert config is not None
+    nodes = [node.identity for node in adoption.running_nodes(directory, config).values()]
+    with ExitStack() as stack:
+        # Each process is suspended before, and resumed after, the processes that it would kill for hanging.
+        for process in (adoption.running_supervisor(directory), adoption.running_bus(directory), *nodes):
+            assert process is not None
+            stack.callback(process.send_signal, signal.SIGCONT)
+            _suspend(process)
+        yield
+
+
+def _suspend(process: ProcessIdentity) -> None:
+    """Send SIGSTOP and wait for every thread, because a thread in a disk operation finishes it first."""
+
+    def has_stopped() -> bool:
+        threads = Path(f"/proc/{process.pid}/task").glob("*/status")
+        return all("\nState:\tT" in thread.read_text() for thread in threads)
+
+    assert process.send_signal(signal.SIGSTOP)
+    wait_until(has_stopped, f"the suspension of process {process.pid}")
