@@ -13,6 +13,8 @@ from support.cluster_state import complete_report, wait_in_sync
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -127,11 +129,14 @@ def test_primary_restarted_with_stale_snapshot_recovers_data_from_its_replica(
 def test_suspended_replica_does_not_block_its_primary(replicated: LocalCluster) -> None:
     _, replica = pairs(replicated)[0]
     assert replica.pid is not None
-    os.kill(replica.pid, signal.SIGSTOP)
+    process = ProcessIdentity.from_pid(replica.pid)
+    assert process is not None
+    assert process.send_signal(signal.SIGSTOP)
     try:
         write(replicated, "while a replica slept")
     finally:
-        os.kill(replica.pid, signal.SIGCONT)
+        # The replica has been killed if the writes took longer than the node timeout.
+        process.send_signal(signal.SIGCONT)
     wait_converged(replicated)
 
 
@@ -149,9 +154,9 @@ def test_aof_preserves_all_data_when_all_nodes_are_killed(tmp_path: Path) -> Non
 
 
 def test_acknowledged_write_survives_a_primary_crash(tmp_path: Path) -> None:
-    settings = {"enable-debug-command": "yes", "consistency": "acknowledged"}
+    settings = {"enable-debug-command": "yes", "consistency": "acknowledged", "ack-timeout": "60000"}
     with LocalCluster(nodes=2, replicas=1, directory=tmp_path / "data", settings=settings) as cluster:
-        wait_converged(cluster)
+        wait_in_sync(cluster.directory)
         write(cluster, "acknowledged")
         cluster.kill(0)
         cluster.wait_serving()
@@ -160,7 +165,7 @@ def test_acknowledged_write_survives_a_primary_crash(tmp_path: Path) -> None:
 
 def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: CommandLine) -> None:
     args = ("--consistency", "acknowledged", "--ack-replicas", "1", "--save", "900", "1", "--save", "300 10")
-    command_line.succeed("up", "--detach", "--nodes", "2", *args)
+    command_line.succeed("up", "--detach", "--nodes", "2", "--port", str(find_free_port_range(2)), *args)
     command_line.succeed("down")
     command_line.succeed("up", "--detach")
     wait_in_sync(command_line.path)

@@ -143,7 +143,7 @@ def test_busy_or_dead_node_applies_the_setting_when_it_recovers(up: Up, command_
     port = up(nodes=2)
     command_line.succeed("config", "set", "busy-reply-threshold", "100")
     with ThreadPoolExecutor(1) as pool:
-        script = pool.submit(_node(port).eval, "while true do end", 0)
+        script = pool.submit(_node(port, socket_timeout=None).eval, "while true do end", 0)
         wait_until(lambda: "BUSY" in _ping_status(port), "the BUSY reply")
         done = command_line.run("config", "set", "hz", "20")
         assert (done.returncode, done.stdout) == (0, "set hz to 20 on all hosts\n")

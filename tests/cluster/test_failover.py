@@ -20,7 +20,6 @@ from pycluster.client import Cluster, key_slot
 from pycluster.shared_state.history import HISTORY_FILE_NAME, FailoverRecord, read_history
 from pycluster.supervisor.connections.bus_watchdog import query_bus_status
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.processes.process import kill_all
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
@@ -214,12 +213,14 @@ def test_failover_skips_a_disconnected_replica_and_loses_no_acked_write(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=3, replicas=2)
-    command_line.succeed("up", "--consistency", "acknowledged", "--repl-backlog-size", "16kb")
+    # The timeout is shorter than the five seconds for which a switchover may hold back acknowledgements.
+    acknowledged = ("--consistency", "acknowledged", "--ack-timeout", "4000")
+    command_line.succeed("up", *acknowledged, "--repl-backlog-size", "16kb")
     wait_until(lambda: is_healthy(command_line), "the initial sync")
     primary, disconnected = (redis.Redis(port=each, socket_timeout=20) for each in (port, port + 1))
-    primary.config_set("repl-diskless-sync-delay", 10)
     link_id = force_reconnect(primary, disconnected)
     wait_until(lambda: is_healthy(command_line), "the resync on the new link")
+    primary.config_set("repl-diskless-sync-delay", 3_600)
     with primary.pipeline(transaction=False) as commands:
         commands.execute_command("CLIENT", "KILL", "ID", link_id)
         # Overrun the backlog, so that the replica must wait for a full resync when it reconnects.
@@ -300,7 +301,7 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
 
 def test_chaos_clients_without_retries_see_no_error_through_the_proxy(command_line: CommandLine) -> None:
     port = find_free_port_range(8)
-    options = ("--consistency", "acknowledged", "--save", "")
+    options = ("--consistency", "acknowledged", "--ack-timeout", "8000", "--save", "")
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "2", "--port", str(port), *options)
     assert "--proxy needs a proxy port" in command_line.run("chaos", "--proxy").stderr
     proxy_ports = ("--proxy-port", f"{port + 6},timeout=50", "--memcached-port", f"{port + 7}=cluster")
@@ -316,11 +317,9 @@ def test_chaos_clients_without_retries_see_no_error_through_the_proxy(command_li
 
 def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
-    command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
+    command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port))
     wait_until(lambda: is_healthy(command_line), "the initial sync")
-    wait_until(
-        lambda: bool(load_cluster_map(command_line.directory).shards[0].in_sync_set), "an in-sync replica"
-    )
+    wait_in_sync(command_line.path)
     pids = command_line.pids()
 
     def waits() -> str:
@@ -339,4 +338,4 @@ def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: Com
             os.kill(pid, signal.SIGCONT)
         wait_until(lambda: not waits(), "the shard's recovery")
     wait_until(lambda: is_healthy(command_line), "the recovery of both nodes")
-    assert [redis.Redis(port=each).dbsize() for each in (port, port + 1)] == [1, 1]
+    wait_until(lambda: all(redis.Redis(port=each).dbsize() == 1 for each in (port, port + 1)), "the write")

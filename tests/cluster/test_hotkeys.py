@@ -1,6 +1,8 @@
 """`hotkeys` lists the most accessed and the biggest keys of a cluster."""
 
 import json
+import math
+import time
 from base64 import b64decode
 from collections.abc import Callable
 
@@ -17,13 +19,16 @@ def test_hotkeys_lists_the_hottest_and_the_biggest_key(
         cluster.mset({f"cold:{number}": number for number in range(500)})
         cluster.set(b"h\x00t\xff", "v")
         cluster.set("big", "x" * 200_000)
+        start_s = time.monotonic()
         with cluster.pipeline() as pipeline:
             for _ in range(2_000):
                 pipeline.get(b"h\x00t\xff")
             pipeline.execute()
         (hot,) = map(json.loads, command_line.succeed("hotkeys", "--json", "-n", "1").splitlines())
         assert (hot["key"], b64decode(hot["key_base64"])) == ("h\\x00t\\xff", b"h\x00t\xff")
-        assert hot["reads_per_s"] > 500
+        # The rate is an average over at least a second, of a count that decays with a time constant of 5 s.
+        age_s = time.monotonic() - start_s
+        assert hot["reads_per_s"] > 500 * math.exp(-age_s / 5) / max(age_s, 1)
         assert hot["owner"] in {str(node.port) for node in cluster.primaries}
         lines = command_line.succeed("hotkeys").splitlines()
         assert lines[0].split() == ["key", "reads/s", "writes/s", "size", "slot", "owner"]

@@ -14,8 +14,6 @@ from urllib.parse import urlsplit
 import pytest
 import redis
 from differential.server import oracle_binary
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
@@ -186,7 +184,7 @@ def test_switchover_replies_to_in_flight_commands(cluster: LocalCluster, client:
     port = client.connection_pool.connection_kwargs["port"]
     wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "the replica's connection")
     primary = client.info("server")["tcp_port"]
-    with redis.Redis(port=port, retry=Retry(NoBackoff(), 0)) as blocked, ThreadPoolExecutor() as pool:
+    with redis.Redis(port=port, retry=NO_RETRY, socket_timeout=None) as blocked, ThreadPoolExecutor() as pool:
         popped = pool.submit(blocked.blpop, ["nothing"])
         wait_until(lambda: client.info("clients")["blocked_clients"] == 1, "blocking")
         restarted = pool.submit(cluster.restart, primary)

@@ -10,7 +10,7 @@ import redis
 from differential.server import oracle_binary
 from support.command_line import CommandLine
 from support.real_server import server
-from support.waiting import wait_until
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -23,7 +23,10 @@ def cluster() -> Iterator[LocalCluster]:
 
 @pytest.fixture
 def plain(cluster: LocalCluster) -> Iterator[Any]:
-    with redis.Redis.from_url(cluster.plain_url, decode_responses=True) as client:
+    # A change is confirmed only after several fsyncs, which can exceed redis-py's default timeout.
+    with redis.Redis.from_url(
+        cluster.plain_url, decode_responses=True, socket_timeout=WAIT_TIMEOUT_S
+    ) as client:
         yield client
 
 

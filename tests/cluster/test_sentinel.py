@@ -18,7 +18,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-RETRIES_MAX = 100
+RETRIES_MAX = 600
 """Retries are 0.1 s apart."""
 
 

@@ -22,7 +22,7 @@ from support.processes import running
 from support.programs import require_program
 from support.real_server import server
 from support.shell_blocks import CHECKOUT
-from support.waiting import wait_until
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Address, AsyncCluster, Cluster
 from pycluster.client.options import ClientOptions
@@ -39,6 +39,9 @@ from pycluster.transfer.run import Import, ImportPlan
 from pycluster.transfer.sentinels import HELLO_CHANNEL, check_sentinels
 
 Start = Callable[..., Any]
+
+STOPPED_TIMEOUT_S = 2
+"""The client timeout of a backup that has to wait for it to expire on a stopped replica."""
 
 
 @pytest.fixture
@@ -57,7 +60,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
     """One shard in acknowledged mode, whose replica can be stopped without being replaced."""
-    settings = {"consistency": "acknowledged", "cluster-node-timeout": "60000"}
+    settings = {"consistency": "acknowledged", "cluster-node-timeout": "60000", "ack-timeout": "60000"}
     with LocalCluster(nodes=2, replicas=1, settings=settings) as local:
         wait_in_sync(local.directory)
         yield local
@@ -82,21 +85,33 @@ def stopped(pid: int) -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
+@contextmanager
+def short_ack_timeout(port: int) -> Iterator[None]:
+    """Make unconfirmed writes fail quickly during the block."""
+    with redis.Redis(port=port) as client:
+        usual = client.config_get("ack-timeout")["ack-timeout"]
+        client.config_set("ack-timeout", 100)
+        try:
+            yield
+        finally:
+            client.config_set("ack-timeout", usual)
+
+
 def address_of(client: Any) -> Address:
     return Address("127.0.0.1", client.connection_pool.connection_kwargs["port"])
 
 
-def back_up(source: Address, folder: Path) -> bytes:
+def back_up(source: Address, folder: Path, *, timeout_s: float = WAIT_TIMEOUT_S) -> bytes:
     """Take a backup, and return the contents of its dump files."""
-    with Cluster(*source, timeout_s=2) as client, DirectoryWriter(folder) as writer:
+    with Cluster(*source, timeout_s=timeout_s) as client, DirectoryWriter(folder) as writer:
         data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take_snapshots(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
     return b"".join(path.read_bytes() for path in folder.glob("*.rdb"))
 
 
-def assert_refused(source: Address, folder: Path, reason: str) -> None:
+def assert_refused(source: Address, folder: Path, reason: str, *, timeout_s: float = WAIT_TIMEOUT_S) -> None:
     with no_retries(), pytest.raises(SourceError, match=f"may have stale data: .*{reason}"):
-        back_up(source, folder)
+        back_up(source, folder, timeout_s=timeout_s)
     assert not list(folder.parent.glob(f"{folder.name}*"))
 
 
@@ -189,10 +204,10 @@ def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp
     primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
     source = Address("127.0.0.1", primary.port)
     assert replica.pid is not None
-    with redis.Redis(*source) as client, stopped(replica.pid):
+    with redis.Redis(*source) as client, short_ack_timeout(primary.port), stopped(replica.pid):
         with pytest.raises(redis.ResponseError, match="NOACK"):
             client.set("key", "unconfirmed")
-        assert_refused(source, tmp_path / "unconfirmed", "confirmed by 0 of 1")
+        assert_refused(source, tmp_path / "unconfirmed", "confirmed by 0 of 1", timeout_s=STOPPED_TIMEOUT_S)
     assert b"unconfirmed" in back_up(source, tmp_path / "confirmed")
     with pytest.raises(StaleDataError, match="its replication history changed"):
         FreshnessVerifier(ClientOptions()).check_copied_position(source, Position("0" * 40, 0))
@@ -206,7 +221,7 @@ def test_confirmed_data_is_backed_up_while_the_replica_is_down(cluster: LocalClu
         client.set("key", "confirmed-earlier")
         with stopped(replica.pid):
             assert client.client_kill_filter(_type="replica") == 1
-            assert b"confirmed-earlier" in back_up(source, tmp_path / "alone")
+            assert b"confirmed-earlier" in back_up(source, tmp_path / "alone", timeout_s=STOPPED_TIMEOUT_S)
         wait_until(lambda: client.wait(1, 100) == 1, "the replica's reconnect")
 
 
@@ -217,7 +232,7 @@ def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, t
         client.flushall()
         client.mset({"{a}1": "old", "{a}2": "old"})
     back_up(Address("127.0.0.1", primary.port), tmp_path / "backup")
-    with stopped(replica.pid):
+    with short_ack_timeout(primary.port), stopped(replica.pid):
         target = f"redis://127.0.0.1:{primary.port}"
         done = run_command(["restore", str(tmp_path / "backup"), "--replace", "--to", target], timeout_s=60)
     assert done.returncode == 1

@@ -8,7 +8,7 @@ import pytest
 import redis
 from support.command_line import CommandLine
 from support.forked_commands import run_command
-from support.waiting import wait_until
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
@@ -32,6 +32,8 @@ def cli(tmp_path_factory):
         client.set(TWO_LINES, "x" * 100_000)
         with cli.directory.node_log(cli.config.nodes[0]).open("a", encoding="utf-8") as log:
             log.write(f"{HOSTILE}\rforged\n")
+        # The fake replica never acknowledges, so it would soon count as lagging if its sync had started.
+        client.config_set("repl-diskless-sync-delay", 3_600)
         # The address is accepted only by earlier releases.
         replica.sendall(b'REPLCONF ip-address "x\\r\\nmaxmemory:many\\r\\nx:"\r\n')
         replica.recv(1024)
@@ -54,10 +56,7 @@ def assert_harmless(done):
 @pytest.mark.parametrize(
     ("args", "expected"),
     [
-        # The health checks come first: the fake replica never acknowledges, so it soon counts as lagging.
         (("doctor",), "no problems found"),
-        (("top", "--once"), "is ok"),
-        (("status",), "is ok"),
         (("logs",), ESCAPED),
         (("acl", "list"), ESCAPED),
         (("acl", "list", f"missing{HOSTILE}"), f"missing{ESCAPED}"),
@@ -72,6 +71,16 @@ def test_commands_escape_control_characters(cli, args, expected):
     done = cli.run(*args)
     assert_harmless(done)
     assert expected in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("args", [("top", "--once"), ("status",)])
+def test_health_reports_escape_control_characters(cli, args):
+    # A report omits a node that replies late.
+    for _ in attempts_until_timeout("a report with the node's reply"):
+        done = cli.run(*args)
+        assert_harmless(done)
+        if "is ok" in done.stdout:
+            break
 
 
 def test_json_output_preserves_control_characters(cli):

@@ -114,6 +114,14 @@ def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_li
     assert "user" not in node_conf.read_text()
 
 
+def _is_busy(node: Any) -> bool:
+    try:
+        node.ping()
+    except redis.ResponseError as exc:
+        return "busy" in str(exc).lower()
+    return False
+
+
 def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     command_line.succeed(
@@ -123,7 +131,8 @@ def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandL
     change = ("up", "--user", "ada on >secret ~* +@all")
     node = _node(port)
     with ThreadPoolExecutor(1) as pool:
-        script = pool.submit(_node(port).eval, "while true do end", 0)
+        script = pool.submit(_node(port, socket_timeout=None).eval, "while true do end", 0)
+        wait_until(lambda: _is_busy(node), "the BUSY reply")
         for _ in range(2):
             result = command_line.run(*change)
             assert (result.returncode, result.stdout) == (0, "")
