@@ -184,6 +184,14 @@ def test_replicate_no_one_creates_an_empty_shard_and_is_reversible(cluster: Loca
     assert call(last, b"CLUSTER", b"REPLICATE", before).text == b"OK"
     wait_until(lambda: primary() == before, "the return to the original primary")
     wait_until(lambda: b"master_link_status:up" in call(last, b"INFO", b"replication").text, "the full sync")
+    wait_until(
+        lambda: all(
+            len(entry.items) == 4
+            for _, port in cluster.addresses
+            for entry in call(port, b"CLUSTER", b"SLOTS")
+        ),
+        "every node to list the replica again",
+    )
 
 
 @pytest.mark.parametrize("protocol", [2, 3])

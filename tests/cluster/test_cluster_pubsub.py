@@ -111,14 +111,14 @@ def test_shard_channel_messages_reach_subscribers_on_the_replica(nodes: list[Nod
 
 
 def test_delivery_resumes_after_a_node_is_killed(cluster: LocalCluster, nodes: list[Node]) -> None:
-    subscriber = subscribe(nodes[1], "news")
+    subscriber = subscribe(nodes[1], "restart")
     cluster.kill(0)
     cluster.wait_serving()
     with redis.Redis(*cluster.addresses[0]) as restarted:
         deadline_s = time.monotonic() + RECEIVE_TIMEOUT_S
         while (message := subscriber.get_message(timeout=0.01)) is None or message["data"] != b"reborn":
             assert time.monotonic() < deadline_s
-            restarted.publish("news", "reborn")
+            restarted.publish("restart", "reborn")
     subscriber.close()
 
 
@@ -177,7 +177,7 @@ def test_bulk_subscription_is_active_cluster_wide_once_confirmed(nodes: list[Nod
 
 def _owns(node: Node, channel: str) -> bool:
     try:
-        node.execute_command("SPUBLISH", channel, "first")
+        node.exists(channel)
     except redis.ResponseError:
         return False
     return True

@@ -105,7 +105,7 @@ def test_failover_works_without_a_supervisor(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     keys, victim = keys_of(port, client), command_line.pids()[str(port)]
-    os.kill(command_line.supervisor.pid, signal.SIGKILL)
+    command_line.kill_supervisor()
     os.kill(victim, signal.SIGKILL)
     assert client.set(keys[0], "value")
     command_line.succeed("up", "--detach")

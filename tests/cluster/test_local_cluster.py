@@ -95,10 +95,10 @@ def test_accessors_raise_before_start() -> None:
 def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys; from pycluster.supervisor import LocalCluster\n"
-        "cluster = LocalCluster(nodes=2, replicas=0, directory=sys.argv[1]).start()\n"
+        "cluster = LocalCluster(nodes=2, replicas=0, directory=sys.argv[1], port=int(sys.argv[2])).start()\n"
         "print('up', flush=True); sys.stdin.read()"
     )
-    args = [sys.executable, "-c", code, str(tmp_path / "data")]
+    args = [sys.executable, "-c", code, str(tmp_path / "data"), str(find_free_port_range(2))]
     with running(args, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
         assert parent.stdout is not None
         assert parent.stdout.readline() == "up\n"
@@ -113,6 +113,12 @@ def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None
 
 def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\npycluster_nodes = 2\npycluster_replicas = 1\n")
+    # Keep the subprocess away from the ports that other workers have chosen but not bound yet.
+    first = find_free_port_range(16)
+    pytester.makeconftest(
+        "from pycluster.supervisor.provisioning import ports\n"
+        f"ports.AUTO_PORT_RANGE = range({first}, {first + 16})"
+    )
     pytester.makepyfile(
         """
         import pytest

@@ -132,7 +132,17 @@ def test_delayed_flush_all_survives_a_failover() -> None:
         assert client.set("old", b"1", noreply=False)
         assert client.flush_all(delay=2, noreply=False)
         cluster.kill_primary()
-        wait_until(lambda: client_of(cluster.port).get("old") is None, "the flush")
+
+        def is_flushed() -> bool:
+            try:
+                return client_of(cluster.port).get("old") is None
+            except pymemcache.MemcacheServerError as exc:
+                # The port replies with this error if the failover takes longer than its grace period.
+                if "being loaded" not in str(exc):
+                    raise
+                return False
+
+        wait_until(is_flushed, "the flush")
 
 
 def test_memcached_port_in_use_is_reported_and_nothing_is_created(command_line: CommandLine) -> None:

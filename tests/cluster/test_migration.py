@@ -5,6 +5,7 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Protocol
 
 import pytest
@@ -155,7 +156,8 @@ def test_slots_migrate_back_and_forth_without_errors_or_lost_writes(
                 cluster.directory, (transfer_between(client, source, target, MIGRATED_SLOTS),)
             ) as transfer:
                 transfer.wait()
-            assert client.execute("CLUSTER", "COUNTKEYSINSLOT", 0, node=("127.0.0.1", source)) == 0
+            count_keys = partial(client.execute, "CLUSTER", "COUNTKEYSINSLOT", 0, node=("127.0.0.1", source))
+            wait_until(lambda count_keys=count_keys: count_keys() == 0, "the source's new view")  # type: ignore[misc]
         counts = stop()
     assert contents(client) == expected
     assert {name: int(client.get(name) or 0) for name in counts} == counts
@@ -241,7 +243,7 @@ def test_migration_preserves_keys_of_every_type(cluster: LocalCluster, client: C
             cluster.directory, (transfer_between(client, first, second, MIGRATED_SLOTS),)
         ) as transfer:
             transfer.wait()
-        assert key_count(cluster, second) == len(keys) + 3
+        wait_until(lambda: key_count(cluster, second) == len(keys) + 3, "the target's new view")
         assert details() == before
 
 

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 import pytest
 import redis
 from differential.server import oracle_binary
+from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
@@ -105,6 +106,8 @@ def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, clie
         try:
             assert is_counting.wait(WAIT_TIMEOUT_S)
             for _ in range(2):
+                # A replica counts as connected before it has received any data.
+                wait_in_sync(cluster.directory)
                 primary = client.info("server")["process_id"]
                 kill_times_s.append(time.monotonic())
                 os.kill(primary, signal.SIGKILL)

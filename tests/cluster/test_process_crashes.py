@@ -9,6 +9,7 @@ from pathlib import Path
 import redis
 from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
+from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
@@ -154,6 +155,7 @@ def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: 
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
         _kill(bus)
         assert client.set("key", "value")
+        wait_until(lambda: adoption.running_bus(command_line.directory) is not None, "the bus's restart")
         _wait_serving(command_line, bus.pid)
     assert command_line.pids() == before
     new_bus = adoption.running_bus(command_line.directory)

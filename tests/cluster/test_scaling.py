@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import os
 import signal
 import socket
 import subprocess
@@ -21,7 +20,6 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
 from pycluster.cluster.slots import SLOT_COUNT, key_slot
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 Up = Callable[..., int]
@@ -70,9 +68,7 @@ def test_added_node_serves_after_a_supervisor_crash(up: Up, command_line: Comman
     before = command_line.config
     command_line.succeed("add-node")
     (name,) = {plan.name for plan in command_line.config.nodes} - {plan.name for plan in before.nodes}
-    supervisor = adoption.running_supervisor(command_line.directory)
-    assert supervisor is not None
-    os.kill(supervisor.pid, signal.SIGKILL)
+    command_line.kill_supervisor()
     command_line.succeed("up", "--detach")
     assert nodes_of(command_line)[name]["state"] == "serving"
 

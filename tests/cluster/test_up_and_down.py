@@ -71,12 +71,13 @@ def test_signal_to_foreground_up_stops_the_cluster_cleanly(
 def test_interrupt_during_startup_leaves_no_processes(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     words = ["up", "--nodes", "2", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
-    pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with running([*pycluster(), *words], **pipes) as process:
         wait_until(command_line.directory.config_file.exists, "creation of the cluster directory")
         process.send_signal(signal.SIGINT)
-        errors = process.communicate(timeout=COMMAND_TIMEOUT_S)[1]
-    assert process.returncode == 130
+        output, errors = process.communicate(timeout=COMMAND_TIMEOUT_S)
+    # If this process is descheduled during the whole startup, the signal stops a running cluster.
+    assert process.returncode in ({0, 130} if "nodes are serving" in output else {130})
     assert errors.strip() == ""
     assert adoption.running_nodes(command_line.directory, command_line.config) == {}
     assert adoption.running_bus(command_line.directory) is None

@@ -126,11 +126,11 @@ def work_on_stream(client: Client, worker: str, tasks: int) -> int:
     """Process tasks until the group has finished `tasks` of them. Return how many this worker finished."""
     finished = 0
     for _ in attempts_until_timeout("processing the task stream"):
-        if client.hlen(DONE) >= tasks:
-            break
         for entry in read_tasks(client, worker):
             finish_task(client, entry)
             finished += 1
+        if client.hlen(DONE) >= tasks:
+            break
     return finished
 
 
