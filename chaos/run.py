@@ -112,7 +112,7 @@ def run(
         with direct.running() if direct else nullcontext(), once.running() if once else nullcontext():
             time.sleep(SETTLE_S)
             if scenario is None:
-                _inject_random_faults(plan, faults, actions, until=begin + plan.seconds)
+                _inject_random_faults(plan, faults, actions, until=time.monotonic() + plan.seconds)
             else:
                 actions[scenario]()
                 faults.wait_until_healthy()
