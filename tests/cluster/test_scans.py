@@ -3,7 +3,7 @@
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -221,20 +221,57 @@ def test_client_reports_what_an_open_slot_would_falsify(cluster: ProxiedCluster)
         assert client.dbsize() == len(KEYS)
 
 
+def increment(cluster: ProxiedCluster, key: str, created_ms: int) -> Any:
+    """Send INCR to the key's primary, with the first token of the session that was created at that time."""
+    session = uuid.UUID(int=created_ms << 80 | 7 << 76 | 2 << 62 | key_slot(key.encode()))
+    with connect(cluster.primary_of(key).port) as node:
+        return node.execute_command("ONCE", session.bytes, 0, 0, "INCR", key)
+
+
 def test_token_is_not_executed_again_after_its_slot_has_migrated_key_by_key(cluster: ProxiedCluster) -> None:
-    def increment(node: Any, created_ms: int) -> Any:
-        session = uuid.UUID(int=created_ms << 80 | 7 << 76 | 2 << 62)
-        return node.execute_command("ONCE", session.bytes, 0, 0, "INCR", "{b}counter")
+    def assert_outcome_is_unknown() -> int:
+        with pytest.raises(redis.ResponseError, match="TOKENEXPIRED") as rejection:
+            increment(cluster, "{b}counter", created_ms)
+        return int(str(rejection.value).split()[1])
 
     created_ms = int(time.time() * 1_000)
-    with connect(cluster.primary_of("b").port) as old, connect(cluster.other_primary("b").port) as new:
-        assert increment(old, created_ms) == 1
-        with open_slot(cluster):
-            pass
-        with pytest.raises(redis.ResponseError, match="TOKENEXPIRED") as rejection:
-            increment(new, created_ms)
-        assert increment(new, int(str(rejection.value).split()[1])) == 2
-        new.delete("{b}counter")
+    assert increment(cluster, "{b}counter", created_ms) == 1
+    with open_slot(cluster):
+        pass
+    assert_outcome_is_unknown()
+    # Afterwards, neither process of the target shard has seen the migration.
+    for _ in range(2):
+        cluster.restart(cluster.primary_of("b"))
+    assert_outcome_is_unknown()
+    neighbour = next(
+        key
+        for key in cluster.key_per_shard("k")
+        if cluster.primary_of(key).name == cluster.primary_of("b").name
+    )
+    assert increment(cluster, neighbour, created_ms) == 1
+    assert increment(cluster, "{b}counter", assert_outcome_is_unknown()) == 2
+    with connect(cluster.port) as client:
+        client.delete("{b}counter", neighbour)
+
+
+def test_token_is_not_executed_again_after_its_empty_slot_is_reassigned(cluster: ProxiedCluster) -> None:
+    used = set(map(key_slot, KEYS))
+    key = next(key for number in range(100) if key_slot((key := f"empty:{number}").encode()) not in used)
+    created_ms, old, new = int(time.time() * 1_000), cluster.primary_of(key), cluster.other_primary(key)
+    assert increment(cluster, key, created_ms) == 1
+    with connect(old.port) as source, connect(new.port) as target:
+        source.delete(key)
+        source.execute_command("CLUSTER SETSLOT", key_slot(key.encode()), "NODE", new.node_id)
+
+        def is_served_by_target() -> bool:
+            with suppress(redis.ResponseError):
+                return target.get(key) is None
+            return False
+
+        wait_until(is_served_by_target, "the slot's new owner")
+    wait_until(lambda: cluster.primary_of(key).name == new.name, "the status of the slot's new owner")
+    with pytest.raises(redis.ResponseError, match="TOKENEXPIRED"):
+        increment(cluster, key, created_ms)
 
 
 def test_search_cursor_fits_a_double_and_is_unknown_after_a_failover(cluster: ProxiedCluster) -> None:

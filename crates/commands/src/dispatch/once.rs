@@ -196,13 +196,9 @@ fn slot_of(session: &Session, invocation: Invocation<'_>) -> Option<SlotIndex> {
 #[inline]
 fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result<bool, CommandError> {
     let (table, now_ms) = (&core.keyspace.once, core.server.now.unix_ms());
-    let horizons = &core.server.ownership.token_horizons;
     let is_waiting = || core.server.waiting.blocking.is_waiting(request.token, session.id);
     let cause = match table.state_of(request.token, now_ms, core.server.config.once_limits()) {
-        TokenState::New
-            if horizons.may_lack_records(request.slot, request.token.session.created_ms())
-                && !is_waiting() =>
-        {
+        TokenState::New if may_lack_records(core, request) && !is_waiting() => {
             "the slot was migrated key by key during the session"
         }
         TokenState::New => return Ok(false),
@@ -216,8 +212,19 @@ fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result
         TokenState::SessionExpired => "the session is too old, or dated in the future",
         TokenState::Dropped => "the reply was acknowledged or dropped",
     };
-    let time_ms = table.session_time_ms(now_ms).max(horizons.latest_ms() + 1);
+    let time_ms = table.session_time_ms(now_ms);
     Err(CommandError::new(format!("TOKENEXPIRED {time_ms} {cause}; this attempt was not executed")))
+}
+
+/// Returns whether the token may have been executed on the source of a key-by-key migration.
+#[inline]
+fn may_lack_records(core: &Core, request: &TokenRequest) -> bool {
+    let (horizons, topology) = (&core.keyspace.once.slot_horizons, &core.server.ownership.topology);
+    // A slot that arrives while writes are paused gets its horizon shortly after the pause.
+    let awaits_horizon =
+        |slot: &SlotIndex| topology.owns(*slot) && request.slot.is_none_or(|own| own == *slot);
+    horizons.may_lack_records(request.slot, request.token.session.created_ms())
+        || horizons.importing().iter().any(awaits_horizon)
 }
 
 fn is_aborted(session: &Session) -> bool {

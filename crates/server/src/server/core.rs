@@ -25,9 +25,8 @@ impl Core {
 
     /// Installs a new topology and applies it to the keys and to paused clients.
     pub fn set_topology(&mut self, topology: Topology) {
+        self.record_reassigned_slots(&topology);
         let Self { keyspace, server, .. } = self;
-        let ownership = &mut server.ownership;
-        ownership.token_horizons.record(&ownership.topology, &topology, server.now.unix_ms());
         server.set_topology(topology);
         server.end_export_of_lost_slots(keyspace);
         server.reconcile_foreign_slots(keyspace);
@@ -35,6 +34,7 @@ impl Core {
             // Wake paused clients, so that those whose slots have moved are redirected.
             server.waiting.pauses.wake_clients(&mut server.clients, keyspace);
         }
+        self.update_slot_horizons();
     }
 
     /// Sets the cached time for the next batch of requests.

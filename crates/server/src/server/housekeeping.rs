@@ -80,6 +80,7 @@ impl Core {
             return if self.run_load_slice() { NextTick::Busy } else { NextTick::Regular };
         }
         self.run_hot_keys_slice(is_idle);
+        self.update_slot_horizons();
         let busy = [
             self.run_expire_slice(),
             self.run_local_expire_slice(),

@@ -20,6 +20,7 @@ pub mod observe;
 pub mod replication;
 mod search;
 mod settings;
+mod slot_horizons;
 pub mod snapshots;
 mod subsystems;
 mod tls;

@@ -10,7 +10,7 @@ use crate::changes::{BlockedClients, Watches};
 use crate::clients::{CachedTransaction, ClientKey, ClientMemory, ControlQueue, Pauses, SleepingClients};
 use crate::cluster::export::Export;
 use crate::cluster::migration::Migrations;
-use crate::cluster::ownership::{Imports, Lease, TokenHorizons, Topology};
+use crate::cluster::ownership::{Imports, Lease, Topology};
 use crate::cluster::search_coordinator::SearchCoordinator;
 use crate::limits::memory::MemoryPressure;
 use crate::observe::hot_keys::HotKeys;
@@ -142,7 +142,6 @@ pub struct Ownership {
     /// The export of slots to another node, if any.
     pub export: Option<Box<Export>>,
     pub migrations: Migrations,
-    pub token_horizons: TokenHorizons,
     /// The search commands that are running on the primaries of all shards.
     pub search: SearchCoordinator,
 }
@@ -156,7 +155,6 @@ impl Ownership {
             imports: Imports::default(),
             export: None,
             migrations: Migrations::new(None),
-            token_horizons: TokenHorizons::default(),
             search: SearchCoordinator::default(),
         }
     }

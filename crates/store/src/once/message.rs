@@ -7,7 +7,7 @@
 //! | Entry | Fields | Meaning |
 //! |---|---|---|
 //! | `H` | time (8 bytes) | Raises the horizon |
-//! | `S` | key (24), floor (8) | Selects a session and raises its floor |
+//! | `S` | key (24), floor (8) | Selects a session and raises its floor, or holds a [`SlotImport`] |
 //! | `R` | sequence (8), fingerprint (4), slot (2), length (8), reply | Adds a record to that session |
 //! | `U` | bitmap (2,048) | Removes the records of these slots, which an earlier migration may have left |
 //!
@@ -17,6 +17,7 @@
 use pycluster_resp::slot::{SLOT_BITMAP_BYTES, SlotIndex, SlotSet};
 
 use super::session::{Record, StoredReply};
+use super::slot_horizons::SlotImport;
 use super::table::{OnceLimits, OnceTable};
 use super::token::SessionKey;
 
@@ -34,6 +35,11 @@ pub fn encode_update(out: &mut Vec<u8>, key: SessionKey, floor: u64, record: Opt
     out.extend_from_slice(PREFIX);
     write_session(out, key, floor);
     record.inspect(|record| write_record(out, record));
+}
+
+/// Replaces `out` with the message for one step of a key-by-key migration.
+pub fn encode_slot_import(out: &mut Vec<u8>, step: SlotImport) {
+    encode_update(out, step.to_key(), 0, None);
 }
 
 #[inline]
@@ -56,8 +62,10 @@ fn write_record(out: &mut Vec<u8>, record: &Record) {
 /// Returns whether the target of a migration of `slots` needs this message from the source's stream.
 pub fn is_update_for(message: &[u8], slots: &SlotSet) -> bool {
     let Some(mut rest) = message.strip_prefix(PREFIX) else { return false };
-    if !matches!(read_entry(&mut rest), Some(Entry::Session(..))) {
-        return false;
+    match read_entry(&mut rest) {
+        Some(Entry::Session(..)) => {}
+        Some(Entry::SlotImport(step)) => return rest.is_empty() && slots.contains(step.slot()),
+        _ => return false,
     }
     match read_entry(&mut rest) {
         // A longer message is part of a table that the source is itself importing.
@@ -80,6 +88,11 @@ impl OnceTable {
         if self.horizon_ms > 0 {
             out.push(b'H');
             out.extend(self.horizon_ms.to_le_bytes());
+        }
+        for step in self.slot_horizons.steps() {
+            if slots.is_none_or(|slots| slots.contains(step.slot())) {
+                write_session(&mut out, step.to_key(), 0);
+            }
         }
         let is_wanted =
             |record: &&Record| slots.is_none_or(|slots| record.slot.is_some_and(|slot| slots.contains(slot)));
@@ -118,6 +131,7 @@ impl OnceTable {
                     self.update(key, floor, None, limits);
                     selected = Some(key);
                 }
+                Entry::SlotImport(step) => self.slot_horizons.record(step),
                 Entry::Record(record) => self.update(selected?, 0, Some(record), limits),
             }
             has_changed = true;
@@ -129,6 +143,7 @@ impl OnceTable {
 enum Entry {
     Horizon(i64),
     Session(SessionKey, u64),
+    SlotImport(SlotImport),
     Record(Record),
     Undo(SlotSet),
 }
@@ -140,7 +155,8 @@ fn read_entry(rest: &mut &[u8]) -> Option<Entry> {
         [b'S'] => {
             let key = SessionKey([number(rest)?, number(rest)?, number(rest)?]);
             // `OnceTable::trim` starts its rounds after the default key.
-            Entry::Session(Some(key).filter(|key| *key != SessionKey::default())?, number(rest)?)
+            let (key, floor) = (Some(key).filter(|key| *key != SessionKey::default())?, number(rest)?);
+            SlotImport::from_key(key).map_or(Entry::Session(key, floor), Entry::SlotImport)
         }
         [b'R'] => {
             let sequence = number(rest).filter(|sequence| *sequence < u64::MAX)?;

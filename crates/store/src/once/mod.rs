@@ -13,10 +13,12 @@ pub mod message;
 #[cfg(test)]
 mod model_tests;
 mod session;
+mod slot_horizons;
 mod table;
 mod token;
 
 pub use session::{Record, StoredReply};
+pub use slot_horizons::{SlotHorizons, SlotImport};
 pub(crate) use table::OnceTable;
 pub use table::{OnceLimits, TokenState};
 pub use token::{SessionKey, TOKEN_ARGS, Token, session_id};

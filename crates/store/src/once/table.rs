@@ -6,6 +6,7 @@ use std::ops::Bound;
 use pycluster_resp::slot::SlotSet;
 
 use super::session::{Record, SESSION_BYTES, TokenSession};
+use super::slot_horizons::SlotHorizons;
 use super::token::{SessionKey, Token};
 
 /// How far a session may be dated after a horizon that is itself in the future, in milliseconds.
@@ -47,6 +48,7 @@ pub struct OnceTable {
     pub(super) sessions: BTreeMap<SessionKey, TokenSession>,
     /// Sessions that were created at or before this Unix time in milliseconds may have been dropped.
     pub(super) horizon_ms: i64,
+    pub slot_horizons: SlotHorizons,
     record_bytes: usize,
     /// The last session whose records were dropped to free memory.
     trim_position: SessionKey,
@@ -64,9 +66,9 @@ impl OnceTable {
     }
 
     /// Returns the creation time that a new session should have. It differs from `now_ms` only if the clock
-    /// has been set back, or sessions from the future were dropped.
+    /// has been set back, sessions from the future were dropped, or a slot has just arrived.
     pub fn session_time_ms(&self, now_ms: i64) -> i64 {
-        now_ms.max(self.horizon_ms.saturating_add(1))
+        now_ms.max(self.horizon_ms.max(self.slot_horizons.latest_ms()).saturating_add(1))
     }
 
     #[inline]
@@ -135,6 +137,7 @@ impl OnceTable {
     pub fn expire(&mut self, now_ms: i64, limits: OnceLimits, count_max: usize) -> bool {
         self.trim(limits.bytes_max);
         let expired_ms = now_ms.saturating_sub(limits.ttl_ms);
+        self.horizon_ms = self.horizon_ms.max(self.slot_horizons.expire(expired_ms));
         for _ in 0..count_max {
             if self.sessions.first_key_value().is_none_or(|(key, _)| key.created_ms() > expired_ms) {
                 return false;

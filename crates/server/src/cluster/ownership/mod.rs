@@ -4,11 +4,9 @@ mod imports;
 pub mod lease;
 mod open_slots;
 mod redirection;
-mod token_horizons;
 mod topology;
 
 pub(crate) use imports::Imports;
 pub use lease::Lease;
 pub use redirection::{check_transaction_slot, cluster_slot};
-pub(crate) use token_horizons::TokenHorizons;
 pub use topology::Topology;

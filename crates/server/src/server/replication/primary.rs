@@ -104,7 +104,8 @@ impl Server {
         }
     }
 
-    fn may_append_to_stream(&self) -> bool {
+    /// Returns whether this node may extend the stream without a client's command.
+    pub(crate) fn may_append_to_stream(&self) -> bool {
         // A replica's stream must match its primary's. During a switchover the stream is frozen, because the
         // new primary stops reading once it has caught up and would then appear to be behind.
         let is_frozen =
