@@ -6,6 +6,7 @@ import socket
 
 import pytest
 import redis
+from differential.wire import Wire
 from support.command_line import CommandLine
 from support.forked_commands import run_command
 from support.waiting import attempts_until_timeout, wait_until
@@ -96,6 +97,22 @@ def test_check_prints_file_contents_literally(tmp_path):
     done = run_command(["check", str(file)], timeout_s=60)
     assert_harmless(done)
     assert rf"{ESCAPED}\x0aforged" in done.stdout
+
+
+def test_invalid_utf8_is_preserved_or_refused(cli):
+    with redis.Redis(port=cli.config.port) as client:
+        with pytest.raises(redis.ResponseError, match="not valid UTF-8"):
+            client.config_set("eviction-protect", b"\xff*")
+        assert client.config_get("eviction-protect") == {"eviction-protect": ""}
+        with pytest.raises(redis.ResponseError, match="Syntax error"):
+            client.execute_command("ACL", "SETUSER", "binary", b"+echo|\xff")
+        client.execute_command("ACL", "SETUSER", "binary", "on", b">\xff", b"~\xfe", "+echo|É")
+        with Wire(cli.config.port) as wire:
+            line = next(each.text for each in wire.call(b"ACL", b"LIST").items if b"binary" in each.text)
+            assert {b"~\xfe", "+echo|É".encode()} <= set(line.split())
+            assert wire.call(b"AUTH", b"binary", b"\xfe").raw.startswith(b"-WRONGPASS")
+            assert wire.call(b"AUTH", b"binary", b"\xff").raw == b"+OK\r\n"
+        client.acl_deluser("binary")
 
 
 def test_config_rewrite_keeps_hostile_text_as_one_value(cli):

@@ -87,12 +87,18 @@ impl Setting {
             value.clone_into(field(config));
             return Ok(());
         }
-        let value = &*String::from_utf8_lossy(value);
         // Redis parses numbers over their full length, and truncates everything else at the first NUL.
         let is_numeric =
             matches!(self.kind, Kind::Integer { .. } | Kind::Inert { allowed: AllowedValues::Range(..), .. });
-        let value = if is_numeric { value } else { value.split('\0').next().unwrap_or_default() };
-        self.kind.set(self.name, config, value)
+        let value =
+            if is_numeric { value } else { value.split(|byte| *byte == 0).next().unwrap_or_default() };
+        let text = String::from_utf8_lossy(value);
+        if text.as_bytes() != value && self.has_effect() {
+            // If Redis rejects the value too, its error takes precedence.
+            self.kind.set(self.name, &mut config.clone(), &text)?;
+            return Err("argument is not valid UTF-8".into());
+        }
+        self.kind.set(self.name, config, &text)
     }
 
     /// Returns the current value as CONFIG GET reports it.

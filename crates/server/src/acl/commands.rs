@@ -62,7 +62,7 @@ impl AllowedCommands {
         } else {
             return Err(RuleError::UnknownCommand);
         }
-        self.record_rule(allow, &String::from_utf8_lossy(name).to_lowercase());
+        self.record_rule(allow, &String::from_utf8_lossy(name).to_ascii_lowercase());
         Ok(())
     }
 
@@ -114,7 +114,8 @@ impl AllowedCommands {
         if entry.spec.name.contains('|') {
             return Err(RuleError::FirstArgOfSubcommand);
         }
-        if arg.is_empty() || !is_valid_name(arg) {
+        // The rule is stored as text for ACL LIST and ACL SAVE.
+        if arg.is_empty() || !is_valid_name(arg) || std::str::from_utf8(arg).is_err() {
             return Err(RuleError::Syntax);
         }
         if entry.spec.subcommands_count > 0 {
