@@ -241,6 +241,13 @@ def test_memcached_text_login_applies_the_permissions_of_the_user(cluster: Proxi
         assert not admin.exists("login")
 
 
+def test_memcached_login_with_noreply_gets_no_reply(cluster: ProxiedCluster) -> None:
+    with closing(pymemcache.Client((HOST, cluster.memcached_port))) as cache:
+        cache.set("login", "ada wrong", noreply=True)
+        cache.set("login", "ada ada-secret", noreply=True)
+        assert cache.get("ada:missing") is None
+
+
 def test_memcached_binary_client_logs_in_with_sasl(cluster: ProxiedCluster) -> None:
     if not pylibmc.support_sasl:
         pytest.skip("pylibmc was built without SASL")

@@ -73,6 +73,16 @@ def test_dalli_style_requests_match_memcached(wires: text.Wires) -> None:
     text.test_dalli_style_requests_get_identical_replies(wires)
 
 
+@pytest.mark.parametrize("key", ["login", "auth"])
+@pytest.mark.parametrize("value", [b"default theme", b"ada lovelace"])
+def test_first_set_with_noreply_is_stored_although_it_resembles_a_login(
+    cluster: ProxiedCluster, key: str, value: bytes
+) -> None:
+    with closing(pymemcache.Client((HOST, cluster.memcached_port))) as cache:
+        cache.set(key, value, noreply=True)
+        assert cache.get(key) == value
+
+
 def test_noreply_matches_memcached(wires: text.Wires) -> None:
     for request in (
         *("nosuch", "mn", "get", "mg k", "delete", "delete k", "delete k 0 0", "incr k", "incr k 1"),

@@ -1,20 +1,22 @@
 //! Logins in memcached's text protocol: `set KEY FLAGS EXPTIME BYTES` with `USER PASSWORD` as its value.
 
-use pycluster_protocol::CommandError;
-use pycluster_protocol::memcached::parse_credentials;
+use pycluster_protocol::memcached::{is_noreply, parse_credentials};
+use pycluster_protocol::{CommandError, DEFAULT_USER};
 use pycluster_resp::{Arg, Args, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::Session;
 
 use super::{Invocation, check_and_run};
+use crate::memcached::find;
 use crate::{Outcome, handler, registry};
 
 /// Returns whether the first request on a connection is a login, even though the connection needs no
 /// authentication. This check prevents the password from being stored as a value.
 ///
-/// The protocol cannot distinguish a login from a `set`. A request counts as a login if its value holds valid
-/// credentials. A request also counts if it has no expiry and its key is one that clients use for logins:
-/// `auth` with an existing user name, or `login` with any two words.
+/// The protocol cannot distinguish a login from a `set`. A request counts as a login if its value holds a user's
+/// password. A request also counts if it has no expiry and its key is one that clients use for logins: `auth` with
+/// an existing user name, or `login` with any two words. With `noreply`, it must also switch to another user,
+/// because a login that fails or changes nothing would drop the value unnoticed.
 #[cold]
 pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
     let Some((name, password)) = parse_credentials(args).filter(|_| args.get(0) == b"set") else {
@@ -29,8 +31,11 @@ pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
         b"login" => users.get(name).is_some() || (is_name && is_word(password)),
         _ => false,
     };
-    (looks_like_login && args.get(4) == b"0")
-        || users.authenticate(name, password).is_some_and(|user| !user.needs_no_password())
+    let user = users.authenticate(name, password);
+    let is_noticed =
+        !is_noreply(find(b"set").map(|verb| &verb.spec), args) || (user.is_some() && name != DEFAULT_USER);
+    (looks_like_login && args.get(4) == b"0" && is_noticed)
+        || user.is_some_and(|user| !user.needs_no_password())
 }
 
 /// Runs a login, which is the only request that an unauthenticated client may send.

@@ -37,7 +37,8 @@ pub(crate) enum Completion {
     Stats(RequestId),
     /// The reply shows whether the first request is a login.
     LoginCheck,
-    Login(Box<Credentials>, RequestId),
+    /// The encoding is `Discarded` for a login with `noreply`.
+    Login(Box<Credentials>, Encoding),
 }
 
 impl From<Completion> for client::Completion {
@@ -107,14 +108,19 @@ pub(crate) fn complete(
         }
         Completion::LoginCheck if integer(first) == Some(1) => client.is_logging_in = true,
         Completion::LoginCheck => {}
-        Completion::Login(credentials, request) => {
-            out.request = request;
-            match error_text(first) {
-                Some(error) => return out.error_bytes(error),
-                None if out.protocol == Protocol::Memcached => out.raw(b"STORED\r\n"),
-                None => Response::with_value(b"Authenticated").write(out),
+        Completion::Login(credentials, encoding) => {
+            let error = error_text(first);
+            if let Encoding::Memcached(request) = encoding {
+                out.request = request;
+                match error {
+                    Some(error) => out.error_bytes(error),
+                    None if out.protocol == Protocol::Memcached => out.raw(b"STORED\r\n"),
+                    None => Response::with_value(b"Authenticated").write(out),
+                }
             }
-            log_in(client, backend, *credentials);
+            if error.is_none() {
+                log_in(client, backend, *credentials);
+            }
         }
     }
 }
@@ -176,12 +182,17 @@ fn handle_text(client: &mut Client, backend: &mut Backend, args: Args<'_>, is_ov
 
 #[cold]
 fn handle_text_login(client: &mut Client, backend: &mut Backend, args: Args<'_>) {
+    let is_silent = is_noreply((backend.options.commands.text_verb)(args.get(0)), args);
+    let encoding = if is_silent { Encoding::Discarded } else { Encoding::Memcached(RequestId::default()) };
     match parse_credentials(args) {
+        Some(credentials) if args.get(0) == b"set" => {
+            push_credentials(client, backend, credentials, encoding)
+        }
+        _ if is_silent => {}
         _ if args.get(0) != b"set" => {
             client.respond(|reply| reply.error_bytes(CommandError::NO_AUTH.as_bytes()))
         }
-        None => client.respond(|reply| reply.error("CLIENT_ERROR bad authentication token format")),
-        Some(credentials) => push_credentials(client, backend, credentials, RequestId::default()),
+        _ => client.respond(|reply| reply.error("CLIENT_ERROR bad authentication token format")),
     }
 }
 
@@ -201,7 +212,7 @@ fn handle_binary(client: &mut Client, backend: &mut Backend, args: Args<'_>, is_
     }
     match (header.operation, header.operation.and_then(backend.options.commands.binary_verb)) {
         (Some(Opcode::SaslAuth | Opcode::SaslStep), _) => match parse_sasl_plain(&header, args) {
-            Ok(credentials) => push_credentials(client, backend, credentials, header.id),
+            Ok(credentials) => push_credentials(client, backend, credentials, encoding),
             Err(status) => respond(client, Response::from_status(status)),
         },
         (Some(opcode @ (Opcode::Quit | Opcode::Noop)), _) => {
@@ -310,13 +321,14 @@ fn push_credentials(
     client: &mut Client,
     backend: &mut Backend,
     (user, password): (&[u8], &[u8]),
-    request: RequestId,
+    encoding: Encoding,
 ) {
     let first = client.batch.operations.len();
     push_login(client, backend, &[b"AUTH", user, password]);
-    client
-        .batch
-        .barrier_from(first, Completion::Login(Box::new((user.to_vec(), password.to_vec())), request).into());
+    client.batch.barrier_from(
+        first,
+        Completion::Login(Box::new((user.to_vec(), password.to_vec())), encoding).into(),
+    );
 }
 
 /// Returns the values in a successful response to a retrieval command.
