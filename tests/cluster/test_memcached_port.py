@@ -53,8 +53,15 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert result.stderr == f"port {port}: maxmemory is now 64mb (was 100mb)\n" + limits.replace(
         "100 MiB", "64 MiB"
     )
+    with socket.create_connection(("127.0.0.1", port), 60) as wire, wire.makefile("rb") as lines:
+        wire.sendall(
+            b"set login 0 0 9 noreply\r\ndefault x\r\n"
+            b"cache_memlimit 70 noreply\r\ncache_memlimit 80\r\nget login\r\n"
+        )
+        assert [lines.readline() for _ in range(3)] == [b"OK\r\n", b"VALUE login 0 9\r\n", b"default x\r\n"]
     command_line.succeed("down")
     assert f"memcached 127.0.0.1:{port}" in command_line.succeed("up", "--detach")
+    assert client_of(port).stats()[b"limit_maxbytes"] == 80 << 20
     assert client_of(port).get("kept") == b"1"
     result = command_line.run("up", "--memcached-port", "0")
     assert result.returncode == 0

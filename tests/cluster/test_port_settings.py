@@ -82,6 +82,15 @@ def test_repeated_change_replaces_a_value_set_at_the_node(plain: Any) -> None:
     assert setting(primary, "lfu-decay-time") == "2"
 
 
+def test_config_rewrite_saves_no_overrides(cluster: LocalCluster, plain: Any) -> None:
+    primary, _replica = node_ports(plain)
+    with redis.Redis(port=primary) as node:
+        node.config_set("slowlog-max-len", 77)
+    before = {path: path.read_bytes() for path in cluster.directory.rglob("node.conf")}
+    assert plain.config_rewrite()
+    assert {path: path.read_bytes() for path in cluster.directory.rglob("node.conf")} == before
+
+
 def test_transaction_sees_its_own_change(plain: Any) -> None:
     _primary, replica = node_ports(plain)
     transaction = plain.pipeline().config_set("acllog-max-len", 9).config_get("acllog-max-len")

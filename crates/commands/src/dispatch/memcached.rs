@@ -60,6 +60,9 @@ pub fn run_memcached(
     session.is_before_first_request &= outcome == Outcome::Postponed;
     if is_noreply(verb.map(|verb| &verb.spec), args) && outcome == Outcome::Done {
         reply.truncate(start.mark);
+        if matches!(session.waiting, WaitReason::Control(_)) {
+            session.flags.insert(SessionFlags::SKIP_CONTROL_REPLY);
+        }
     }
     finish(core, session, reply, start, outcome, prepared);
     if session.listing.is_some() && outcome == Outcome::Done { continue_listing(session) } else { outcome }

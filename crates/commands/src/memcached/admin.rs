@@ -23,8 +23,8 @@ pub(super) fn cache_memlimit(call: &mut Call<'_>, extra_args: Args<'_>) -> Comma
         return reply_line(call, b"MEMLIMIT_ADJUST_FAILED input value is megabytes not bytes");
     }
     let value = format!("{megabytes}mb");
-    change_for_client(call, vec![(b"maxmemory", value.as_bytes())])?;
-    reply_line(call, b"OK")
+    let is_done = change_for_client(call, vec![(b"maxmemory", value.as_bytes())])?;
+    if is_done { reply_line(call, b"OK") } else { Ok(()) }
 }
 
 /// lru_crawler (metadump | mgdump) classes. The subcommands that control memcached's crawler thread are

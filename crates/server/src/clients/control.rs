@@ -113,6 +113,9 @@ impl ReplyValue {
         match self {
             Self::Null => reply.null(),
             Self::NullArray => reply.null_array(),
+            Self::Simple(text) if reply.protocol == Protocol::Memcached => {
+                reply.raw(format!("{text}\r\n").as_bytes())
+            }
             Self::Simple(text) => reply.simple(text),
             Self::Error(text) => reply.error(text),
             Self::Verbatim(text) => reply.verbatim(text.as_bytes()),

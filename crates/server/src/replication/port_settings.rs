@@ -1,5 +1,5 @@
-//! Setting overrides that the primary replicates: memcached's `cache_memlimit`, and CONFIG SET at the ports of
-//! a primary of release 0.4.0 or earlier. This release commits CONFIG SET to the cluster map instead.
+//! The setting overrides of CONFIG SET at the ports of a primary of release 0.4.0. This release commits such a change
+//! to the cluster map instead, and only passes inherited overrides on, so that they survive a rolling upgrade.
 //!
 //! The primary sends the complete set after each change and whenever a replica connects, so a replica that
 //! was disconnected or restarted catches up. The set is sent as the argument of a `PING`, which every other

@@ -40,12 +40,23 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     }
     let pairs = (2..call.args.len()).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
     let pairs: Vec<_> = pairs.collect();
-    if is_port_client(call) && set_at_port(call, &pairs)? {
-        return Ok(());
+    if change_for_client(call, pairs)? {
+        call.reply.ok();
     }
-    change_for_client(call, pairs)?;
-    call.reply.ok();
     Ok(())
+}
+
+/// Changes settings at a client's request. Returns false if Python sends the reply, after it has committed them.
+pub(crate) fn change_for_client(
+    call: &mut Call<'_>,
+    pairs: Vec<(&[u8], &[u8])>,
+) -> Result<bool, CommandError> {
+    if is_port_client(call) && set_at_port(call, &pairs)? {
+        return Ok(false);
+    }
+    apply_settings(call, pairs.clone())?;
+    port_settings::remove_replaced(call, &pairs);
+    Ok(true)
 }
 
 /// Validates the settings and commits them for all nodes of the port. Returns false if they concern only this
@@ -71,14 +82,6 @@ fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])]) -> Result<bool, Co
 
 fn to_command_error(error: ConfigError) -> CommandError {
     CommandError::new([b"ERR ".as_slice(), &error.message()].concat())
-}
-
-/// Changes this node's settings at a client's request. A memcached client's change is replicated.
-pub(crate) fn change_for_client(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
-    let previous = port_settings::current_values(&call.server.config, &pairs);
-    apply_settings(call, pairs)?;
-    port_settings::record_config_set(call, previous);
-    Ok(())
 }
 
 /// Changes settings and applies them, all or nothing.
@@ -110,6 +113,16 @@ fn check_descriptor_limit(config: &Config, maxclients_before: i64) -> Result<(),
     Err(ConfigError::Invalid { name: "maxclients", reason: reason.into() })
 }
 
+/// CONFIG REWRITE
+fn rewrite(call: &mut Call<'_>) -> CommandResult {
+    if !is_port_client(call) {
+        return forward_to_python(call);
+    }
+    // The port's changes are already in the cluster map. A copy in this node's file would override later ones.
+    call.reply.ok();
+    Ok(())
+}
+
 /// CONFIG RESETSTAT
 fn resetstat(call: &mut Call<'_>) -> CommandResult {
     call.server.monitoring.stats.reset();
@@ -134,7 +147,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
             .flags(ADMIN_FLAGS)
             .tips(ALL_NODES_TIPS)
             .with_docs("2.0.0", "Reset the statistics that INFO shows."),
-        Command::new("config|rewrite", 2, Group::Server, forward_to_python)
+        Command::new("config|rewrite", 2, Group::Server, rewrite)
             .flags(ADMIN_FLAGS)
             .tips(ALL_NODES_TIPS)
             .with_docs("2.8.0", "Write the settings to the configuration file, if there is one."),

@@ -1,8 +1,8 @@
-//! Replicated setting overrides: recording changes on the primary, and applying them on replicas.
+//! Applies and removes the setting overrides that originate from a primary of release 0.4.0.
 //!
 //! [`PortSettings`](pycluster_server::replication::PortSettings) describes the protocol.
 
-use pycluster_config::{Config, Setting, find_replicated_setting};
+use pycluster_config::{Setting, find_replicated_setting};
 use pycluster_server::clients::SessionFlags;
 use pycluster_system::log_lines;
 
@@ -12,27 +12,15 @@ use crate::call::Call;
 /// Replicated settings, each with a value.
 type Values = Vec<(&'static Setting, String)>;
 
-/// Returns the current values of the replicated settings among the arguments of CONFIG SET.
-pub(super) fn current_values(config: &Config, pairs: &[(&[u8], &[u8])]) -> Values {
-    pairs
-        .iter()
-        .filter_map(|(name, _)| find_replicated_setting(name))
-        .map(|row| (row, row.get(config)))
-        .collect()
-}
-
-/// Records a successful CONFIG SET. `previous` holds the values that it replaced.
-pub(super) fn record_config_set(call: &mut Call<'_>, previous: Values) {
-    let (flags, server) = (call.session.flags, &mut *call.server);
-    for (row, previous) in previous {
-        if flags.intersects(SessionFlags::PLAIN_PORT | SessionFlags::PROXY_LINK) {
-            server.replication.port_settings.insert(row.name, row.get(&server.config), previous);
-        } else if flags.contains(SessionFlags::INTERNAL) {
-            // The supervisor applies `up` or `config set`, which replace an earlier CONFIG SET.
-            server.replication.port_settings.remove(row.name);
+/// Removes the overrides that a successful CONFIG SET from the supervisor has replaced.
+pub(super) fn remove_replaced(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])]) {
+    if call.session.flags.contains(SessionFlags::INTERNAL) {
+        let replication = &mut call.server.replication;
+        for row in pairs.iter().filter_map(|(name, _)| find_replicated_setting(name)) {
+            replication.port_settings.remove(row.name);
         }
+        replication.schedule_port_settings();
     }
-    server.replication.schedule_port_settings();
 }
 
 /// Applies the overrides, if any, in the argument of a PING from the primary.
@@ -89,6 +77,13 @@ mod tests {
         node
     }
 
+    /// Returns a primary that has inherited an override of `hz` from its predecessor.
+    fn primary_with_hz(hz: i64) -> Node {
+        let mut node = node_in_shard("a", SessionFlags::PRIMARY);
+        node.run_binary(&[b"PING", format!("pycluster-settings a hz {hz}").replace(' ', "\0").as_bytes()]);
+        node
+    }
+
     fn replicate(primary: &mut Node, replica: &mut Node) {
         let message = primary.core.server.replication.port_settings.take_message();
         replica.run_binary(&[b"PING", message.as_bytes()]);
@@ -96,14 +91,13 @@ mod tests {
 
     #[test]
     fn replica_reverts_to_its_local_setting_when_the_override_is_removed() {
-        let mut primary = node_in_shard("a", SessionFlags::PLAIN_PORT);
         let mut replica = node_in_shard("a", SessionFlags::PRIMARY);
         replica.core.server.config.hz = 7;
         for hz in [20, 30] {
-            primary.run(&format!("CONFIG SET hz {hz}"));
-            replicate(&mut primary, &mut replica);
+            replicate(&mut primary_with_hz(hz), &mut replica);
             assert_eq!(replica.core.server.config.hz, hz);
         }
+        let mut primary = primary_with_hz(30);
         primary.session.flags = SessionFlags::INTERNAL;
         primary.run("CONFIG SET hz 40");
         replicate(&mut primary, &mut replica);
@@ -112,8 +106,7 @@ mod tests {
 
     #[test]
     fn replica_accepts_settings_only_from_its_own_shard() {
-        let mut primary = node_in_shard("a", SessionFlags::PLAIN_PORT);
-        primary.run("CONFIG SET hz 20");
+        let mut primary = primary_with_hz(20);
         let (link, client) = (SessionFlags::PRIMARY, SessionFlags::empty());
         for (shard, flags) in [("b", link), ("", link), ("a", client)] {
             let mut other = node_in_shard(shard, flags);
