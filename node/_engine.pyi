@@ -761,6 +761,10 @@ class Proxy:
         """Stop accepting, close each client after its last reply, and join the threads. Releases the GIL."""
 
     @property
+    def is_stalled(self) -> bool:
+        """Whether a thread has missed its heartbeats for a second."""
+
+    @property
     def failure(self) -> str | None:
         """The reason why a thread has stopped, or None."""
 

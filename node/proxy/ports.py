@@ -88,6 +88,11 @@ class ProxyPorts:
         return {number: each.proxy.stats() for number, each in self._running.items()}
 
     @property
+    def is_stalled(self) -> bool:
+        """Whether a thread of any port is making no progress."""
+        return any(each.proxy.is_stalled for each in self._running.values())
+
+    @property
     def failure(self) -> str | None:
         """The reason why a thread has stopped, or None."""
         return next(filter(None, (each.proxy.failure for each in self._running.values())), None)

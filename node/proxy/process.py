@@ -105,7 +105,8 @@ async def _handle_request(
     """Return the reply to a request. Sockets that the proxy keeps are removed from `received`."""
     match request.get("t"):
         case "Stats":
-            return {"ports": {str(port): stats for port, stats in ports.stats().items()}}
+            by_port = {str(port): stats for port, stats in ports.stats().items()}
+            return {"ports": by_port, "is_stalled": ports.is_stalled}
         case "Configure":
             with trio.move_on_after(VIEW_TIMEOUT_S):
                 await ports.routes.is_known.wait()

@@ -38,7 +38,7 @@ def query_proxy_stats(directory: ClusterDirectory) -> dict[int, dict[str, int]]:
 
 
 async def is_proxy_hung(directory: ClusterDirectory, timeout_s: float) -> bool:
-    """Return whether the proxy listens on its control socket, but does not reply within `timeout_s`."""
+    """Return whether the proxy reports a stalled thread, or listens but does not reply within `timeout_s`."""
     # Imported lazily: the CLI imports this module and does not need trio.
     import trio
 
@@ -46,7 +46,12 @@ async def is_proxy_hung(directory: ClusterDirectory, timeout_s: float) -> bool:
         try:
             async with await trio.open_unix_socket(directory.path / CONTROL_SOCKET_NAME) as stream:
                 await stream.send_all(encode_frame({"t": "Stats"}))
-                await stream.receive_some(RECEIVE_BYTES)
+                decoder = FrameDecoder()
+                async for data in stream:
+                    decoder.feed(data)
+                    if (reply := decoder.next_frame()) is not None:
+                        # A proxy of release 0.4.0 omits the field.
+                        return bool(reply.get("is_stalled"))
         except (OSError, trio.BrokenResourceError) as exc:
             # EAGAIN means a full backlog. Other errors occur at startup, at exit or in a moved directory.
             return isinstance(exc, OSError) and exc.errno == errno.EAGAIN

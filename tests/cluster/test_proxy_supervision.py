@@ -1,6 +1,8 @@
 """The proxy process: its ports change while it runs, and no restart refuses a connection."""
 
+import ctypes
 import json
+import os
 import signal
 import socket
 import threading
@@ -8,20 +10,25 @@ import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 
 import pymemcache
 import pytest
 import redis
+import trio
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.connections.proxy_control import is_proxy_hung
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import kill_all
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 TIMEOUT_S = 60
 NO_WATCHDOG = ("--cluster-node-timeout", "240000")
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
+WAIT_FOR_THREADS = 0x40000000
 
 
 class Connection:
@@ -177,6 +184,33 @@ def test_suspended_helpers_are_resumed_and_keep_their_clients(command_line: Comm
         assert metrics.send_signal(signal.SIGSTOP)
         assert client.request("INCR counter") == ":2"
     wait_until(metrics.is_running, "the metrics process to resume")
+
+
+@contextmanager
+def stopped_worker(proxy: ProcessIdentity) -> Iterator[None]:
+    """Stop one worker thread during the block, as a debugger does."""
+    names = Path(f"/proc/{proxy.pid}/task").glob("*/comm")
+    thread = next(int(path.parent.name) for path in names if path.read_text() == "proxy-worker\n")
+    ptrace = ctypes.CDLL(None).ptrace
+    if ptrace(PTRACE_SEIZE, thread, None, None) != 0:
+        pytest.skip("ptrace is not permitted")
+    assert ptrace(PTRACE_INTERRUPT, thread, None, None) == 0
+    os.waitpid(thread, WAIT_FOR_THREADS)
+    try:
+        yield
+    finally:
+        assert ptrace(PTRACE_DETACH, thread, None, None) == 0
+
+
+def test_watchdog_probe_detects_a_hung_worker_thread(command_line: CommandLine) -> None:
+    def is_hung() -> bool:
+        return trio.run(is_proxy_hung, command_line.directory, TIMEOUT_S)
+
+    with Connection(start(command_line, "--proxy-workers", "1", *NO_WATCHDOG)) as client:
+        assert client.request("PING") == "+PONG"
+        with stopped_worker(proxy_of(command_line)):
+            wait_until(is_hung, "the probe to report the worker")
+        wait_until(lambda: not is_hung(), "the probe to report the recovery")
 
 
 def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:

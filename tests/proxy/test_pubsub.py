@@ -1,5 +1,6 @@
 """Subscribers at a proxy port receive the same messages as from a standalone Valkey."""
 
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -112,6 +113,23 @@ def test_publish_does_not_overtake_an_unconfirmed_subscription(pair: Pair, prefi
                 assert reply.raw.endswith(b":2\r\n")
                 for subscriber in subscribers:
                     assert [frame.items[-1].text for frame in subscriber.frames(3)] == [b"1", b"2", b"hello"]
+
+
+def test_any_script_waits_for_an_unconfirmed_subscription(cluster: ProxiedCluster) -> None:
+    wait_for_no_subscriptions(cluster)
+    home, other = sorted(cluster.primaries(), key=lambda node: node.slots)[:2]
+    key = next(key for key in cluster.key_per_shard("k") if cluster.primary_of(key).name == home.name)
+    with Wire(cluster.port) as subscriber, connect(cluster.port) as client, connect(home.port) as node:
+        subscriber.call(b"PING")
+        client.ping()
+        # The pattern can match keyspace events, so its confirmation waits for all shards.
+        with suspended(other.pid):
+            start_s = time.monotonic()
+            subscriber.send_raw(encode([b"PSUBSCRIBE", b"*"]))
+            wait_until(lambda: node.pubsub_numpat() == 1, "the subscription on the home shard")
+            assert client.eval("return redis.call('pub' .. 'lish', 'news', 'hello')", 1, key) == 1
+            # The proxy stops waiting after a second.
+            assert time.monotonic() - start_s > 0.9
 
 
 def test_channel_name_that_cannot_reach_the_other_nodes_is_refused(cluster: ProxiedCluster) -> None:

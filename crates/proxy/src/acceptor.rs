@@ -35,10 +35,13 @@ pub(crate) fn run(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
         if now_us >= next_tick_us {
             next_tick_us = now_us + TICK_US;
             reload_certificates(shared, now_us);
-            let busy = shared.workers.iter().filter(|worker| {
-                worker.clients.load(Ordering::Relaxed) + worker.links.load(Ordering::Relaxed) > 0
-            });
-            busy.for_each(|worker| worker.waker.wake());
+            for worker in &shared.workers {
+                if worker.clients.load(Ordering::Relaxed) + worker.links.load(Ordering::Relaxed) > 0 {
+                    worker.waker.wake();
+                } else {
+                    worker.heartbeat_us.store(now_us, Ordering::Relaxed);
+                }
+            }
         }
         let timeout = Timespec { tv_sec: 0, tv_nsec: 1_000 * (next_tick_us - now_us) as i64 };
         match poll(&mut polled, Some(&timeout)) {

@@ -35,6 +35,8 @@ use pycluster_tls::TlsSetup;
 use routes::Routes;
 use shared::{Settings, Shared, lock};
 
+const HEARTBEAT_AGE_US_MAX: u64 = 1_000_000;
+
 /// The proxy of one port. Dropping it closes all connections.
 pub struct Proxy {
     shared: Arc<Shared>,
@@ -101,6 +103,12 @@ impl Proxy {
     /// Returns the reason why a thread has stopped, if one has.
     pub fn failure(&self) -> Option<String> {
         lock(&self.shared.failure).clone()
+    }
+
+    /// Returns whether a worker or the acceptor has missed its heartbeats for a second.
+    pub fn is_stalled(&self) -> bool {
+        let limit_us = monotonic_us().saturating_sub(HEARTBEAT_AGE_US_MAX);
+        self.shared.workers.iter().any(|worker| worker.heartbeat_us.load(Ordering::Relaxed) < limit_us)
     }
 
     /// Stops accepting, closes each client once it has its last reply or after `timeout`, and joins the threads.

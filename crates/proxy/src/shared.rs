@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use pycluster_config::Config;
 use pycluster_protocol::CommandTables;
+use pycluster_system::clock::monotonic_us;
 use pycluster_system::waker::Waker;
 use pycluster_tls::TlsSetup;
 
@@ -52,6 +53,8 @@ pub(crate) struct WorkerHandle {
     /// The latest round that the worker has completed, and the latest that it has started (`worker/rounds.rs`).
     pub(crate) completed_round: AtomicU64,
     pub(crate) awaited_round: AtomicU64,
+    /// When the worker last woke up for its periodic tasks. The acceptor sets it for an unused worker.
+    pub(crate) heartbeat_us: AtomicU64,
     /// The worker's clients, and the number of the CLIENT LIST for which it has listed them.
     pub(crate) client_list: Mutex<(u64, Vec<ClientLine>)>,
 }
@@ -81,6 +84,8 @@ pub(crate) struct Shared {
     pub connections_rejected: AtomicU64,
     pub(crate) last_client_id: AtomicU64,
     pub(crate) latest_round: AtomicU64,
+    /// The number of subscribers for which a round would wait, summed over the workers.
+    pub(crate) unconfirmed_subscribers: AtomicU64,
     pub(crate) client_lists_requested: AtomicU64,
 }
 
@@ -99,6 +104,7 @@ impl Shared {
                 timeouts,
                 completed_round,
                 awaited_round,
+                heartbeat_us: AtomicU64::new(monotonic_us()),
                 client_list: Mutex::default(),
             })
         };
@@ -116,6 +122,7 @@ impl Shared {
             connections_rejected: AtomicU64::new(0),
             last_client_id: AtomicU64::new(0),
             latest_round: AtomicU64::new(0),
+            unconfirmed_subscribers: AtomicU64::new(0),
             client_lists_requested: AtomicU64::new(0),
         })
     }
@@ -129,6 +136,10 @@ impl Shared {
         self.is_draining.store(true, Ordering::SeqCst);
         self.acceptor_waker.wake();
         self.wake_workers();
+    }
+
+    pub(crate) fn has_unconfirmed_subscriptions(&self) -> bool {
+        self.unconfirmed_subscribers.load(Ordering::SeqCst) > 0
     }
 
     pub(crate) fn connected_clients(&self) -> u64 {

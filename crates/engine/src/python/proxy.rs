@@ -77,6 +77,11 @@ impl Proxy {
     }
 
     #[getter]
+    fn is_stalled(&self) -> bool {
+        self.0.is_stalled()
+    }
+
+    #[getter]
     fn failure(&self) -> Option<String> {
         self.0.failure()
     }

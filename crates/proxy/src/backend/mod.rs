@@ -18,6 +18,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use pycluster_hashing::Rng;
 use pycluster_resp::Reply;
@@ -108,6 +109,12 @@ impl Backend {
     #[inline]
     pub(crate) fn now_us(&self) -> u64 {
         self.now.monotonic_us
+    }
+
+    /// Records that a client has begun to subscribe.
+    pub(crate) fn add_subscriber(&mut self, client: Key) {
+        self.subscribers.push(client);
+        self.shared.unconfirmed_subscribers.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Resolves a route. An operation that any node can answer avoids the slow nodes.

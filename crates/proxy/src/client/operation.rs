@@ -123,6 +123,8 @@ pub(crate) struct Operation {
     pub(crate) is_barrier: bool,
     /// The operation must not overtake the earlier requests of other clients (`worker/rounds.rs`).
     pub(crate) needs_round: bool,
+    /// The operation runs a script, and therefore needs a round whenever a subscription is unconfirmed.
+    pub(crate) runs_script: bool,
     pub encoding: Encoding,
     pub state: State,
     pub reply: StoredReply,
@@ -151,6 +153,7 @@ impl Operation {
             lane: Lane::Shared,
             is_barrier: false,
             needs_round: kind == Kind::Publish,
+            runs_script: false,
             encoding: Encoding::Verbatim,
             state: State::Waiting,
             reply: StoredReply::Buffered(0..0),

@@ -20,6 +20,7 @@ use super::batch::OPERATIONS_MAX;
 use super::closing::DRAIN_BLOCK_US;
 use super::operation::{Kind, Operation, Scope, State};
 use crate::backend::{Backend, Lane, Pending, RoundWaiter};
+use crate::redis::is_subscribing;
 use crate::routes::{Destination, Route};
 use crate::shared::lock;
 use crate::table::Key;
@@ -142,8 +143,12 @@ impl Client {
             return false;
         }
         let ask = operation.details.as_ref().and_then(|details| details.ask);
-        let Operation { deadline_us, is_expired, needs_round, .. } = *operation;
-        match backend.resolve(ask.unwrap_or(operation.route)) {
+        let Operation { deadline_us, is_expired, mut needs_round, route, .. } = *operation;
+        // Other clients' rounds would not wait for this client's subscriptions if it waited for one itself.
+        if operation.runs_script && backend.shared.has_unconfirmed_subscriptions() && !is_subscribing(self) {
+            (needs_round, self.batch.operations[index].needs_round) = (true, true);
+        }
+        match backend.resolve(ask.unwrap_or(route)) {
             Destination::Node(_) if is_expired => self.time_out(backend, index),
             Destination::Node(_) if needs_round && !self.has_completed_round(backend, index) => return false,
             Destination::Node(node) => return self.send_to(backend, index, node, lane),

@@ -155,9 +155,12 @@ pub(super) fn operation_for(backend: &Backend, placement: Placement, kind: Kind)
     }
 }
 
-/// Remembers the script of an EVAL, or makes an EVALSHA load its script first. Like PUBLISH, a script that may
-/// publish waits for the subscriptions that other clients have already sent.
+/// Remembers the script of an EVAL, or makes an EVALSHA load its script first.
+///
+/// Any script can publish, so it waits for unconfirmed subscriptions. A script that mentions PUBLISH also waits for
+/// those that another worker has yet to read, which costs a round even if there are none.
 pub(super) fn track_script(backend: &Backend, spec: &CommandSpec, args: Args<'_>, operation: &mut Operation) {
+    operation.runs_script |= spec.name.starts_with("eval");
     match spec.name {
         "eval" | "eval_ro" => operation.needs_round |= lock(&backend.shared.scripts).insert(args.get(1)),
         "evalsha" | "evalsha_ro" => {

@@ -65,7 +65,7 @@ pub(super) fn push(
     let is_named = |kind: &SubscriptionKind| <[_; 2]>::from(kind.confirmation_types()).contains(&spec.name);
     let kind = KINDS.into_iter().find(is_named).ok_or_else(|| super::unsupported(spec.name))?;
     let subscribes = spec.name == kind.confirmation_types().0;
-    backend.subscribers.push(client.key);
+    backend.add_subscriber(client.key);
     // Created now, so that a link that fails before the confirmation is noticed.
     let subscriptions = client.state_mut().subscriptions.get_or_insert_default();
     subscriptions.early = subscribes.then(EarlyMessages::default);
@@ -169,7 +169,7 @@ pub(crate) fn restore_subscriptions(client: &mut Client, backend: &mut Backend) 
         return;
     };
     subscriptions.needs_restore = false;
-    backend.subscribers.push(client.key);
+    backend.add_subscriber(client.key);
     let mut node_ids = Vec::new();
     for kind in KINDS {
         for (route, names) in place(backend, kind, subscriptions.names(kind)) {

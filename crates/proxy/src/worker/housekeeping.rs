@@ -73,6 +73,10 @@ impl Worker {
         for client in self.clients.values_mut() {
             let has_subscriptions =
                 client.subscriptions_mut().map(|subscriptions| subscriptions.needs_restore = true).is_some();
+            if has_subscriptions {
+                // A script that is retried before this client advances must already wait for the restore.
+                self.backend.add_subscriber(client.key);
+            }
             if std::mem::take(&mut client.schedule.paused_until_us) > 0 || has_subscriptions {
                 enqueue(&mut self.queued, client);
             }

@@ -151,6 +151,7 @@ impl Worker {
     /// Adopts new settings, routes and connections.
     fn apply_updates(&mut self) {
         self.handle().waker.reset();
+        self.handle().heartbeat_us.store(self.backend.now_us(), Ordering::Relaxed);
         let shared = Arc::clone(&self.backend.shared);
         // The acceptor hands over its last connection before it sets this flag.
         let is_draining = shared.is_draining.load(Ordering::SeqCst);

@@ -70,10 +70,15 @@ impl Worker {
         let begun =
             self.backend.subscribers.drain(..).map(|client| Subscriber { client, round, since_us: now_us });
         rounds.subscribers.extend(begun);
+        let before = rounds.subscribers.len();
         rounds.subscribers.retain(|subscriber| {
             now_us < subscriber.since_us + SUBSCRIPTION_WAIT_US_MAX
                 && self.clients.get(subscriber.client).is_some_and(redis::is_subscribing)
         });
+        if before > rounds.subscribers.len() {
+            let ended = (before - rounds.subscribers.len()) as u64;
+            self.backend.shared.unconfirmed_subscribers.fetch_sub(ended, SeqCst);
+        }
         let completed = rounds.subscribers.first().map_or(polled, |subscriber| subscriber.round);
         let previous = std::mem::replace(&mut rounds.completed, completed);
         if completed == previous {
