@@ -10,7 +10,7 @@ use crate::cluster::ownership::Topology;
 
 impl Core {
     /// Begins an import for each slot that `new` reassigns to this primary without an atomic migration. An empty
-    /// slot can change owners without ever being open.
+    /// slot can be open too briefly for this node to see it in a topology.
     pub(super) fn record_reassigned_slots(&mut self, new: &Topology) {
         let old = &self.server.ownership.topology;
         let Some(foreign) = old.foreign_slots().filter(|_| !old.is_replica()) else { return };
