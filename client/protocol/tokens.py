@@ -20,6 +20,7 @@ CONSISTENCY_QUERY: Final = ("CONFIG", "GET", "consistency")
 CONSISTENCY_QUERY_INTERVAL_S: Final = 60
 UNSUPPORTED_PAUSE_S: Final = 60
 """How long no tokens are sent after a node has turned out not to support them, as during an upgrade."""
+_PROXY_REFUSAL: Final = "is not supported at a proxy port"
 
 # All sequence numbers have seven digits, so that one template encodes them.
 _SEQUENCE_MIN: Final = 1_000_000
@@ -75,13 +76,14 @@ class TokenSource:
 
     Attributes:
         block_ms_max: How long a command with a token may block, so that its session outlives any retry.
-        covers_overwrites: Whether idempotent writes get tokens too. They do unless the servers are known to
-            use eventual consistency.
+        covers_overwrites: Whether idempotent writes are retried only with a token. They are unless the
+            servers are known to use eventual consistency.
     """
 
     def __init__(self) -> None:
         self.block_ms_max = 0
         self.covers_overwrites = True
+        self._has_consistency_modes = False
         self._consistency_due_s = 0.0
         self._idle: list[TokenSession] = []
         self._usable_from_s = float("inf")
@@ -96,13 +98,18 @@ class TokenSource:
                 self._set_clock(now_ms)
                 self._reuse_s, self.block_ms_max = ttl_ms / 10_000, ttl_ms // 2
                 self._usable_from_s = self._paused_until_s
+                self._has_consistency_modes = True
+            case ResponseError() if _PROXY_REFUSAL in reply.message:
+                self._pause()
+                self._has_consistency_modes = True
             case _:
                 self._pause()
-                self.covers_overwrites, self._consistency_due_s = False, 0.0
+                self._has_consistency_modes = self.covers_overwrites = False
+                self._consistency_due_s = 0.0
 
     def is_consistency_query_due(self) -> bool:
         """Return whether a new connection should send :data:`CONSISTENCY_QUERY`."""
-        return self.is_usable() and time.time() >= self._consistency_due_s
+        return self._has_consistency_modes and time.time() >= self._consistency_due_s
 
     def handle_consistency_reply(self, reply: Any) -> None:
         """Record a node's reply to :data:`CONSISTENCY_QUERY`."""

@@ -431,7 +431,7 @@ class Batch:
         """Return whether a command may be retried without a token."""
         options = self.router.options
         is_unsafe = request.access is WRITE or (
-            options.tokens.covers_overwrites and options.tokens.is_usable() and request.is_overwrite()
+            options.idempotency_tokens and options.tokens.covers_overwrites and request.is_overwrite()
         )
         return not is_unsafe or (options.retry_lost_writes and not request.use_token)
 

@@ -12,11 +12,12 @@ from client_servers.shells import SHELLS, run
 from support.accelerator import both_implementations
 from support.waiting import wait_until
 
-from pycluster.client import Cluster, ConnectionFailedError, ConnectionLostError
+from pycluster.client import Cluster, ConnectionFailedError, ConnectionLostError, PipelineError
 from pycluster.client.events import Retried
 from pycluster.client.patterns import Cache, SlidingWindow, WriteBehind
 from pycluster.client.routing import redirects
 from pycluster.supervisor import LocalServer
+from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
 @pytest.fixture(scope="module")
@@ -290,6 +291,27 @@ def test_retried_set_keeps_a_later_write_unless_consistency_is_eventual(proxy, a
     login = {"username": "app", "password": "secret"}
     run(shell, scenario, proxy.address, unix_sockets=False, on_event=write_in_between, **login)
     assert (seen[0], admin.get("k")) == (b"first", b"second")
+
+
+@pytest.fixture(scope="module")
+def proxied_shard():
+    with LocalCluster(nodes=2, replicas=1, proxy_port=0, settings={"consistency": "acknowledged"}) as cluster:
+        with Cluster(*cluster.address, timeout_s=60, retries_max=1_000) as client:
+            client.set("k", "ready")
+        yield cluster
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+@pytest.mark.parametrize("operation", [single_set, multi_key_set, pipelined_set])
+def test_set_is_not_retried_at_a_proxy_port_in_acknowledged_mode(proxied_shard, shell, operation):
+    async def scenario(client):
+        await operation(client)  # opens the connection that is cut
+        cutter.cut("reply", 0)
+        with pytest.raises((ConnectionLostError, PipelineError), match=r"closed by the server|reset"):
+            await operation(client)
+
+    with CuttingProxy(proxied_shard.proxy_address) as cutter:
+        run(shell, scenario, cutter.address, timeout_s=60)
 
 
 @pytest.mark.parametrize("shell", SHELLS[:2])

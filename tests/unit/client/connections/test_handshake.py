@@ -75,11 +75,14 @@ def test_tokens_are_used_only_while_every_node_supports_them(reply: Any) -> None
         (error_from_reply("NOPERM no"), True),
     ],
 )
-def test_idempotent_writes_get_tokens_unless_consistency_is_eventual(
-    reply: Any, covers_overwrites: bool
+@pytest.mark.parametrize(
+    "support", [[1_800_000_000_000, 300_000], error_from_reply("ERR 'once' is not supported at a proxy port")]
+)
+def test_idempotent_writes_need_tokens_unless_consistency_is_eventual(
+    reply: Any, covers_overwrites: bool, support: Any
 ) -> None:
-    options, support = ClientOptions(protocol=2), [[1_800_000_000_000, 300_000], b"OK"]
-    rounds, _ = run_handshake(options, support, [reply])
+    options = ClientOptions(protocol=2)
+    rounds, _ = run_handshake(options, [support, b"OK"], [reply])
     assert rounds[1] == [("CONFIG", "GET", "consistency")]
     assert options.tokens.covers_overwrites == covers_overwrites
 
