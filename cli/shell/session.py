@@ -1,6 +1,6 @@
 """Executes the commands of one `pycluster cli` run, including those that span shards or hold state."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import click
@@ -8,14 +8,16 @@ import click
 from pycluster.cli.shell.output import decode_text_reply
 from pycluster.client import Address, Cluster
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.executors.broadcast import KEYSPACE_COMMANDS
 from pycluster.client.pipelines.transaction import Transaction
 from pycluster.client.protocol.command_table import BUILT_IN_SPECS, CommandTable, command_name
+from pycluster.client.protocol.request import BroadcastRequest
 from pycluster.client.protocol.search_routing import SEARCH_COMMANDS
 from pycluster.transfer.replies import raise_first_error
 
 SUBSCRIBE_COMMANDS = frozenset({"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"})
 BROADCAST_COMMANDS = frozenset(
-    {"DBSIZE", "KEYS", "FLUSHALL", "FLUSHDB", "SCRIPT|LOAD", "SCRIPT|FLUSH"}
+    {*KEYSPACE_COMMANDS, "SCRIPT|LOAD", "SCRIPT|FLUSH"}
     | {"FUNCTION|LOAD", "FUNCTION|DELETE", "FUNCTION|FLUSH", "FUNCTION|RESTORE"}
 )
 """Commands that go to every primary unless `--port` selects a node."""
@@ -99,6 +101,8 @@ class Session:
         if (key := self._first_key(args)) is not None:
             self._last_key = key
             return client.execute(*args)
+        if name in KEYSPACE_COMMANDS and self._broadcasts:
+            return client.run(BroadcastRequest((name, *args[1:]), BUILT_IN_SPECS[name].access, _merge))
         if name in BROADCAST_COMMANDS and self._broadcasts:
             return _merge(raise_first_error(client.execute_all(*args)))
         if name in ("WAIT", "WAITAOF") and self._last_key is not None:
@@ -183,7 +187,7 @@ class Session:
                 yield [field for field in fields if field is not None]
 
 
-def _merge(replies: list[Any]) -> object:
+def _merge(replies: Sequence[Any]) -> object:
     """Combine the replies of all primaries: add counts and concatenate arrays."""
     if not replies:
         raise UsageError("no shard has a primary; run `pycluster status`")

@@ -41,6 +41,12 @@ def has_open_slots(cluster_nodes: bytes) -> bool:
     return _OPEN_SLOT.search(cluster_nodes.decode("utf-8", "replace")) is not None
 
 
+def reports_open_slots(cluster_slots: Any) -> bool:
+    """Return whether a ``CLUSTER SLOTS`` reply has pycluster's field for a key-by-key migration."""
+    primaries = (slot_range[2] for slot_range in cluster_slots)
+    return any(b"open-slots" in metadata for primary in primaries for metadata in primary[3:4])
+
+
 @attrs.frozen
 class Ownership:
     """A node's own view of its slots.

@@ -11,14 +11,14 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pycluster.client.commands.scan_coverage import has_open_slots
+from pycluster.client.commands.scan_coverage import has_open_slots, reports_open_slots
 from pycluster.client.errors import DeadlineExceededError, ResponseError
 from pycluster.client.executors.executor import Executor
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import BroadcastRequest, Operation, Part, Request
 from pycluster.runtime import clock
 
-_KEYSPACE_COMMANDS: Final = ("DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS")
+KEYSPACE_COMMANDS: Final = ("DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS")
 """Commands that miss a slot, or count it twice, if it moves between the replies of two nodes."""
 _OPEN_SLOT_POLL_S: Final = 0.05
 
@@ -41,7 +41,7 @@ def run_on_current_shards(
     names = {one.args[0] for one in operations if type(one) is BroadcastRequest} - {"PING"}
     if names and slots.sharded:
         executor.reload_slots()
-    if not slots.sharded or names.isdisjoint(_KEYSPACE_COMMANDS):
+    if not slots.sharded or names.isdisjoint(KEYSPACE_COMMANDS):
         attempt()
         return
     deadline_ms = clock.monotonic_ms() + executor.options.timeout_ms
@@ -68,16 +68,27 @@ def _wait_for_open_slots(executor: Executor, deadline_ms: int) -> bool:
 
 
 def _any_slot_is_open(executor: Executor) -> bool:
-    """Query every primary, because a node lists only its own open slots. A node may refuse the command."""
-    slots = executor.router.slots
-    request = Request[Any](("CLUSTER", "NODES"), None, Access.IDEMPOTENT, binary=True)
-    current_primary = slots.track_primaries()
-    parts = [Part(request, node, current_primary=current_primary) for node in slots.primaries()]
-    for reply in executor.execute_parts(parts, executor.options.timeout_ms):
-        if isinstance(reply, ResponseError) and reply.code in ("ERR", "NOPERM"):
-            continue
+    """Query every primary, because a node reports only its own open slots.
+
+    A user may be denied ``CLUSTER NODES``, but every client needs ``CLUSTER SLOTS``.
+    """
+    replies = _query_primaries(executor, "NODES")
+    is_refused = any(
+        isinstance(reply, ResponseError) and reply.code in ("ERR", "NOPERM") for reply in replies
+    )
+    if is_refused:
+        replies = _query_primaries(executor, "SLOTS")
+    for reply in replies:
         if isinstance(reply, Exception):
             raise reply
-        if isinstance(reply, bytes) and has_open_slots(reply):
-            return True
-    return False
+    if is_refused:
+        return any(map(reports_open_slots, replies))
+    return any(isinstance(reply, bytes) and has_open_slots(reply) for reply in replies)
+
+
+def _query_primaries(executor: Executor, subcommand: str) -> list[Any]:
+    slots = executor.router.slots
+    request = Request[Any](("CLUSTER", subcommand), None, Access.IDEMPOTENT, binary=True)
+    current_primary = slots.track_primaries()
+    parts = [Part(request, node, current_primary=current_primary) for node in slots.primaries()]
+    return executor.execute_parts(parts, executor.options.timeout_ms)

@@ -197,6 +197,9 @@ class ClusterReplies:
             metadata["ip"] = _ip(node, local_address)
         if self._endpoint_type is not EndpointType.HOSTNAME and node.announced.hostname:
             metadata["hostname"] = node.announced.hostname
+        if node is self._me and node.open_slots:
+            # For clients that may not run CLUSTER NODES. Other clients skip unknown fields.
+            metadata["open-slots"] = str(len(node.open_slots))
         return [self._endpoint(node, local_address), advertised_port(node), node.node_id, metadata]
 
     def _render_shard(

@@ -11,7 +11,15 @@ import redis
 from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from support.waiting import wait_until
 
-from pycluster.client import Cluster, DeadlineExceededError, PipelineError, TryAgainError, key_slot
+from pycluster.cli.shell.session import Session
+from pycluster.client import (
+    Cluster,
+    ClusterError,
+    DeadlineExceededError,
+    PipelineError,
+    TryAgainError,
+    key_slot,
+)
 
 CURSOR_LIMIT = 2**53
 SPREAD = {b"key:%d" % number for number in range(2_000)}
@@ -226,6 +234,23 @@ def increment(cluster: ProxiedCluster, key: str, created_ms: int) -> Any:
     session = uuid.UUID(int=created_ms << 80 | 7 << 76 | 2 << 62 | key_slot(key.encode()))
     with connect(cluster.primary_of(key).port) as node:
         return node.execute_command("ONCE", session.bytes, 0, 0, "INCR", key)
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_shell_and_restricted_user_wait_for_an_open_slot(cluster: ProxiedCluster, protocol: int) -> None:
+    with connect(cluster.port) as proxy:
+        rules = ("on", ">secret", "~*", "+keys", "+dbsize", "+cluster|slots")
+        proxy.execute_command("ACL", "SETUSER", "lister", *rules)
+    address = HOST, cluster.primary_of("b").port
+    login: Any = {"username": "lister", "password": "secret", "protocol": protocol}
+    with Cluster(*address, timeout_s=0.5, **login) as impatient, open_slot(cluster):
+        shell = Session(impatient, None, broadcasts=True)
+        for call in (impatient.keys, lambda: list(shell.run([b"dbsize"]))):
+            with pytest.raises(ClusterError):
+                call()
+    with Cluster(*address, timeout_s=60, **login) as client:
+        assert set(client.keys()) == KEYS
+        assert list(Session(client, None, broadcasts=True).run([b"dbsize"])) == [len(KEYS)]
 
 
 def test_token_is_not_executed_again_after_its_slot_has_migrated_key_by_key(cluster: ProxiedCluster) -> None:
