@@ -33,6 +33,9 @@ class AsyncPlainLock(PlainLocking):
     ) -> bool:
         """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
         defaults.
+
+        Raises:
+            LockError: ``token`` is set, and the lock cannot be protected from eviction.
         """
         own_token = encode(TOKEN_PREFIX + clock.new_token() if token is None else token)
         sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
@@ -98,7 +101,7 @@ class AsyncPlainLock(PlainLocking):
 
     async def _try_acquire(self, token: bytes) -> bool:
         try:
-            return self._is_acquired(await self._client.run(self._acquire_request(token)), token)
+            reply = await self._client.run(self._acquire_request(token))
         except GeneratorExit:
             raise
         except BaseException as error:
@@ -111,6 +114,7 @@ class AsyncPlainLock(PlainLocking):
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
+        return self._check_protected(reply)
 
     async def _send_release(self, token: bytes, budget: RetryBudget | None) -> Any:
         with anyio.CancelScope(shield=True):

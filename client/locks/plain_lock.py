@@ -31,6 +31,9 @@ class PlainLock(PlainLocking):
     ) -> bool:
         """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
         defaults.
+
+        Raises:
+            LockError: ``token`` is set, and the lock cannot be protected from eviction.
         """
         own_token = encode(TOKEN_PREFIX + clock.new_token() if token is None else token)
         sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
@@ -94,7 +97,7 @@ class PlainLock(PlainLocking):
 
     def _try_acquire(self, token: bytes) -> bool:
         try:
-            return self._is_acquired(self._client.run(self._acquire_request(token)), token)
+            reply = self._client.run(self._acquire_request(token))
         except GeneratorExit:
             raise
         except BaseException as error:
@@ -107,6 +110,7 @@ class PlainLock(PlainLocking):
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
+        return self._check_protected(reply)
 
     def _send_release(self, token: bytes, budget: RetryBudget | None) -> Any:
         return self._client.run(self._release_request(token), budget)

@@ -4,7 +4,6 @@ use redis-py and programs that use this library.
 
 from __future__ import annotations
 
-import logging
 import re
 import threading
 from types import SimpleNamespace
@@ -18,8 +17,6 @@ from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.client.slots import key_slot
 
-log = logging.getLogger(__name__)
-
 TOKEN_PREFIX: Final = b"pyc-lock".hex()
 """Marks a token, so that a pycluster node does not evict the lock
 (``crates/store/src/evict/coordination.rs``). The token keeps redis-py's format of 32 hex digits.
@@ -27,37 +24,59 @@ TOKEN_PREFIX: Final = b"pyc-lock".hex()
 
 MARKER_SUFFIX: Final = b":pyc-lock"
 """The suffix of the marker key, which protects a lock with a custom token from eviction."""
+_IMPOSSIBLE_MARKER: Final = b"-"
+"""Replaces the name of a marker key that would be in another slot than its lock."""
 _OWN_TOKEN: Final = re.compile(TOKEN_PREFIX.encode() + rb"[0-9a-f]{16}")
 _HASH_TAG: Final = re.compile(rb"[^{]*\{[^}]+\}")
 
-# The marker's name is the last argument, or empty. It is not a declared key, because an ACL or a slot
-# migration that rejects it must not reject the lock. The script then returns the error text instead of 1.
+# The marker is not a declared key, because an ACL or a slot migration that rejects it must not reject a lock
+# that needs no protection: other servers ignore markers, and some policies cannot evict the lock.
+# `protect` returns nothing if the lock is safe, and otherwise the reply for the script.
+_PROTECT_LUA: Final = f"""
+local function protect(marker, ttl)
+  if marker == '' then return end
+  local problem = 'the name needs a hash tag'
+  if marker ~= '{_IMPOSSIBLE_MARKER.decode()}' then
+    local reply = redis.pcall('SET', marker, '{TOKEN_PREFIX * 2}', unpack(ttl))
+    if not reply.err then return end
+    if reply.err:find('^OOM') then return reply end
+    problem = reply.err
+  end
+  local info = redis.pcall('INFO')
+  if type(info) ~= 'string' then return problem end
+  local is_safe = not info:find('pycluster_version:') or info:find('%smaxmemory:0%s')
+    or info:find('maxmemory_policy:noeviction') or (#ttl == 0 and info:find('maxmemory_policy:volatile'))
+  if not is_safe then return problem end
+end
+"""
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
-_ACQUIRE_SCRIPT: Final = f"""
+_ACQUIRE_SCRIPT: Final = f"""{_PROTECT_LUA}
 local holder = redis.call('GET', KEYS[1])
 if holder then return holder == ARGV[1] and 1 or 0 end
 local ttl = ARGV[2] == '0' and {{}} or {{'PX', ARGV[2]}}
-local marked = ARGV[3] ~= '' and redis.pcall('SET', ARGV[3], '{TOKEN_PREFIX * 2}', unpack(ttl))
-local problem = marked and marked.err
-if problem and problem:find('^OOM') then return marked end
+local refusal = protect(ARGV[3], ttl)
+if refusal then return refusal end
 redis.call('SET', KEYS[1], ARGV[1], unpack(ttl))
-return problem or 1
+return 1
 """
-_EXTEND_SCRIPT: Final = """
+_EXTEND_SCRIPT: Final = f"""{_PROTECT_LUA}
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 local left = redis.call('PTTL', KEYS[1])
 if left < 0 then return 0 end
 local ttl = tonumber(ARGV[2])
 if ARGV[3] == '0' then ttl = ttl + left end
 if ttl > 0 then
+  if #ARGV[4] <= 1 or redis.pcall('PEXPIRE', ARGV[4], ttl) ~= 1 then
+    local refusal = protect(ARGV[4], {{'PX', ttl}})
+    if refusal then return refusal end
+  end
   redis.call('PEXPIRE', KEYS[1], ttl)
-  if ARGV[4] ~= '' then redis.pcall('PEXPIRE', ARGV[4], ttl) end
 end
 return 1
 """
 _RELEASE_SCRIPT: Final = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-if ARGV[2] ~= '' then redis.pcall('DEL', ARGV[2]) end
+if #ARGV[2] > 1 then redis.pcall('DEL', ARGV[2]) end
 return redis.call('DEL', KEYS[1])
 """
 
@@ -114,18 +133,21 @@ class PlainLocking:
         return request
 
     def _marker_for(self, token: bytes) -> bytes:
-        """Return the name of the lock's marker key, or an empty name if no marker is needed or possible."""
+        """Return the name of the lock's marker key, or an empty name if no marker is needed."""
         if _OWN_TOKEN.fullmatch(encode(token)):
             return b""
         name = encode(self.name)
         marker = (name if _HASH_TAG.match(name) else b"{%b}" % name) + MARKER_SUFFIX
-        return marker if key_slot(marker) == key_slot(name) else b""
+        return marker if key_slot(marker) == key_slot(name) else _IMPOSSIBLE_MARKER
 
-    def _is_acquired(self, reply: int | bytes | str, token: bytes) -> bool:
-        if reply == 1 and not _OWN_TOKEN.fullmatch(token) and not self._marker_for(token):
-            reply = "its name needs a hash tag"
+    def _check_protected(self, reply: int | bytes | str) -> bool:
+        """Return whether a script has succeeded. Raises LockError if it could not protect the lock."""
         if not isinstance(reply, int):
-            log.warning("lock %r has a custom token and is not protected from eviction: %r", self.name, reply)
+            raise LockError(
+                self.name,
+                f"has a custom token and cannot be protected from eviction ({reply!r}); omit the token, "
+                f"or allow the key {{NAME}}{MARKER_SUFFIX.decode()}",
+            )
         return bool(reply)
 
     def _release_request(self, token: bytes) -> Request[Any]:
@@ -149,8 +171,8 @@ class PlainLocking:
             raise LockError(self.name, f"is not held by this caller and cannot be {action}")
         return self._token
 
-    def _check_was_held(self, was_held: int) -> Literal[True]:
-        if not was_held:
+    def _check_was_held(self, reply: int | bytes | str) -> Literal[True]:
+        if not self._check_protected(reply):
             raise LockLostError(
                 self.name, "is no longer held: it expired, and another caller may have acquired it"
             )

@@ -11,7 +11,7 @@ import redis
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.client.errors import OutOfMemoryError
+from pycluster.client.errors import LockError, OutOfMemoryError
 from pycluster.client.patterns import (
     Cache,
     Change,
@@ -135,15 +135,22 @@ def test_lock_with_a_custom_token_is_not_evicted(client: Cluster[bytes], name: s
 
 
 @pytest.mark.parametrize(("name", "pattern"), [("odd}job", "~*"), ("job", "~job")])
-def test_custom_token_without_a_marker_is_reported_as_unprotected(
-    client: Cluster[bytes], caplog: pytest.LogCaptureFixture, name: str, pattern: str
+def test_custom_token_without_a_marker_is_refused_if_the_lock_can_be_evicted(
+    client: Cluster[bytes], name: str, pattern: str
 ) -> None:
     with primary(client) as node:
         node.execute_command("ACL", "SETUSER", "locker", "reset", "on", ">secret", "+@all", pattern)
     with Cluster(*client.primaries[0], username="locker", password="secret") as restricted:
         lock = restricted.lock(name, timeout=600)
+        with pytest.raises(LockError, match="cannot be protected from eviction"):
+            lock.acquire(token="mine")
+        assert client.keys() == []
+        client.config_set("maxmemory-policy", "noeviction")
         assert lock.acquire(token="mine")
-        assert "not protected from eviction" in caplog.text
+        assert lock.extend(600)
+        client.config_set("maxmemory-policy", "allkeys-lru")
+        with pytest.raises(LockError, match="cannot be protected from eviction"):
+            lock.extend(600)
         lock.release()
     assert client.keys() == []
 
@@ -211,7 +218,7 @@ def test_value_loaded_before_a_change_was_written_is_not_kept(client: Cluster[by
     cache = Cache(client, prefix="shop:")
     rows = WriteBehind(cache, "rows", lambda batch: database.update(row=batch[0].value), ttl=600)
     rows.set("row", "new")
-    cache.delete("row")
+    client.delete("shop:row")
     assert cache.get_or_load("row", lambda: database["row"], ttl=600) == "old"
     with rows:
         pass
