@@ -1,13 +1,17 @@
 """Records the writes that a server of a ring has missed, so that it serves no stale value when it returns.
 
-A client that writes a key to a fallback server adds the key to a set on each of the skipped server's
+A client that writes a key to a fallback server adds the key to a set on all of the skipped server's
 *keepers*, which are the next servers in address order. Every client uses a server only under a short lease,
 which it takes when it finds those sets empty. Otherwise it deletes the listed keys first. A writer waits
 until all earlier leases have expired, which delays only the first writes of an outage.
 
-The sets can be evicted or lost in a restart, so a writer also retains its keys and adds a *marker* to the
-sets. A client that deletes the listed keys copies the marker to the server. If the writer later finds the
-sets empty and no marker on the server, it deletes its keys itself.
+The sets can be evicted or lost in a restart, so each set also holds a *seal*, and a lease needs one sealed
+set. A flag on the server distinguishes lost sets from the first use of the ring. In a ring of two servers,
+that rule would stop the survivor of every failure, so it does not apply there.
+
+A writer also retains its keys and adds a *marker* to the sets. A client that deletes the listed keys copies
+the marker to the server. If the writer later finds the sets empty and no marker on the server, it deletes its
+keys itself.
 """
 
 from __future__ import annotations
@@ -18,7 +22,14 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pycluster.client.address import Address
-from pycluster.client.errors import ClusterError, ConnectionFailedError, NodeError, NoNodeReachableError
+from pycluster.client.errors import (
+    ClusterError,
+    ConnectionFailedError,
+    NodeError,
+    NoNodeReachableError,
+    NoPermissionError,
+    ResponseError,
+)
 from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
@@ -33,6 +44,8 @@ BATCHES_PER_CALL_MAX: Final = 4
 LOST_BATCH_KEYS: Final = 10_000
 KEEPERS_MAX: Final = 3
 MARKER_TTL_S: Final = 24 * 3_600
+SEAL: Final = b"ring:missed:seal"
+"""The member of a set that has not been lost since its server last had no missed writes."""
 
 
 class MissedWrites:
@@ -64,6 +77,8 @@ class MissedWrites:
         """The keys that this client has recorded, each with the marker that was in the sets."""
         self._behind: set[Address] = set()
         """The servers whose sets were not empty when this client last read them."""
+        self._unsealed_until_ms: dict[Address, int] = {}
+        """The servers without a sealed set, and the time at which each is checked again."""
 
     def record(self, node: Address, key: bytes) -> None:
         """Record that ``node`` has missed a write of ``key``. Raises ClusterError if that is impossible."""
@@ -73,7 +88,7 @@ class MissedWrites:
             raise ClusterError(
                 f"{node} has missed writes of {MISSED_KEYS_MAX:,} keys; restart it or remove it from the ring"
             )
-        self._on_keepers(node, "SADD", name, key)
+        keepers = self._on_keepers(node, "SADD", name, key)
         # While the marker is in a set, no client has found that set empty.
         marker, added_ms = self._markers.get(node, ("", 0))
         if not marker or not all(self._on_keepers(node, "SISMEMBER", name, marker).values()):
@@ -84,6 +99,12 @@ class MissedWrites:
         recorded[key] = marker
         self._behind.add(node)
         time.sleep(max(0, added_ms + LEASE_MS - clock.monotonic_ms()) / 1_000)
+        for keeper in self._keepers[node]:
+            if keeper not in keepers:
+                raise ClusterError(
+                    f"{node} has missed the write, and {keeper} is unreachable and cannot record that; "
+                    "the old value may reappear, so retry the write"
+                )
 
     def catch_up(self, node: Address) -> bool:
         """Delete keys whose writes ``node`` has missed. Return whether none remain and it can be used."""
@@ -91,9 +112,15 @@ class MissedWrites:
             now_ms = clock.monotonic_ms()
             if now_ms < self._lease_end_ms.get(node, 0):
                 return True
+            if now_ms < self._unsealed_until_ms.get(node, 0):
+                return False
             try:
+                unsealed = self._find_unsealed(node)
+                if unsealed is None:
+                    return False
                 keys = self._read_batch(node) or self._lost_batch(node)
                 if not keys:
+                    self._seal(node, unsealed)
                     self._lease_end_ms[node] = now_ms + LEASE_MS
                     return True
                 self._delete(node, keys)
@@ -101,6 +128,45 @@ class MissedWrites:
                 log.info("failed to delete the keys whose writes %s has missed: %s", node, exc)
                 return False
         return False
+
+    def _find_unsealed(self, node: Address) -> list[Address] | None:
+        """Return the servers that lack their seal or flag, or None if missed writes may have been lost."""
+        if len(self._keepers[node]) < 2:
+            return []
+        try:
+            # The flag is written after the seals, so it is read before them.
+            is_flagged = self._execute(node, "GET", self._flag_name(node)) is not None
+            seals = self._on_keepers(node, "SISMEMBER", _set_name(node), SEAL)
+        except NoPermissionError as exc:
+            log.debug("cannot check which writes %s has missed: %s", node, exc)
+            return []
+        if is_flagged and not any(seals.values()):
+            if node not in self._unsealed_until_ms:
+                log.warning(
+                    "not using %s, because the sets of its missed writes are lost or unreachable; "
+                    "if they are lost, flush all servers of the ring",
+                    node,
+                )
+            self._unsealed_until_ms[node] = clock.monotonic_ms() + LEASE_MS
+            return None
+        self._unsealed_until_ms.pop(node, None)
+        unsealed = [keeper for keeper, is_sealed in seals.items() if not is_sealed]
+        return unsealed if is_flagged else [*unsealed, node]
+
+    def _seal(self, node: Address, servers: list[Address]) -> None:
+        """Seal the sets on ``servers``, and flag ``node`` if it is among them. It has no missed writes."""
+        try:
+            for server in servers:
+                if server == node:
+                    self._execute(node, "SET", self._flag_name(node), "")
+                else:
+                    self._execute(server, "SADD", _set_name(node), SEAL)
+        except ResponseError as exc:  # a read-only user or a full server; the next lease tries again
+            log.debug("cannot seal the sets of %s: %s", node, exc)
+
+    def _flag_name(self, node: Address) -> str:
+        """Return the name of a server's flag. It lists the keepers, because they change with the ring."""
+        return f"{_set_name(node)}@{','.join(map(str, self._keepers[node]))}"
 
     def _on_keepers(self, node: Address, *command: Argument) -> dict[Address, Any]:
         """Run a command on the reachable keepers of ``node``. Raises NoNodeReachableError if none is."""
@@ -117,15 +183,16 @@ class MissedWrites:
         return replies
 
     def _read_batch(self, node: Address) -> list[bytes]:
-        """Return some missed keys. Raise if all sets are unreadable and were not last seen empty."""
+        """Return some missed keys. Raise if all sets are unreadable and the server cannot do without them."""
         try:
             batches = self._on_keepers(node, "SRANDMEMBER", _set_name(node), DELETE_BATCH_KEYS)
         except (ClusterError, TimeoutError) as exc:
-            if node in self._behind:
+            is_outage = isinstance(exc, UNREACHABLE_ERRORS)
+            if node in self._behind or (is_outage and len(self._keepers[node]) > 1):
                 raise
             log.debug("cannot check which writes %s has missed: %s", node, exc)
             return []
-        keys = list({encode(key) for batch in batches.values() for key in batch})
+        keys = list({encode(key) for batch in batches.values() for key in batch} - {SEAL})
         if keys:
             self._behind.add(node)
         else:

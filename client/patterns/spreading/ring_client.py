@@ -8,7 +8,7 @@ from typing import Any, Final, Self, Unpack
 
 from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import NoNodeReachableError, UsageError
+from pycluster.client.errors import ConnectionFailedError, NoNodeReachableError, UsageError
 from pycluster.client.options import Settings
 from pycluster.client.patterns.spreading.missed_writes import UNREACHABLE_ERRORS, MissedWrites
 from pycluster.client.patterns.spreading.ring import Ring
@@ -61,10 +61,13 @@ class RingClient:
     def client(self, key: Argument) -> Cluster[bytes]:
         """Return the client of the server that currently owns ``key``, for running arbitrary commands.
 
-        If that server is a fallback, the key counts as written.
+        If that server is a fallback, the key counts as written. Raises NoNodeReachableError if no server is
+        usable.
         """
         nodes = self._servers_of(key)
-        index = next((index for index, node in enumerate(nodes) if self._is_usable(node)), 0)
+        index = next((index for index, node in enumerate(nodes) if self._is_usable(node)), None)
+        if index is None:
+            raise NoNodeReachableError([(node, _skipped_error(node)) for node in nodes])
         for skipped in nodes[:index]:
             self._missed.record(skipped, encode(key))
         return self._clients[nodes[index]]
@@ -142,6 +145,7 @@ class RingClient:
         for node in self._servers_of(key):
             if not self._is_usable(node):
                 skipped.append(node)
+                failed.append((node, _skipped_error(node)))
                 continue
             try:
                 reply = self._execute_on(node, *command)
@@ -181,3 +185,7 @@ class RingClient:
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
+
+
+def _skipped_error(node: Address) -> ConnectionFailedError:
+    return ConnectionFailedError(node, "it is unreachable, or may have missed writes")

@@ -109,12 +109,52 @@ def test_missed_write_survives_the_loss_of_one_set(servers: list[Address], is_ev
             assert reader.get(key) is None
 
 
-def test_writer_deletes_its_missed_keys_if_all_sets_are_evicted(servers: list[Address]) -> None:
-    with RingClient(servers) as writer, RingClient(servers) as reader:
+def test_writer_deletes_its_missed_keys_if_the_only_set_is_evicted(servers: list[Address]) -> None:
+    with RingClient(servers[:2]) as writer, RingClient(servers[:2]) as reader:
+        key = miss_a_write(writer, servers[0])
+        send_command(servers[1], "DEL", f"ring:missed:{servers[0]}")
+        assert (writer.get(key), reader.get(key)) == (None, None)
+
+
+def test_server_is_not_used_after_all_its_sets_are_lost(servers: list[Address]) -> None:
+    with RingClient(servers) as writer, RingClient(servers) as reader, RingClient(servers) as later:
         key = miss_a_write(writer, servers[0])
         for keeper in servers[1:]:
             send_command(keeper, "DEL", f"ring:missed:{servers[0]}")
-        assert (writer.get(key), reader.get(key)) == (None, None)
+        assert reader.get(key) == b"new"
+        for server in servers:
+            send_command(server, "FLUSHALL")
+        later.set(key, "latest")
+        assert send_command(servers[0], "GET", key) == b"latest"
+
+
+def test_sets_are_sealed_again_after_each_loss(servers: list[Address]) -> None:
+    with RingClient(servers) as writer:
+        key = miss_a_write(writer, servers[0])
+        writer.set(key, "latest")
+    for keeper in servers[1:]:
+        send_command(keeper, "FLUSHALL")
+        with RingClient(servers) as reader:
+            assert reader.get(key) == b"latest"
+
+
+def test_new_client_does_not_use_a_server_whose_sets_are_unreachable(servers: list[Address]) -> None:
+    with RingClient(servers) as writer, RingClient(servers) as reader:
+        key = miss_a_write(writer, servers[0])
+        with unreachable(reader, servers[1]), unreachable(reader, servers[2]):
+            for call in (reader.get, reader.client):
+                with pytest.raises(NoNodeReachableError):
+                    call(key)
+
+
+def test_fallback_write_raises_unless_all_sets_record_it(servers: list[Address]) -> None:
+    with (
+        StandaloneValkey() as fourth,
+        RingClient([*servers, fourth.address]) as writer,
+        unreachable(writer, servers[1]),
+        pytest.raises(ClusterError, match="cannot record"),
+    ):
+        miss_a_write(writer, servers[0])
 
 
 def test_writer_keeps_values_written_after_another_client_caught_up(servers: list[Address]) -> None:
