@@ -76,6 +76,7 @@ class CallKeys:
             else:
                 registry.add_template(template, name)
         self._template, self._tags = template, tuple(tags)
+        self._inner_fields = _inner_fields(template or "")
         # Most calls pass all arguments positionally and can skip `Signature.bind`.
         simple = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._names = tuple(parameters) if simple else None
@@ -101,7 +102,9 @@ class CallKeys:
             text = self._template.format_map(bound)
             if _ADDRESS_TEXT in text:
                 _reject_addresses(self._template, (), bound)
-            return self._prefix + text, b""
+            return self._prefix + text, _template_variant(
+                self._inner_fields, bound
+            ) if self._inner_fields else b""
         if len(args) == 1 and type(args[0]) is int and not kwargs and self._count == 1:
             return f"{self._name}:{args[0]}", self._variant  # fast path for the most common call
         if kwargs or self._names is None or len(args) != len(self._names):
@@ -163,6 +166,28 @@ class CallKeys:
                 f'{type(value).__name__}; pass an explicit key, such as key="user:{{user.id}}"'
             )
         return text
+
+
+def _inner_fields(template: str) -> list[tuple[str, str]]:
+    """Return each placeholder except the last, with the text that separates it from the next."""
+    fields: list[tuple[str, str]] = []
+    for literal, name, spec, conversion in string.Formatter().parse(template):
+        if fields:
+            fields[-1] = fields[-1][0], fields[-1][1] + literal
+        if name is not None:
+            fields.append((f"{{{name}{f'!{conversion}' if conversion else ''}:{spec}}}", ""))
+    return fields[:-1]
+
+
+def _template_variant(fields: Sequence[tuple[str, str]], bound: Mapping[str, Any]) -> bytes:
+    """Tell apart calls such as ``("a:b", "c")`` and ``("a", "b:c")`` for the template ``"{x}:{y}"``.
+
+    Only the call whose arguments end at the first separators has no variant.
+    """
+    texts = [(field.format_map(bound), separator) for field, separator in fields]
+    if all((text + separator).find(separator) == len(text) for text, separator in texts):
+        return b""
+    return encode_variant(str([len(text) for text, _ in texts]))
 
 
 def _check_auto_key(function_name: FunctionName, parameters: Mapping[str, inspect.Parameter]) -> None:

@@ -5,6 +5,7 @@ import dataclasses
 import datetime
 import enum
 import functools
+import itertools
 from typing import Any
 
 import attrs
@@ -71,6 +72,17 @@ def test_object_without_a_stable_representation_needs_an_explicit_key() -> None:
     with pytest.raises(UsageError, match=r"argument of type User.*key="):
         CallKeys(page, None, ()).key((User(),), {})
     assert CallKeys(page, "page:{user.id}", ()).key((User(),), {}) == "page:7"
+
+
+@pytest.mark.parametrize("template", ["{a}:{b}:{c}", "{a}{b!s}::{c:>1}", "{a}{{:{b}:{c}"])
+def test_template_calls_with_different_arguments_never_share_a_result(template: str) -> None:
+    keys = CallKeys(lambda a, b, c: None, template, ())
+    calls = list(itertools.product(["x", ":", "x:", ":x", "::", "x:x", "{:"], repeat=3))
+    assert len({keys.identify(call, {}) for call in calls}) == len(calls)
+
+
+def test_template_call_without_separators_in_its_arguments_has_no_variant() -> None:
+    assert CallKeys(product, "p:{number}:{locale}", ()).identify((7, "en:GB"), {}) == ("p:7:en:GB", b"")
 
 
 def test_template_must_not_contain_a_memory_address() -> None:
