@@ -314,7 +314,10 @@ class AsyncCache:
         self.drop_copies([key])
 
     async def delete(self, *keys: str) -> int:
-        """Delete keys and return how many existed. Values that are being loaded for them are not stored."""
+        """Delete keys and return how many existed. Values that are being loaded for them are not stored.
+
+        A write-behind value is deleted only once the database has it.
+        """
         if not self.enabled:
             return 0
         deleted = await self._driver.run(self.store.delete(keys))

@@ -310,7 +310,10 @@ class Cache:
         self.drop_copies([key])
 
     def delete(self, *keys: str) -> int:
-        """Delete keys and return how many existed. Values that are being loaded for them are not stored."""
+        """Delete keys and return how many existed. Values that are being loaded for them are not stored.
+
+        A write-behind value is deleted only once the database has it.
+        """
         if not self.enabled:
             return 0
         deleted = self._driver.run(self.store.delete(keys))

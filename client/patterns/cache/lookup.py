@@ -31,6 +31,7 @@ from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
     FLAG_MULTIPART,
     FLAG_TYPE_CONVERTED,
+    FLAG_UNCONFIRMED,
     FLAG_UNWRITTEN,
     Entry,
     LoadLock,
@@ -39,6 +40,7 @@ from pycluster.client.patterns.values.envelope import (
 from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
+from pycluster.client.patterns.writing import unwritten
 from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
 
@@ -126,7 +128,7 @@ class Lookup:
         def decode(values: Sequence[Any]) -> tuple[Callable[[], Any], int] | None:
             raw, *versions = (None if value is None else encode(value) for value in values)
             found = None if raw is None else parse_envelope(raw)
-            if not isinstance(found, Entry) or found.flags & (FLAG_ERROR | FLAG_MULTIPART):
+            if not isinstance(found, Entry) or found.flags & (FLAG_ERROR | FLAG_MULTIPART | FLAG_UNCONFIRMED):
                 return None
             if found.tags != request.tags.encode_versions(versions):
                 return None
@@ -213,7 +215,10 @@ class Lookup:
             found = parse_envelope(raw)
             if isinstance(found, LoadLock):
                 return ReadResult(raw, load_lock=found)
-            if found.tags == tag_versions or found.flags & FLAG_UNWRITTEN:
+            if found.flags & FLAG_UNWRITTEN:
+                is_current = yield from unwritten.verify(request.key, found, self._now_ms())
+                return ReadResult(raw, found) if is_current else ReadResult()
+            if found.tags == tag_versions:
                 return ReadResult(raw, (yield from self.values.reassemble(request.key, found)))
         except UnreadableValueError as exc:
             if is_redis_py_lock_token(raw):

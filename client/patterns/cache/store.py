@@ -11,9 +11,10 @@ from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.locks.shared_names import overwrite
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
+from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
 from pycluster.client.patterns.values.values import ValueCodec
+from pycluster.client.patterns.writing import unwritten
 from pycluster.runtime import clock
 
 
@@ -39,8 +40,10 @@ class Store:
         found = parse_envelope(raw)
         if not isinstance(found, Entry) or found.flags & FLAG_ERROR:
             return default
-        has_tags_to_check = found.tags and not found.flags & FLAG_UNWRITTEN
-        if has_tags_to_check and not (yield from tags_of(self.prefix, found).has_versions(found.tags)):
+        if found.flags & FLAG_UNWRITTEN:
+            if not (yield from unwritten.verify(self.prefix + key, found, clock.unix_ms())):
+                return default
+        elif found.tags and not (yield from tags_of(self.prefix, found).has_versions(found.tags)):
             return default
         complete = yield from self.values.reassemble(self.prefix + key, found)
         return default if complete is None else self.values.decode(complete)
@@ -64,12 +67,7 @@ class Store:
 
     def unlink(self, full_keys: Sequence[str]) -> Steps[int]:
         """Delete keys that already include the prefix."""
-        deleted = 0
-        # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
-        for reply in (yield SendAll([write_request("UNLINK", key, repeatable=True) for key in full_keys])):
-            if isinstance(reply, Exception):
-                raise reply
-            deleted += reply
+        deleted = yield from unwritten.delete_values(full_keys)
         for key in full_keys:
             self.flights.forget(key)
         return deleted

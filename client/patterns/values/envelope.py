@@ -4,7 +4,7 @@
 
     byte  0       0xFC, which never starts valid UTF-8
           1       format version, 1
-          2       flags: COMPRESSED, MULTIPART, ERROR, JOURNALED, TYPE_CONVERTED, UNWRITTEN
+          2       flags: COMPRESSED, MULTIPART, ERROR, JOURNALED, TYPE_CONVERTED, UNWRITTEN, UNCONFIRMED
           3       the serializer's code, or ``l`` for a load lock
           4-11    the time until which the value is fresh, in Unix ms
           12-15   the duration of the load, in microseconds
@@ -38,6 +38,8 @@ FLAG_TYPE_CONVERTED: Final = 16
 """The value was converted to plain types; see :mod:`~pycluster.client.patterns.values.shapes`."""
 FLAG_UNWRITTEN: Final = 32
 """A write-behind value that the database does not have yet. A reload would return an older value."""
+FLAG_UNCONFIRMED: Final = 64
+"""An unwritten value whose change may have left the journal before the value was stored."""
 
 _HEADER: Final = struct.Struct(">BBBBQLH")
 _FRESH_UNTIL_STRUCT: Final = struct.Struct(">Q")
@@ -169,6 +171,13 @@ def equal_except_freshness(raw: bytes, other: bytes) -> bool:
 def is_multipart(start: bytes) -> bool:
     """Return whether an envelope's first three bytes indicate a value that is split into parts."""
     return len(start) > 2 and start[0] == MAGIC and bool(start[2] & FLAG_MULTIPART)
+
+
+def fresh_until_of(start: bytes) -> int | None:
+    """Return ``fresh_until_ms`` from the first bytes of a string, or None if it is not an envelope."""
+    if len(start) < HEADER_BYTES or start[0] != MAGIC:
+        return None
+    return int(_FRESH_UNTIL_STRUCT.unpack_from(start, 4)[0])
 
 
 def with_unique_id(raw: bytes, number: int) -> bytes:

@@ -29,7 +29,7 @@ from pycluster.client.patterns.steps.steps import (
     write_request,
 )
 from pycluster.client.patterns.values.serializers import Codec
-from pycluster.client.patterns.writing.unwritten import LEASE_MS, EntryId, renew_leases, settle
+from pycluster.client.patterns.writing.unwritten import EntryId, format_entry_id, settle
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
@@ -42,8 +42,6 @@ LOCK_RENEW_INTERVAL_MS: Final = 2_000
 POLL_INTERVAL_MS: Final = 100
 XREAD_BLOCK_MS: Final = 500
 RETRY_DELAY_MS_MAX: Final = 30_000
-LEASE_RENEW_INTERVAL_MS: Final = LEASE_MS // 4
-LEASE_RENEW_BATCH_ENTRIES: Final = 100
 RECEIPTS_TTL_MS: Final = 60_000
 
 # KEYS[2] is a hash of *receipts*: the ID of a key's latest written change, if its value was not cached yet. A
@@ -117,9 +115,8 @@ class Journal:
         self.batch: Sequence[Change] = ()
         self.closing = False
         self.failure: Exception | None = None
-        self._key, self._codec, self._prefix = key, codec, prefix
+        self.key, self._codec, self._prefix = key, codec, prefix
         self._receipts_key = same_slot_key(key, ":receipts")
-        self._renew_leases_at_ms = 0
         self._batch_size, self._pending_max = batch, pending_max
         self._interval_ms = to_milliseconds(interval, "interval", allow_zero=True)
         # Only the writer can shrink a journal that has filled the memory.
@@ -132,14 +129,14 @@ class Journal:
         """Append a change and return its ID. Raises JournalFullError or SerializationError."""
         code, payload = self._codec.dumps(value)
         if self._pending >= self._pending_max:
-            self._pending = yield Send(read_request("XLEN", self._key))
+            self._pending = yield Send(read_request("XLEN", self.key))
             if self._pending >= self._pending_max:
                 raise JournalFullError(self._pending, self.failure)
         request = write_request(
-            "XADD", self._key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True
+            "XADD", self.key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True
         )
         # Without a token, a repeated entry is better than a lost one.
-        request.use_token, length = True, read_request("XLEN", self._key)
+        request.use_token, length = True, read_request("XLEN", self.key)
         length.use_token = False
         added, pending = yield SendAll([request, length])
         if isinstance(added, Exception):
@@ -151,13 +148,13 @@ class Journal:
             log.warning(
                 "%s: set() was called after the with block exited; the change is not written until a "
                 "process is inside such a block",
-                self._key,
+                self.key,
             )
         return _parse_entry_id(added)
 
     def state_request(self, key: str, entry_id: EntryId) -> Request[Any]:
         """Return the request whose reply is the value of a change's `ChangeState`."""
-        return _STATE_SCRIPT.request([self._key, self._receipts_key], _format_entry_id(entry_id), key)
+        return _STATE_SCRIPT.request([self.key, self._receipts_key], format_entry_id(entry_id), key)
 
     def run_flush_loop(self) -> Steps[None]:
         """Flush changes whenever this process holds the writer lock, until :attr:`closing` is set."""
@@ -178,7 +175,7 @@ class Journal:
                 if self.closing:
                     self.failure = self.failure or exc
                     return
-                log.warning("%s: cannot flush the journal, will retry: %s", self._key, exc)
+                log.warning("%s: cannot flush the journal, will retry: %s", self.key, exc)
                 yield Sleep(POLL_INTERVAL_MS)
 
     def _can_exit(self) -> Steps[bool]:
@@ -186,7 +183,7 @@ class Journal:
 
         The lock's holder is alive if the lock outlasts its TTL, because a dead process cannot renew it.
         """
-        if not (yield Send(read_request("XLEN", self._key))):
+        if not (yield Send(read_request("XLEN", self.key))):
             return True
         now_ms = clock.monotonic_ms()
         if self._exit_at_ms is None:
@@ -196,20 +193,20 @@ class Journal:
     def _flush(self, held: Held) -> Steps[None]:
         backoff = ExponentialBackoff(POLL_INTERVAL_MS, RETRY_DELAY_MS_MAX)
         while True:
-            yield from self._keep_alive(held)
+            yield from self._writer_lock.renew(held)
             entries = yield from self._next_entries()
             if entries:
                 self.batch = self._latest_change_per_key(entries)
                 try:
                     yield CallLoader(
-                        self._key,
+                        self.key,
                         None,
-                        Renewal(lambda: self._keep_alive(held), LOCK_RENEW_INTERVAL_MS),
+                        Renewal(lambda: self._writer_lock.renew(held), LOCK_RENEW_INTERVAL_MS),
                     )
                 except Exception as exc:
                     log.warning(
                         "%s: failed to write %d changes; they remain in the journal: %r",
-                        self._key,
+                        self.key,
                         len(self.batch),
                         exc,
                     )
@@ -224,30 +221,14 @@ class Journal:
             elif self.closing:
                 return
 
-    def _keep_alive(self, held: Held) -> Steps[None]:
-        """Renew the writer lock and, if they are due, the leases of all unwritten values."""
-        yield from self._writer_lock.renew(held)
-        now_ms, start = clock.monotonic_ms(), b"-"
-        while now_ms >= self._renew_leases_at_ms:
-            page = yield Send(
-                read_request("XRANGE", self._key, start, "+", "COUNT", LEASE_RENEW_BATCH_ENTRIES)
-            )
-            keys = {fields[1].decode("utf-8", "surrogateescape") for _, fields in page}
-            yield from renew_leases(self._prefix + key for key in keys)
-            if len(page) < LEASE_RENEW_BATCH_ENTRIES:
-                self._renew_leases_at_ms = now_ms + LEASE_RENEW_INTERVAL_MS
-                return
-            start = b"(" + page[-1][0]
-            yield from self._writer_lock.renew(held)
-
     def _retire(self, entries: Sequence[Any]) -> Steps[None]:
         """Settle the cached values of the written batch, and remove its ``entries`` from the journal."""
         written = {self._prefix + change.key: change.id for change in self.batch}
         uncached = yield from settle(written)
         args = [len(entries), *(entry[0] for entry in entries)]
         for change in self.batch:
-            args += [change.key, _format_entry_id(change.id) if self._prefix + change.key in uncached else ""]
-        yield from _RETIRE_SCRIPT.call([self._key, self._receipts_key], *args)
+            args += [change.key, format_entry_id(change.id) if self._prefix + change.key in uncached else ""]
+        yield from _RETIRE_SCRIPT.call([self.key, self._receipts_key], *args)
         # Meanwhile, a caller of `set` may have cached its value and found its change still in the journal.
         yield from settle(written)
 
@@ -256,8 +237,8 @@ class Journal:
         fill.
         """
         if not self.closing:
-            args = ("XREAD", "COUNT", self._batch_size, "BLOCK", XREAD_BLOCK_MS, "STREAMS", self._key, "0")
-            found = yield Send(blocking_request(*args, key=self._key, block_ms=XREAD_BLOCK_MS))
+            args = ("XREAD", "COUNT", self._batch_size, "BLOCK", XREAD_BLOCK_MS, "STREAMS", self.key, "0")
+            found = yield Send(blocking_request(*args, key=self.key, block_ms=XREAD_BLOCK_MS))
             if not found:
                 return ()
             entries: Sequence[Any] = next(iter(found.values())) if isinstance(found, dict) else found[0][1]
@@ -268,7 +249,7 @@ class Journal:
                     break
                 yield Sleep(min(POLL_INTERVAL_MS, self._interval_ms))
         oldest: Sequence[Any] = yield Send(
-            read_request("XRANGE", self._key, "-", "+", "COUNT", self._batch_size)
+            read_request("XRANGE", self.key, "-", "+", "COUNT", self._batch_size)
         )
         return oldest
 
@@ -296,15 +277,11 @@ class Journal:
             return
         pending: Any = "some"
         try:
-            pending = yield Send(read_request("XLEN", self._key))
+            pending = yield Send(read_request("XLEN", self.key))
         except ClusterError as exc:
-            log.warning("%s: failed to count the unwritten changes: %s", self._key, exc)
+            log.warning("%s: failed to count the unwritten changes: %s", self.key, exc)
         if pending:
             raise WriteBehindError(pending, self.failure) from self.failure
-
-
-def _format_entry_id(entry_id: EntryId) -> str:
-    return "{}-{}".format(*entry_id)
 
 
 def _parse_entry_id(stream_id: bytes) -> EntryId:

@@ -1,74 +1,138 @@
 """Cached values whose change is still in the write-behind journal.
 
-Without such a value, readers would load the old value from the database. It therefore carries a flag, which
-protects it from eviction on a pycluster node (``crates/store/src/evict/coordination.rs``). Once the change is
-written, the value is *settled*: it loses the flag, and any older value under its key is deleted.
+Without such a value, readers would load the old value from the database. It therefore has no expiry, and
+has a flag that protects it from eviction on a pycluster node (``crates/store/src/evict/coordination.rs``).
+Once the change is written, the value is *settled*: it loses the flag and gets its TTL, and any older value
+under its key is deleted.
 
-Until then, the value has a lease in addition to its TTL, which the journal's writer renews. It does not
-simply lack an expiry, because it would remain forever if a failover lost its change.
+A value can outlive its change, if a failover loses the change or a process dies. A second key therefore holds
+the name of the journal, where readers verify a value that is unconfirmed or has passed its TTL.
 """
 
 from __future__ import annotations
 
+import logging
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
+from pycluster.client.errors import ClusterError, NoPermissionError, ResponseError
+from pycluster.client.patterns.locks.shared_names import preserve_lock
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import SendAll, Steps
-from pycluster.client.patterns.values.envelope import FLAG_JOURNALED, FLAG_UNWRITTEN, HEADER_BYTES, MAGIC
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
+from pycluster.client.patterns.values.envelope import (
+    FLAG_JOURNALED,
+    FLAG_UNCONFIRMED,
+    FLAG_UNWRITTEN,
+    HEADER_BYTES,
+    MAGIC,
+    VERSION,
+    Entry,
+)
 from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
+
+log = logging.getLogger(__name__)
 
 EntryId: TypeAlias = tuple[int, int]
 """A change's ID in the journal, which is its stream entry ID. IDs increase over time."""
 
-LEASE_MS: Final = 3_600_000
+_JOURNAL_NAME_PREFIX: Final = bytes((MAGIC, VERSION, FLAG_JOURNALED | FLAG_UNWRITTEN))
+"""Protects the key with the journal's name from eviction, like the value."""
 
+# KEYS are the value's key and the key with the journal's name. ARGV[1] is the ID of a change.
+# `order` is positive if the stored value is from a later change, and 0 if it is from this change.
 _READ_HEADER_LUA: Final = f"""
-if redis.call('TYPE', KEYS[1]).ok ~= 'string' then return 0 end
-local header = redis.call('GETRANGE', KEYS[1], 0, {HEADER_BYTES - 1})
-if #header < 4 or header:byte(1) ~= {MAGIC} then return 0 end
-local function has(flag) return math.floor(header:byte(3) / flag) % 2 == 1 end
-local function read_id()
+local header = redis.pcall('GETRANGE', KEYS[1], 0, {HEADER_BYTES - 1})
+local is_envelope = #header >= 4 and header:byte(1) == {MAGIC}
+local flags, order = is_envelope and header:byte(3) or 0, -1
+local function has(flag) return math.floor(flags / flag) % 2 == 1 end
+if has({FLAG_JOURNALED}) then
     local at = {HEADER_BYTES} + header:byte(-2) * 256 + header:byte(-1)
-    return redis.call('GETRANGE', KEYS[1], at, at + 15)
+    local id = redis.call('GETRANGE', KEYS[1], at, at + 15)
+    for index = 1, 16 do
+        order = (id:byte(index) or 0) - ARGV[1]:byte(index)
+        if order ~= 0 then break end
+    end
 end
 """
-# A value without a journal entry ID, and a load in progress, may come from the database before the write.
-# PEXPIRE comes first, because a script that has started to write is not stopped by a full memory.
-_SETTLE_SCRIPT: Final = Script(
+_PUT_SCRIPT: Final = Script(
     _READ_HEADER_LUA
     + f"""
-if has({FLAG_JOURNALED}) then
-    local id, index = read_id(), 1
-    if id == ARGV[1] then
-        if not has({FLAG_UNWRITTEN}) then return 1 end
-        local fresh_until = 0
-        for at = 5, 12 do fresh_until = fresh_until * 256 + header:byte(at) end
-        redis.call('PEXPIRE', KEYS[1], string.format('%.0f', fresh_until - ARGV[2]))
-        if redis.call('EXISTS', KEYS[1]) == 1 then
-            redis.call('SETRANGE', KEYS[1], 2, string.char(header:byte(3) - {FLAG_UNWRITTEN}))
-        end
-        return 1
-    end
-    while id:byte(index) == ARGV[1]:byte(index) do index = index + 1 end
-    if (id:byte(index) or 0) > ARGV[1]:byte(index) then return 1 end
-end
-redis.call('UNLINK', KEYS[1])
-return 0
+if order >= 0 then return end
+local replaced = redis.call('GETRANGE', KEYS[1], 0, {len(LOCK_OWNER_PREFIX) - 1}) == '{LOCK_OWNER_PREFIX}'
+    and redis.call('GET', KEYS[1])
+redis.call('SET', KEYS[2], ARGV[3])
+redis.call('SET', KEYS[1], ARGV[2])
+return replaced or nil
 """,
     repeatable=True,
 )
-_RENEW_SCRIPT: Final = Script(
-    _READ_HEADER_LUA + f"if has({FLAG_UNWRITTEN}) then redis.call('PEXPIRE', KEYS[1], ARGV[1], 'GT') end",
+# A script that has started to write is not stopped by a full memory, so SETRANGE is never the first write.
+_CONFIRM_SCRIPT: Final = Script(
+    _READ_HEADER_LUA
+    + f"""
+if order == 0 and has({FLAG_UNCONFIRMED}) then
+    redis.call('PERSIST', KEYS[1])
+    redis.call('SETRANGE', KEYS[1], 2, string.char(flags - {FLAG_UNCONFIRMED}))
+end
+""",
+    repeatable=True,
+)
+# A value without a journal entry ID, and a load in progress, may come from the database before the write.
+_SETTLE_SCRIPT: Final = Script(
+    _READ_HEADER_LUA
+    + f"""
+if order > 0 then return 1 end
+redis.call('UNLINK', KEYS[2])
+if order < 0 then
+    if is_envelope then redis.call('UNLINK', KEYS[1]) end
+    return 0
+end
+if has({FLAG_UNWRITTEN}) then
+    local fresh_until = 0
+    for at = 5, 12 do fresh_until = fresh_until * 256 + header:byte(at) end
+    redis.call('PEXPIRE', KEYS[1], string.format('%.0f', fresh_until - ARGV[2]))
+    if has({FLAG_UNCONFIRMED}) then flags = flags - {FLAG_UNCONFIRMED} end
+    if redis.call('EXISTS', KEYS[1]) == 1 then
+        redis.call('SETRANGE', KEYS[1], 2, string.char(flags - {FLAG_UNWRITTEN}))
+    end
+end
+return 1
+""",
     repeatable=True,
 )
 _WITHDRAW_SCRIPT: Final = Script(
     _READ_HEADER_LUA
-    + f"if has({FLAG_UNWRITTEN}) and read_id() == ARGV[1] then redis.call('UNLINK', KEYS[1]) end",
+    + f"if order == 0 and has({FLAG_UNWRITTEN}) then redis.call('UNLINK', KEYS[1], KEYS[2]) end",
     repeatable=True,
 )
+DELETE_SCRIPT: Final = Script(
+    f"""
+local start = redis.pcall('GETRANGE', KEYS[1], 0, 2)
+if #start < 3 or start:byte(1) ~= {MAGIC} or start:byte(3) % {2 * FLAG_UNWRITTEN} < {FLAG_UNWRITTEN} then
+    return redis.call('UNLINK', KEYS[1])
+end
+redis.call('PERSIST', KEYS[1])
+redis.call('SETRANGE', KEYS[1], 4, string.rep('\\0', 8))
+return 1
+""",
+    repeatable=True,
+)
+"""Deletes a key. An unwritten value only becomes stale, so that it is deleted when it is settled."""
+
+
+def put(key: str, envelope: bytes, entry_id: EntryId, journal_key: str) -> Steps[None]:
+    """Store an unwritten value, unless the key holds the value of a later change."""
+    journal_name = _JOURNAL_NAME_PREFIX + encode(journal_key)
+    yield from preserve_lock(key, (yield Send(_request(_PUT_SCRIPT, key, entry_id, envelope, journal_name))))
+
+
+def confirm(key: str, entry_id: EntryId) -> Steps[None]:
+    """Record that a change was still in the journal after its value had been stored."""
+    yield Send(_request(_CONFIRM_SCRIPT, key, entry_id))
 
 
 def settle(written: Mapping[str, EntryId]) -> Steps[set[str]]:
@@ -81,24 +145,66 @@ def settle(written: Mapping[str, EntryId]) -> Steps[set[str]]:
         The keys that held neither the value of their change nor a later value.
     """
     now_ms = clock.unix_ms()
-    replies = yield from _send_all(
-        [_SETTLE_SCRIPT.request([key], struct.pack(">QQ", *id), now_ms) for key, id in written.items()]
-    )
+    requests = [_request(_SETTLE_SCRIPT, key, entry_id, now_ms) for key, entry_id in written.items()]
+    replies = _check((yield SendAll(requests, any_order=True)) if requests else [])
     return {key for key, is_cached in zip(written, replies, strict=True) if not is_cached}
-
-
-def renew_leases(keys: Iterable[str]) -> Steps[None]:
-    """Renew the leases of the unwritten values under these full cache keys."""
-    yield from _send_all([_RENEW_SCRIPT.request([key], LEASE_MS) for key in keys])
 
 
 def withdraw(key: str, entry_id: EntryId) -> Steps[None]:
     """Delete the value of a change, unless that value has been settled or replaced."""
-    yield from _WITHDRAW_SCRIPT.call([key], struct.pack(">QQ", *entry_id))
+    yield Send(_request(_WITHDRAW_SCRIPT, key, entry_id))
 
 
-def _send_all(requests: Sequence[Request[Any]]) -> Steps[list[Any]]:
-    replies: list[Any] = (yield SendAll(requests, any_order=True)) if requests else []
+def verify(key: str, entry: Entry, now_ms: int) -> Steps[bool]:
+    """Return whether an unwritten value may be served. Withdraw it if its change has left the journal."""
+    is_confirmed, entry_id = not entry.flags & FLAG_UNCONFIRMED, entry.entry_id
+    if entry_id is None or (is_confirmed and now_ms < entry.fresh_until_ms):
+        return True
+    stream_id = format_entry_id(entry_id)
+    try:
+        journal_name = yield Send(read_request("GET", _journal_name_key(key)))
+        if journal_name is not None:
+            journal_key = journal_name.removeprefix(_JOURNAL_NAME_PREFIX)
+            if (yield Send(read_request("XRANGE", journal_key, stream_id, stream_id))):
+                return True
+    except ClusterError as exc:
+        if not is_confirmed:
+            raise
+        log.info("serving the unwritten value of %s, although its journal is unavailable: %s", key, exc)
+        return True
+    yield from withdraw(key, entry_id)
+    return False
+
+
+def delete_values(keys: Sequence[str]) -> Steps[int]:
+    """Delete cached values, and return how many existed. An unwritten value is deleted once it is written."""
+    # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
+    replies = yield SendAll([DELETE_SCRIPT.request([key]).replace(use_token=None) for key in keys])
+    if any(map(_is_refused_script, replies)):
+        replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in keys])
+    return sum(_check(replies))
+
+
+def format_entry_id(entry_id: EntryId) -> str:
+    """Return an entry ID as stream commands take it."""
+    return "{}-{}".format(*entry_id)
+
+
+def _is_refused_script(reply: Any) -> bool:
+    return isinstance(reply, NoPermissionError) or (
+        isinstance(reply, ResponseError) and reply.message.startswith("ERR unknown command")
+    )
+
+
+def _journal_name_key(key: str) -> str:
+    return same_slot_key(key, ":journal")
+
+
+def _request(script: Script, key: str, entry_id: EntryId, *args: bytes | int) -> Request[Any]:
+    return script.request([key, _journal_name_key(key)], struct.pack(">QQ", *entry_id), *args)
+
+
+def _check(replies: list[Any]) -> list[Any]:
     for reply in replies:
         if isinstance(reply, Exception):
             raise reply

@@ -247,10 +247,18 @@ def test_delayed_cache_update_does_not_overwrite_a_newer_change(
         assert cache.get("a") == 3
 
 
-@pytest.mark.parametrize("after_steps", [1, 2])
-@pytest.mark.parametrize("is_superseded", [False, True])
+@pytest.mark.parametrize(
+    ("after_steps", "is_superseded", "expected"),
+    [
+        (1, False, (1, 1)),
+        (1, True, (None, 2)),
+        (2, False, (None, 1)),
+        (2, True, (None, 2)),
+        (3, True, (None, 2)),
+    ],
+)
 def test_stalled_set_caches_its_value_only_if_no_later_change_was_written(
-    scripted: tuple[str, int], database: Database, after_steps: int, is_superseded: bool
+    scripted: tuple[str, int], database: Database, after_steps: int, is_superseded: bool, expected: object
 ) -> None:
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster, prefix=f"stalled:{after_steps}:{is_superseded}:")
@@ -264,7 +272,7 @@ def test_stalled_set_caches_its_value_only_if_no_later_change_was_written(
             cache.delete("a")
 
         cache.run(interrupted(rows._intake.accept("a", 1, ()), meanwhile, after_steps))
-        assert (cache.get("a"), database.read("a")) == ((None, 2) if is_superseded else (1, 1))
+        assert (cache.get("a"), database.read("a")) == expected
         assert cluster.ttl(cache.prefix + "a") <= 600
 
 
@@ -282,19 +290,48 @@ def test_unwritten_value_outlives_its_ttl(scripted: tuple[str, int], database: D
         assert (cache.get("a"), database.read("a")) == (None, 2)
 
 
-def test_writer_renews_the_leases_of_unwritten_values(
-    scripted: tuple[str, int], monkeypatch: pytest.MonkeyPatch
+def test_unwritten_value_neither_expires_nor_is_deleted(
+    scripted: tuple[str, int], database: Database
 ) -> None:
-    monkeypatch.setattr("pycluster.client.patterns.writing.journal.LEASE_RENEW_BATCH_ENTRIES", 2)
-    keys, ttls = [f"leased:{number}" for number in range(5)], list[int]()
+    database.write("a", 1)
     with Cluster(*scripted) as cluster:
-        rows = WriteBehind(Cache(cluster), "leased", lambda _: ttls.extend(map(cluster.ttl, keys)), ttl=600)
-        for key in keys:
-            rows.set(key, 1)
-            cluster.expire(key, 600)
+        cache = Cache(cluster, prefix="kept:")
+        rows = WriteBehind(cache, "rows", database.write_all, ttl=600)
+        rows.set("a", 2)
+        assert (cache.delete("a"), cluster.ttl("kept:a")) == (1, -1)
+        assert cache.get_or_load("a", lambda: database.read("a"), 60) == 2
         with rows:
             pass
-        assert min(ttls) > 600 >= max(map(cluster.ttl, keys))
+        assert (cluster.exists("kept:a", "{kept:a}:journal"), database.read("a")) == (0, 2)
+
+
+def test_value_of_a_lost_change_is_not_served_after_its_ttl(scripted: tuple[str, int]) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix="lost:")
+        WriteBehind(cache, "rows", print, ttl=0.001).set("a", 2)
+        cluster.delete("lost:journal:rows")
+        wait_until(lambda: cache.get("a") is None, "the TTL to pass")
+        assert cluster.exists("lost:a", "{lost:a}:journal") == 0
+
+
+def test_superseded_value_of_a_stalled_set_is_never_served(
+    scripted: tuple[str, int], database: Database
+) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix="superseded:")
+        rows = WriteBehind(cache, "rows", database.write_all, ttl=600, interval=0)
+
+        def supersede() -> None:
+            with rows:
+                rows.set("a", 2)
+            cache.delete("a")
+
+        def read() -> None:
+            assert cluster.exists("superseded:a")
+            assert cache.get_or_load("a", lambda: database.read("a"), 60) == 2
+
+        cache.run(interrupted(interrupted(rows._intake.accept("a", 1, ()), supersede), read, after_steps=2))
+        assert cache.get("a") == 2
 
 
 def test_write_behind_loses_nothing_while_the_database_disk_is_full(
