@@ -14,6 +14,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
+from pycluster.client.patterns.django.deletion import DELETE_BATCH_SIZE, KeyDeletion
 from pycluster.client.patterns.django.key_pattern import (
     KEY_MARKER,
     KeyPattern,
@@ -23,7 +24,6 @@ from pycluster.client.patterns.django.key_pattern import (
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.patterns.values.serializers import (
     MSGPACK,
     PICKLE,
@@ -43,8 +43,6 @@ SERIALIZERS: Final[Mapping[str, Serializer]] = {
     "msgpack": MSGPACK,
     "pickle": PICKLE,
 }
-DELETE_BATCH_SIZE: Final = 1_000
-"""Number of keys deleted per batch."""
 _OPTION_ALIASES: Final = {
     "PASSWORD": "password",
     "SOCKET_TIMEOUT": "timeout_s",
@@ -184,32 +182,28 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     def _delete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
-        pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
-        deleted, keys = 0, []
+        driver = CLIENTS.blocking_driver(self._config)
+        deletion = KeyDeletion(pattern, self._values, self.make_key)
         with self._suppress_outages():
-            for key in self._scan(pattern.glob, itersize, type):
-                if pattern.matches(key):
-                    keys.append(key)
-                if len(keys) == DELETE_BATCH_SIZE:
-                    deleted += _count_values(self._client.unlink(*keys), keys)
-                    keys = []
-            deleted += _count_values(self._client.unlink(*keys), keys) if keys else 0
-        return deleted
+            for key in self._scan(deletion.glob, itersize, type):
+                if deletion.add(key) and (keys := driver.run(deletion.take_batch())):
+                    deletion.count(driver.client.unlink(*keys), keys)
+            if keys := driver.run(deletion.take_batch()):
+                deletion.count(driver.client.unlink(*keys), keys)
+        return deletion.finish()
 
     async def _adelete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
-        pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
-        deleted, keys = 0, []
+        driver = CLIENTS.async_driver(self._config)
+        deletion = KeyDeletion(pattern, self._values, self.make_key)
         with self._suppress_outages():
-            async for key in self._ascan(pattern.glob, itersize, type):
-                if pattern.matches(key):
-                    keys.append(key)
-                if len(keys) == DELETE_BATCH_SIZE:
-                    deleted += _count_values(await self._aclient.unlink(*keys), keys)
-                    keys = []
-            deleted += _count_values(await self._aclient.unlink(*keys), keys) if keys else 0
-        return deleted
+            async for key in self._ascan(deletion.glob, itersize, type):
+                if deletion.add(key) and (keys := await driver.run(deletion.take_batch())):
+                    deletion.count(await driver.client.unlink(*keys), keys)
+            if keys := await driver.run(deletion.take_batch()):
+                deletion.count(await driver.client.unlink(*keys), keys)
+        return deletion.finish()
 
 
 def _reject_if_hashed(key: bytes | str, hashed: KeyPattern) -> None:
@@ -218,8 +212,3 @@ def _reject_if_hashed(key: bytes | str, hashed: KeyPattern) -> None:
             f"a pattern cannot match {key!r}, because KEY_FUNCTION has hashed this long key; "
             "use clear() or delete_many()"
         )
-
-
-def _count_values(deleted: int, keys: list[Any]) -> int:
-    """Return the number of deleted values, not counting the extra part keys of large values."""
-    return max(0, deleted - sum(map(is_part_key, keys)))

@@ -23,10 +23,13 @@ class KeyPattern(NamedTuple):
     Attributes:
         glob: A pattern for SCAN, which may match other keys as well.
         regex: Matches the cache's keys among the results. If it is None, every result matches.
+        is_incomplete: Whether other results may be keys of the cache too, because some keys have no
+            recognisable form.
     """
 
     glob: str
     regex: re.Pattern[str] | None = None
+    is_incomplete: bool = False
 
     def matches(self, key: bytes | str) -> bool:
         """Return whether a key returned by SCAN belongs to the cache."""
@@ -39,7 +42,7 @@ def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyP
 
     Where the function embeds key and version unchanged, wildcards replace them. Keys that the function hashes
     or rewrites are recognised by their common prefix, or as bare hexadecimal digests. If neither exists, the
-    pattern matches every key.
+    pattern is incomplete.
 
     Args:
         make_key: Returns the full key for a key and a version.
@@ -57,7 +60,8 @@ def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyP
         forms.add(f"{template}(?::part:.*)?" if is_embedded else _rewritten_key_regex(keys))
         samples += keys
     glob = escape_glob(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths
-    return KeyPattern(glob, re.compile("|".join(sorted(forms)), re.DOTALL))
+    specific = sorted(form for form in forms if not re.fullmatch(form, "\0"))
+    return KeyPattern(glob, re.compile("|".join(specific) or "(?!)", re.DOTALL), len(specific) < len(forms))
 
 
 def infer_hashed_key_pattern(make_key: Callable[[str], str], prefix: str, suffix: str) -> KeyPattern | None:

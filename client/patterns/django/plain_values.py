@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -15,8 +15,8 @@ from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
-from pycluster.client.patterns.values.envelope import Entry, is_multipart, parse_envelope
-from pycluster.client.patterns.values.parts import part_keys
+from pycluster.client.patterns.values.envelope import Entry, fresh_until_of, is_multipart, parse_envelope
+from pycluster.client.patterns.values.parts import is_part_key, part_keys
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.request import Request
 
@@ -29,6 +29,7 @@ return redis.pcall('INCRBY', KEYS[1], ARGV[1])
 """
 )
 _FOREVER_MS: Final = 2**63
+_INTEGER_BYTES_MAX: Final = len(str(-(2**63)))
 _MISSING: Final = object()
 
 
@@ -171,6 +172,21 @@ class PlainValues:
     def delete(self, keys: Iterable[str]) -> Steps[int]:
         """Delete keys and return how many existed."""
         return sum((yield from _execute_all([write_request("UNLINK", key) for key in keys])))
+
+    def classify(self, keys: Sequence[Any]) -> Steps[tuple[list[Any], list[Any]]]:
+        """Return the keys that hold a Django cache's values or their parts, and those that hold integers."""
+        own, integers = [], []
+        starts = yield SendAll([read_request("GETRANGE", key, 0, _INTEGER_BYTES_MAX) for key in keys])
+        for key, start in zip(keys, starts, strict=True):
+            if isinstance(start, WrongTypeError):
+                continue
+            if isinstance(start, Exception):
+                raise start
+            if is_part_key(key) or fresh_until_of(start) == _FOREVER_MS:
+                own.append(key)
+            elif len(start) <= _INTEGER_BYTES_MAX and start.removeprefix(b"-").isdigit():
+                integers.append(key)
+        return own, integers
 
     def increment(self, key: str, delta: int) -> Steps[int]:
         """Increment an integer. Raises ValueError if the key does not exist."""

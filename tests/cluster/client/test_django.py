@@ -26,7 +26,7 @@ from support.ports import free_port
 
 from pycluster.client import Cluster
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
-from pycluster.client.patterns import LockTimeoutError, SerializationError
+from pycluster.client.patterns import Cache, LockTimeoutError, SerializationError
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -157,9 +157,9 @@ def test_clear_deletes_only_the_keys_of_the_cache(
         client.flushall()
         other.set(cache.make_key("a"), "other database")
         client.rpush("celery", "job")
-        if function in KEY_FUNCTIONS:
-            client.set("rq:result:7", "done")
-            client.set(f"{prefix}:admin:1:a", "of a cache with a longer prefix")
+        client.set("rq:result:7", "done")
+        client.set(f"{prefix}:admin:1:a", "of a cache with a longer prefix")
+        Cache(client).set("of a cache pattern", 1, 600)
         foreign = set(client.keys())
         for clear in (cache.clear, lambda: asyncio.run(cache.aclear())):
             cache.set_many(
@@ -169,6 +169,19 @@ def test_clear_deletes_only_the_keys_of_the_cache(
             clear()
             assert set(client.keys()) == foreign
             assert other.get(cache.make_key("a")) == b"other database"
+
+
+def test_clear_raises_if_an_integer_may_be_foreign(with_plain_port: LocalCluster) -> None:
+    cache = ClusterCache(
+        with_plain_port.url, {"KEY_FUNCTION": lambda key, prefix, version: key[::-1].upper()}
+    )
+    with Cluster.from_url(with_plain_port.url) as client:
+        client.flushall()
+        client.set("orders", 7)
+        cache.set("page", "text")
+        with pytest.raises(UsageError, match="'orders'"):
+            cache.clear()
+        assert client.keys() == [b"orders"]
 
 
 def test_keys_are_deleted_by_pattern_on_all_nodes(cache: ClusterCache) -> None:
