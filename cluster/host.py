@@ -173,6 +173,14 @@ class Host:
             cluster_map=None if accepted == self.cluster_map else self.cluster_map,
         )
 
+    def proposed_primary_changes(self) -> list[tuple[ClusterMap, PrimaryChange]]:
+        """Return the primary changes that this host is committing, each with the proposed map."""
+        controller, accepted = self._duties.controller, self._consensus.acceptor.state.accepted
+        if controller is None or accepted.version <= self.cluster_map.version:
+            return []
+        changes = map(controller.proposed_primary_change, accepted.shards)
+        return [(accepted, change) for change in changes if change is not None]
+
     def take_primary_changes(self) -> list[PrimaryChange]:
         """Take the primary changes committed since the last call. Empty unless this host is the
         coordinator.

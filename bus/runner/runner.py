@@ -39,6 +39,7 @@ from pycluster.shared_state.history import FailoverRecord, HistoryFile, failover
 from pycluster.shared_state.history_loss import may_have_lost_writes
 from pycluster.shared_state.history_text import describe_failover
 from pycluster.shared_state.pending_history import PendingHistory
+from pycluster.shared_state.proposed_history import ProposedHistory
 from pycluster.shared_state.state_file import StateFile
 
 log = logging.getLogger(__name__)
@@ -93,6 +94,8 @@ class HostRunner:
         self._send_directive = send_directive
         self._history = PendingHistory(history)
         self._history.recover()
+        self._proposals = ProposedHistory(history)
+        self._proposals.recover()
         self._pending_records: set[trio.Event] = set()
         self._hangs = HangLog(history.path.parent)
         self._processes: dict[Incarnation, WatchedProcess] = {}
@@ -139,11 +142,10 @@ class HostRunner:
         self.host.handle_time(now_ms=clock.boottime_ms())
         if self.lease is not None:
             self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+        self._record_proposals()
         self._execute_steps()
         self._publish_view()
-        for change in self.host.take_primary_changes():
-            self._pending_records.add(recorded := trio.Event())
-            self._tasks.start_soon(self._finish_record, self._begin_record(change), change, recorded)
+        self._record_commits()
         self._timer_wakeup.set()
         self._event_processed.set()
         self._event_processed = trio.Event()
@@ -281,14 +283,32 @@ class HostRunner:
         for recorded in tuple(self._pending_records):
             await recorded.wait()
 
-    def _begin_record(self, change: PrimaryChange) -> FailoverRecord:
-        """Store and log the record of a change of primary, before any node learns of the change."""
+    def _record_proposals(self) -> None:
+        """Store the records of proposed changes of primary, before the proposal is saved or sent."""
+        for proposed, change in self.host.proposed_primary_changes():
+            if not self._proposals.has(proposed.version, change.shard_id):
+                shard = proposed.shards_by_id[change.shard_id]
+                self._proposals.add(proposed.version, shard, self._build_record(change, proposed))
+
+    def _record_commits(self) -> None:
+        """Store and log the records of committed changes of primary, before any node learns of them."""
+        changes, cluster_map = self.host.take_primary_changes(), self.host.cluster_map
+        records = [self._build_record(change, cluster_map) for change in changes]
+        for change, record in zip(changes, records, strict=True):
+            self._history.begin(record)
+            self._pending_records.add(recorded := trio.Event())
+            self._tasks.start_soon(self._finish_record, record, change, recorded)
+        records += self._proposals.resolve(cluster_map, [change.new_primary for change in changes])
+        for record in records:
+            level = logging.WARNING if may_have_lost_writes(record) else logging.INFO
+            log.log(level, "new primary of %s", describe_failover(record))
+
+    def _build_record(self, change: PrimaryChange, cluster_map: ClusterMap) -> FailoverRecord:
         committed_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
-        cluster_map = self.host.cluster_map
         end = self._exits.get(change.old_primary.node_id) if change.old_primary is not None else None
         if end is None or end.incarnation != change.old_primary:
             end = None
-        record = failover_record(
+        return failover_record(
             change,
             cluster_map,
             unix_ms=unix_ms,
@@ -297,13 +317,6 @@ class HostRunner:
             counted_ms=committed_ms,
             lost_bytes=self._lost_bytes(change),
         )
-        self._history.begin(record)
-        log.log(
-            logging.WARNING if may_have_lost_writes(record) else logging.INFO,
-            "new primary of %s",
-            describe_failover(record),
-        )
-        return record
 
     def _lost_bytes(self, change: PrimaryChange) -> int | None:
         """Return the bytes lost in a failover, or None if unknown. The controller lacks them after a full

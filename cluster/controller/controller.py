@@ -123,6 +123,12 @@ class Controller:
             if shard_controller.waits_for
         }
 
+    def proposed_primary_change(self, shard: ShardRecord) -> PrimaryChange | None:
+        """Return the change that leads to the primary of a proposed entry, if this controller proposed it."""
+        shard_controller = self._shard_controllers.get(shard.shard_id)
+        change = shard_controller.proposed_changes.get(shard.primary_id) if shard_controller else None
+        return change if change and change.old_primary != change.new_primary == shard.primary else None
+
     def reconcile(self, *, now_ms: int) -> tuple[list[Change], list[NodeDirective | ExportDirective]]:
         """Reconcile all dirty or due shards. Return the map changes to propose and the directives to send."""
         if self._cluster_map is None:
