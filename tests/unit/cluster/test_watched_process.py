@@ -28,9 +28,9 @@ class FakeNode:
         assert identity is not None
         self.watched = WatchedProcess(identity, HeartbeatPage(os.getpid(), self.page))
 
-    def write_heartbeat(self, turns, command, replication_offset=0, up_to_date_offset=0):
+    def write_heartbeat(self, turns, command, replication_offset=0, up_to_date_offset=0, is_finished=0):
         """Write these values to the heartbeat page."""
-        numbers = (turns, command, replication_offset, up_to_date_offset)
+        numbers = (turns, command, replication_offset, up_to_date_offset, is_finished)
         os.pwrite(self.page, b"".join(number.to_bytes(8, sys.byteorder) for number in numbers), 0)
 
     def close(self):
@@ -92,6 +92,13 @@ def test_heartbeat_page_is_readable_after_the_process_has_exited(sleeping):
     sleeping.process.wait()
     heartbeat = sleeping.watched.read_heartbeat()
     assert (heartbeat.command, heartbeat.replication_offset, heartbeat.up_to_date_offset) == ("debug", 99, 90)
+
+
+def test_exit_is_not_attributed_to_a_finished_command(sleeping):
+    sleeping.write_heartbeat(5, 3)
+    assert sleeping.watched.read_heartbeat().running_command == "debug"
+    sleeping.write_heartbeat(5, 3, is_finished=1)
+    assert sleeping.watched.read_heartbeat().running_command == ""
 
 
 def test_final_position_uses_the_offset_of_the_node_if_the_bus_has_only_an_old_sample(sleeping):
