@@ -70,7 +70,7 @@ class Server:
             raise TransferError(f"{self.host}:{self.port} is not responding: {exc}") from exc
 
     def check_sentinels(self) -> str:
-        """Run `check_sentinels` on this server, and return its warning. Raises `TransferError`."""
+        """Run `check_sentinels` on this server, and return its result. Raises `TransferError`."""
         with self.client() as client:
             return check_sentinels(client.options, Address(self.host, self.port))
 
@@ -114,8 +114,8 @@ def import_into_plain_port(
         TransferError: the import is not possible or failed. The source is unchanged.
     """
     primary_node = _preflight(source, target, replace=plan.replace)
-    if warning := source.check_sentinels():
-        report(f"warning: {warning}")
+    if result := source.check_sentinels():
+        report(result)
     with _temporary_replication(source, primary_node):
         _wait_for_sync(primary_node, report)
         if plan.follow is not None:

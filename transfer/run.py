@@ -121,10 +121,10 @@ class Import:
             ClusterError: the source is not responding.
         """
         self._preflight = await run_preflight(self._source, self._target, replace=self._plan.replace)
-        if warning := await trio.to_thread.run_sync(
+        if verdict := await trio.to_thread.run_sync(
             check_sentinels, self._source.options, self._preflight.primaries[0], abandon_on_cancel=True
         ):
-            self._progress.report(f"warning: {warning}")
+            self._progress.report(verdict)
         self._table = await Sink(self._target, self._catalog).command_table()
         plan, engine = self._plan, None
         if plan.tls:

@@ -5,7 +5,9 @@ servers that it monitors, and publishes its own address and the current primary'
 Any client can publish such a message, so no credentials are sent to these addresses.
 """
 
-from collections.abc import Mapping
+import re
+import socket
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import Any, Self
 
@@ -35,7 +37,8 @@ def check_sentinels(options: ClientOptions, primary: Address, *, is_required: bo
         is_required: Whether to fail unless a Sentinel confirms the primary.
 
     Returns:
-        A warning if the result is unknown. Empty if the primary is confirmed or no Sentinel is connected.
+        A line for the user, which starts with `verified`, `not verified` or `warning`. Empty for a node of a
+        cluster.
 
     Raises:
         StaleDataError: the primary has been replaced, or is cut off from a majority of the Sentinels.
@@ -49,17 +52,27 @@ def check_sentinels(options: ClientOptions, primary: Address, *, is_required: bo
             if not (hellos := _receive_hellos(link) if is_standalone else []):
                 if is_required:
                     raise StaleDataError(primary, "no Sentinel is connected to it")
-                return ""
+                return _describe_unmonitored(primary) if is_standalone else ""
         except ResponseError as exc:
-            doubts = [f"its Sentinels, if any, cannot be discovered: {exc}"]
+            hellos, doubts = [], [f"its Sentinels, if any, cannot be discovered: {exc}"]
         else:
             anonymous = attrs.evolve(options, username=None, password=None, database=0)
             doubts = [_query_sentinel(anonymous, each, primary, info) for each in hellos]
     if not all(doubts):
-        return ""
+        return (
+            f"verified: Sentinel {hellos[doubts.index('')].sentinel} confirms that {primary} is the primary"
+        )
     if is_required:
         raise StaleDataError(primary, doubts[0])
-    return f"cannot verify that {primary} is still the primary: {doubts[0]}"
+    _check_announced_primaries(options, primary, hellos)
+    return f"warning: cannot verify that {primary} is still the primary: {doubts[0]}"
+
+
+def _describe_unmonitored(primary: Address) -> str:
+    return (
+        f"not verified: {primary} reports that it is a primary, but no Sentinel is connected to confirm "
+        "that; a failover during a network partition is undetectable"
+    )
 
 
 @attrs.frozen
@@ -124,6 +137,34 @@ def _query_sentinel(options: ClientOptions, hello: _Hello, primary: Address, inf
     if "failover_in_progress" in state["flags"]:
         raise StaleDataError(primary, f"Sentinel {hello.sentinel} is replacing it")
     return ""
+
+
+def _check_announced_primaries(options: ClientOptions, primary: Address, hellos: Sequence[_Hello]) -> None:
+    """Raise `StaleDataError` if a Sentinel that cannot be queried has announced another server as primary."""
+    if not (others := [each for each in hellos if each.primary != primary]):
+        return
+    with closing(Connection.open(primary, options, deadline_ms=clock.monotonic_ms() + TIMEOUT_MS)) as link:
+        [clients] = link.call_many([("CLIENT", "LIST", "TYPE", "PUBSUB")], TIMEOUT_MS)
+    if isinstance(clients, ResponseError):
+        # The server's other addresses are unknown, so the caller's warning applies.
+        return
+    # The Sentinels may reach the same server at another of its addresses.
+    own = [primary]
+    for host, port in re.findall(r" laddr=\[?(\S+?)\]?:(\d+) ", decode(clients)):
+        own.append(resolve_reported_address(primary, host, int(port)))
+    own_endpoints = {endpoint for each in own for endpoint in _resolve(each)}
+    for each in others:
+        if (endpoints := _resolve(each.primary)) and own_endpoints.isdisjoint(endpoints):
+            raise StaleDataError(primary, f"Sentinel {each.sentinel} announces {each.primary} as the primary")
+
+
+def _resolve(address: Address) -> set[tuple[str, int]]:
+    """Return the IP addresses of a host, each with the port; empty if the name cannot be resolved."""
+    try:
+        found = socket.getaddrinfo(address.host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return set()
+    return {(str(socket_address[0]), address.port) for *_kind, socket_address in found}
 
 
 def _call(link: Connection, *args: str) -> Any:

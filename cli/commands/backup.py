@@ -185,4 +185,12 @@ def _write_backup(
         writer.finish(manifest)
     for warning in snapshotter.warnings:
         click.echo(f"warning: {warning}", err=True)
+    if snapshotter.sentinel_result:
+        click.echo(snapshotter.sentinel_result, err=True)
+    if source and snapshotter.is_pycluster_source:
+        click.echo(
+            f"note: only the keyspace at {source} was copied; to include all plain and memcached ports, run "
+            "`backup` without --from on a host of that cluster",
+            err=True,
+        )
     return manifest

@@ -160,13 +160,17 @@ def test_sentinel_must_confirm_a_standalone_primary(start: Start, tmp_path: Path
     arguments = ["backup", str(tmp_path / "backup"), "--from", f"redis://{source}", "--require-sentinel"]
     done = run_command(arguments, timeout_s=60)
     assert (done.returncode, "no Sentinel is connected" in done.stderr) == (1, True)
+    done = run_command(arguments[:-1], timeout_s=60)
+    assert (done.returncode, f"not verified: {source} reports" in done.stderr) == (0, True)
     config.write_text(
         f"bind 127.0.0.1\nport {port}\nsentinel monitor main 127.0.0.1 {address_of(other).port} 1\n"
     )
     command = [require_program("redis-server"), str(config), "--sentinel"]
     with running(command, stdout=subprocess.DEVNULL), ExitStack() as stack:
         wait_until(lambda: other.pubsub_numsub(HELLO_CHANNEL)[0][1] == 1, "the Sentinel's subscription")
-        assert check_sentinels(ClientOptions(), address_of(other), is_required=True) == ""
+        assert check_sentinels(ClientOptions(), address_of(other), is_required=True) == (
+            f"verified: Sentinel 127.0.0.1:{port} confirms that {address_of(other)} is the primary"
+        )
         # A replaced primary keeps the connection of a Sentinel, which is silent in a partition.
         subscription = stack.enter_context(primary.pubsub())
         subscription.subscribe(HELLO_CHANNEL)
@@ -180,6 +184,28 @@ def test_sentinel_must_confirm_a_standalone_primary(start: Start, tmp_path: Path
         wait_until(lambda: primary.publish(HELLO_CHANNEL, hello) > 0 and refusal.done(), "the check")
         with pytest.raises(StaleDataError, match=f"reports that {address_of(other)} is the primary"):
             refusal.result()
+
+
+def test_announcement_of_a_sentinel_that_cannot_be_queried_is_checked(start: Start) -> None:
+    primary = start("--bind", "127.0.0.1", "127.0.0.2")
+    port = address_of(primary).port
+
+    def check(announced: str) -> str:
+        """Check the server at its second address, while a Sentinel is connected to the first."""
+        hello = f"127.0.0.1,{port},{'a' * 40},1,main,{announced},1"
+        with ThreadPoolExecutor(1) as pool:
+            result = pool.submit(check_sentinels, ClientOptions(), Address("127.0.0.2", port))
+            wait_until(lambda: primary.publish(HELLO_CHANNEL, hello) > 0 and result.done(), "the check")
+        return result.result()
+
+    # The server stands in for the Sentinel too, and rejects the query.
+    with primary.pubsub() as subscription:
+        subscription.subscribe(HELLO_CHANNEL)
+        wait_until(lambda: primary.pubsub_numsub(HELLO_CHANNEL)[0][1] == 1, "the subscription")
+        for host in ("127.0.0.1", "127.0.0.2", "localhost"):
+            assert check(f"{host},{port}").startswith("warning: cannot verify")
+        with pytest.raises(StaleDataError, match=f"announces 127.0.0.3:{port} as the primary"):
+            check(f"127.0.0.3,{port}")
 
 
 def test_redis_cluster_primary_must_be_confirmed_by_a_majority(start: Start, tmp_path: Path) -> None:
@@ -249,6 +275,7 @@ def test_backup_needs_only_the_documented_permissions(cluster: LocalCluster, tmp
                 client.execute_command("ACL SETUSER backup on >secret", *rules.split(), *revoked)
         done = run_command(["backup", str(tmp_path / name), "--from", source], timeout_s=60)
         assert done.returncode == status, done.stderr
+        assert ("only the keyspace at" in done.stderr) == (status == 0)
     assert "NOPERM" in done.stderr
     with redis.Redis(*cluster.address) as client:
         # One attempt queries each slot once.

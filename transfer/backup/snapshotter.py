@@ -58,6 +58,8 @@ class Snapshotter:
 
     Attributes:
         warnings: Messages that do not make the backup fail.
+        sentinel_result: The result of `check_sentinels`; empty if the source is not a standalone server.
+        is_pycluster_source: Whether the source is a pycluster cluster, which may have other keyspaces.
     """
 
     def __init__(
@@ -75,6 +77,8 @@ class Snapshotter:
         self._last_error: SourceError | None = None
         self._expected_bytes = 0
         self.warnings: list[str] = []
+        self.sentinel_result = ""
+        self.is_pycluster_source = False
 
     @property
     def copied_bytes(self) -> int:
@@ -94,7 +98,8 @@ class Snapshotter:
         reject_proxy_source(fields)
         has_slots = fields.get("cluster_enabled") == "1"
         verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
-        if self._requires_sentinel or not (has_slots or is_pycluster_node(fields)):
+        self.is_pycluster_source = is_pycluster_node(fields)
+        if self._requires_sentinel or not (has_slots or self.is_pycluster_source):
             self._check_sentinels(client)
         missing, parts, no_progress_ms = ALL_SLOTS, list[Part](), 0
         for attempt in range(ROUNDS_MAX):
@@ -118,8 +123,7 @@ class Snapshotter:
 
     def _check_sentinels(self, client: Cluster[bytes]) -> None:
         primary = verify(client.options, lambda verifier: verifier.primary_of(client.primaries[0]))
-        if warning := check_sentinels(client.options, primary, is_required=self._requires_sentinel):
-            self.warnings.append(warning)
+        self.sentinel_result = check_sentinels(client.options, primary, is_required=self._requires_sentinel)
 
     def _run_round(self, origin: BackupSource, missing: int) -> tuple[list[Part], int]:
         """Try once to copy the `missing` slots. Return the files written and the slots that they fully
