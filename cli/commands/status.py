@@ -216,11 +216,12 @@ def status_text(
         if node.memory_advice
     ]
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
+    problems += [f"{node.name} {node.settings_problem}" for node in report.nodes if node.settings_problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
     problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes or node.unknown_losses]
     problems += [f"lost writes may be unreported, because {each}" for each in report.missing_history]
-    problems += [report.backup_problem] if report.backup_problem else []
+    problems += filter(None, (report.backup_problem, report.password_problem))
     problems += mixed_version_notes(report.versions)
     problems += notes
     if report.all_nodes:

@@ -314,6 +314,7 @@ def up(
         rebuild_state=rebuild_state,
         is_replacement=is_successor,
         assume_yes=yes or lifeline is not None,
+        is_detached=detach,
     )
     config = directory.load_config() if claimed is None else claimed.config
     if _is_stdout_redirected_to(directory.supervisor_log):
@@ -399,7 +400,7 @@ def supervise(
         credentials=client_credentials(config),
         maxclients=int(config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
         origin=claimed.describe_origin(),
-        is_password_ignored=claimed.is_password_ignored,
+        is_password_ignored=claimed.is_password_ignored and claimed.new_password is None,
         is_foreground=not detach,
     )
     try:

@@ -22,7 +22,9 @@ PROXY_NAME = "proxy"
 
 
 def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
-    """Report a missing or hung supervisor, or else the nodes that it has had to restart. Blocks."""
+    """Report a missing or hung supervisor, or else the nodes that have crashed or rejected settings.
+    Blocks.
+    """
     supervisor = host.supervisor
     if supervisor is not None and supervisor.is_suspended():
         return [_supervisor_finding("suspended", _resume_remedy(SUPERVISOR_NAME, supervisor))]
@@ -41,13 +43,33 @@ def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Findi
         return [_supervisor_finding(problem, remedy)]
     except SupervisorError as exc:
         return [_supervisor_finding(str(exc), _replace_supervisor_remedy(supervisor, format_cmd))]
-    return [
+    findings = [
         Finding(
             kind="trouble", where=node.name, problem=node.trouble, remedy=_node_error_remedy(node, format_cmd)
         )
         for node in report.nodes
         if node.trouble
     ]
+    for node in report.nodes:
+        if node.settings_problem:
+            action = "fix the cause and repeat the change, or restart the node"
+            remedy = Remedy(action, format_cmd(f"restart {node.name}"), needs_supervisor=True)
+            findings.append(
+                Finding(
+                    kind="rejected-setting", where=node.name, problem=node.settings_problem, remedy=remedy
+                )
+            )
+    if report.password_problem:
+        action = (
+            f"apply it with `{format_cmd('up --requirepass-file FILE')}`; if it is outdated, correct the "
+            f"start command and run `{format_cmd('restart --rolling')}`"
+        )
+        findings.append(
+            Finding(
+                kind="password", where="this host", problem=report.password_problem, remedy=Remedy(action)
+            )
+        )
+    return findings
 
 
 def check_proxy(host: HostState, format_cmd: CommandFormatter, supervisor: Remedy | None) -> list[Finding]:

@@ -35,13 +35,20 @@ class ApplyResult:
         to_restart: Nodes that need a restart to apply the whole change.
         problems: Messages about nodes that keep their old settings for another reason.
         unapplied_settings: By node id, the settings that were not applied because the node did not respond.
-        settings_rejected: True if a node rejected a setting.
+        sent_settings: By node id, the settings that a responding node has applied or rejected.
+        rejections: By node id, the error for each setting that the node rejected.
     """
 
     to_restart: tuple[NodePlan, ...] = ()
     problems: tuple[str, ...] = ()
     unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
-    settings_rejected: bool = False
+    sent_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    rejections: Mapping[str, Mapping[str, str]] = attrs.field(factory=dict)
+
+    @property
+    def settings_rejected(self) -> bool:
+        """True if a node rejected a setting."""
+        return any(self.rejections.values())
 
 
 def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
@@ -75,7 +82,8 @@ def apply_to_running_nodes(
     to_restart: list[NodePlan] = []
     problems: list[tuple[str, str]] = []
     unapplied_settings: dict[str, Collection[str]] = {}
-    settings_rejected = False
+    sent_settings: dict[str, Collection[str]] = {}
+    rejections: dict[str, dict[str, str]] = {}
     selected_users = users_in_setting_names(dropped)
     # A node receives its listening sockets only at startup.
     ports_changed = {
@@ -101,27 +109,27 @@ def apply_to_running_nodes(
         names = (*changes, *changed_users)
         target = Target.for_local_node(before, plan)
         try:
-            errors = [
-                *_config_set(target, changes),
-                *_change_users(target, lines, after.settings, selected_users),
-            ]
+            errors = _config_set(target, changes)
+            if user_errors := _change_users(target, lines, after.settings, selected_users):
+                errors |= dict.fromkeys(changed_users, "; ".join(dict.fromkeys(user_errors)))
+            busy = next((text for text in errors.values() if text.startswith(_BUSY_ERROR)), "")
         except OSError as exc:
-            errors = [f"{_BUSY_ERROR} {exc}"]
-        if busy := [text for text in errors if text.startswith(_BUSY_ERROR)]:
-            reason = busy[0].removeprefix(_BUSY_ERROR).strip()
-            errors = [f"not responding ({reason}); the settings will be applied once it responds"]
-            unapplied_settings[plan.node_id] = names
-        if (
-            address_changed
-            or plan in ports_changed
-            or any(_IMMUTABLE_CONFIG_ERROR in text for text in errors)
-        ):
+            errors, busy = {}, f"{_BUSY_ERROR} {exc}"
+        if busy:
+            reason = busy.removeprefix(_BUSY_ERROR).strip()
+            problems.append(
+                (plan.name, f"not responding ({reason}); the settings will be applied once it responds")
+            )
+            errors, unapplied_settings[plan.node_id] = {}, names
+        else:
+            sent_settings[plan.node_id] = names
+        rejected = {name: text for name, text in errors.items() if _IMMUTABLE_CONFIG_ERROR not in text}
+        if address_changed or plan in ports_changed or rejected != errors:
             to_restart.append(plan)
-        settings_rejected |= not busy and any(_IMMUTABLE_CONFIG_ERROR not in text for text in errors)
-        problems += [(plan.name, text) for text in errors if _IMMUTABLE_CONFIG_ERROR not in text]
-    return ApplyResult(
-        tuple(to_restart), tuple(group_by_problem(problems, ": ")), unapplied_settings, settings_rejected
-    )
+        rejections[plan.node_id] = rejected
+        problems += [(plan.name, text) for text in dict.fromkeys(rejected.values())]
+    lines_by_problem = tuple(group_by_problem(problems, ": "))
+    return ApplyResult(tuple(to_restart), lines_by_problem, unapplied_settings, sent_settings, rejections)
 
 
 def changed_settings(
@@ -218,10 +226,18 @@ def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) ->
     return (*command[:4], *split_args(apply_user_rules({}, name, rules))[1:])
 
 
-def _config_set(target: Target, changes: Mapping[str, str]) -> list[str]:
-    """Apply settings to a node with one CONFIG SET each, and return the errors. Raises `OSError`."""
+def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
+    """Apply settings to a node with one CONFIG SET each, and return the errors by name. Raises `OSError`."""
+    groups = [[name] for name in changes if not name.startswith("tls-")]
     # TLS settings go in one command, because a certificate and its key must change together.
-    tls = [arg for item in changes.items() if item[0].startswith("tls-") for arg in item]
-    pairs = [item for item in changes.items() if not item[0].startswith("tls-")]
-    replies = execute(target, [("CONFIG", "SET", *args) for args in (*pairs, tls) if args])
-    return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]
+    if tls := [name for name in changes if name.startswith("tls-")]:
+        groups.append(tls)
+    commands = [
+        ("CONFIG", "SET", *(arg for name in names for arg in (name, changes[name]))) for names in groups
+    ]
+    return {
+        name: str(reply)
+        for names, reply in zip(groups, execute(target, commands), strict=True)
+        if isinstance(reply, hiredis.ReplyError)
+        for name in names
+    }

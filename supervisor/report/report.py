@@ -35,6 +35,7 @@ class ProcessReport:
     """A supervised process. `pid` and `usage` are None if it is not running.
 
     `trouble` is the reason why the previous process exited, if that failure may recur.
+    `settings_problem` is as in `NodeReport`.
     """
 
     pid: int | None
@@ -42,6 +43,7 @@ class ProcessReport:
     restarts: int = 0
     usage: Usage | None = None
     trouble: str = ""
+    settings_problem: str = ""
 
 
 @attrs.frozen(kw_only=True)
@@ -66,6 +68,7 @@ class NodeReport:
         memory_problem: Describes why the node refuses writes with OOM, if it does.
         memory_advice: A change that would raise the hit rate, if any.
         link_problem: Describes stalled replication, if any.
+        settings_problem: Describes the committed settings that the node has rejected, if any.
         maxclients: The connection limit; 0 if unknown.
         leads_since_unix_ms: When the node became primary.
         leads_because: Why the node became primary.
@@ -101,6 +104,7 @@ class NodeReport:
     memory_problem: str = ""
     memory_advice: str = ""
     link_problem: str = ""
+    settings_problem: str = ""
     maxclients: int = 0
     leads_since_unix_ms: int | None = None
     leads_because: str = ""
@@ -167,6 +171,7 @@ class ClusterReport:
         versions: The pycluster version of each local process and of each other host, by name.
         hosts_away: The unreachable hosts.
         backup_problem: The error of the last scheduled backup, if it failed.
+        password_problem: Reports a new password that the start of this host could not apply.
         memcached_ports: The ports for memcached clients, except those of the proxy.
         proxy_ports: The ports that the proxy serves.
         proxy: The proxy process; None without proxy ports, and in the supervisor's own report.
@@ -191,6 +196,7 @@ class ClusterReport:
     versions: Mapping[str, str] = attrs.field(factory=dict)
     hosts_away: tuple[str, ...] = ()
     backup_problem: str = ""
+    password_problem: str = ""
     memcached_ports: tuple[MemcachedPort, ...] = ()
     unix_sockets: str = ""
     replication_stalls: tuple[str, ...] = ()
@@ -208,10 +214,10 @@ class ClusterReport:
     def state(self) -> str:
         """The overall health: `ok`, `degraded` or `down`.
 
-        `ok` requires that every node is serving without memory, disk or replication problems, that every slot
-        and plain port accepts writes, that every host is reachable, that every proxy port is served, and that
-        a supervisor is running. `down` means that no node is known to be serving, or that this host has no
-        nodes and its bus is stopped or partitioned. Anything else is `degraded`.
+        `ok` requires that every node is serving without memory, disk, replication or settings problems, that
+        every slot and plain port accepts writes, that every host is reachable, that every proxy port is
+        served, and that a supervisor is running. `down` means that no node is known to be serving, or that
+        this host has no nodes and its bus is stopped or partitioned. Anything else is `degraded`.
         """
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls)
         has_faults |= self.proxy is not None and self.proxy.state != SERVING
@@ -225,7 +231,8 @@ class ClusterReport:
         is_supervised = not self.nodes or (self.supervisor_pid is not None and self.supervisor_answers)
         all_serving = len(serving) == len(self.all_nodes) and not has_faults and is_supervised
         all_healthy = all_serving and not any(
-            node.disk_problem or node.memory_problem or node.link_problem for node in serving
+            node.disk_problem or node.memory_problem or node.link_problem or node.settings_problem
+            for node in serving
         )
         return "ok" if all_healthy and self.is_fully_served else "degraded"
 

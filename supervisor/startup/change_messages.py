@@ -144,6 +144,15 @@ def ignored_password_warning(directory: ClusterDirectory) -> str:
     )
 
 
+def refused_password_error(directory: ClusterDirectory) -> str:
+    """Return the error for a start with a new password that cannot replace the cluster-wide one."""
+    return (
+        "the given password differs from the cluster-wide one, which only a running cluster can change. "
+        f"Nothing was started. Run `{format_command('up --detach', directory.path)}` without a password, and "
+        "then repeat this command"
+    )
+
+
 def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:
     return [f"removed the per-node override of {name} on {nodes}" for name, nodes in names.items()]
 

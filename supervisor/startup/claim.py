@@ -52,6 +52,7 @@ from pycluster.supervisor.startup.change_messages import (
     ignored_password_warning,
     multi_host_advice,
     print_notes,
+    refused_password_error,
 )
 from pycluster.supervisor.startup.checks import (
     check_new_ports,
@@ -78,6 +79,7 @@ class DirectoryClaim:
         applied: The result of applying changed settings to the nodes that were already running.
         initial_files: The initial persistence files that running nodes are writing for the new settings.
         is_password_ignored: `up` was given a password that differs from the cluster-wide one.
+        new_password: That password, unless it is the one that this host has stored from an earlier `up`.
     """
 
     directory: ClusterDirectory
@@ -87,6 +89,7 @@ class DirectoryClaim:
     applied: ApplyResult = attrs.field(factory=ApplyResult)
     initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
     is_password_ignored: bool = False
+    new_password: str | None = attrs.field(default=None, repr=False)
 
     def describe_origin(self) -> str:
         """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
@@ -108,6 +111,7 @@ def claim_directory(
     rebuild_state: bool = False,
     is_replacement: bool = False,
     assume_yes: bool = True,
+    is_detached: bool = False,
 ) -> DirectoryClaim | None:
     """Become the supervisor of a directory by creating a cluster, joining a remote one, or loading the
     existing one.
@@ -117,7 +121,8 @@ def claim_directory(
 
     `is_replacement` means that this process replaces a supervisor and inherits its bus and nodes. If the bus
     and nodes have all exited in the meantime, this process starts nothing. Without `assume_yes`, a user at a
-    terminal must confirm a change that evicts or deletes data.
+    terminal must confirm a change that evicts or deletes data. With `is_detached`, a start fails if it is
+    known not to apply a new password. A service in the foreground always starts.
 
     Raises:
         InputError: the options are invalid for this cluster, or a supervisor is already running.
@@ -141,6 +146,7 @@ def claim_directory(
             rebuild_state=rebuild_state,
             is_replacement=is_replacement,
             assume_yes=assume_yes,
+            is_detached=is_detached,
         )
 
 
@@ -152,6 +158,7 @@ def _claim_existing(
     rebuild_state: bool,
     is_replacement: bool,
     assume_yes: bool,
+    is_detached: bool,
 ) -> DirectoryClaim | None:
     """Implement `claim_directory` for a directory that already contains a cluster."""
     before = directory.load_config()
@@ -165,8 +172,14 @@ def _claim_existing(
     common = before.common
     if allow_running and not is_start:
         before = apply_cluster_wide_options(directory, before, up_options)
+    password = up_options.settings.get("requirepass")
     up_options, is_password_ignored = _without_overridden_password(before, up_options)
-    if is_password_ignored:
+    is_new_password = is_password_ignored and password != before.given.get("requirepass")
+    # Another host may have set this password while this host was down.
+    if is_new_password and is_start and is_detached and not has_other_hosts(directory):
+        raise SupervisorError(refused_password_error(directory))
+    # The supervisor reports a new password once it has the cluster's current settings.
+    if is_password_ignored and not (is_new_password and is_start):
         print_notes([ignored_password_warning(directory)])
     override_notes = describe_overridden_options(before, up_options, common)
     if is_start and USERS in up_options.settings and has_other_hosts(directory):
@@ -201,7 +214,8 @@ def _claim_existing(
                 ]
             )
         claim = _resume_cluster(directory, before, config, lock, up_options)
-        return attrs.evolve(claim, is_password_ignored=is_password_ignored)
+        new_password = password if is_new_password else None
+        return attrs.evolve(claim, is_password_ignored=is_password_ignored, new_password=new_password)
 
 
 def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim:

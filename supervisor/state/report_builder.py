@@ -60,6 +60,7 @@ def build_report(
             state=process.state,
             restarts=process.restarts,
             trouble=process.trouble,
+            settings_problem=process.settings_problem,
             plain_port=plan.plain_port,
             **(attrs.asdict(process.usage) if process.usage else {}),
         )

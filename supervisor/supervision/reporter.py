@@ -3,6 +3,7 @@
 import contextlib
 import os
 
+import attrs
 import trio
 
 from pycluster.supervisor.connections.exchange import ProbeError
@@ -15,6 +16,7 @@ from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.report_builder import build_report
 from pycluster.supervisor.supervision.children import Child, State
 from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
 
 # CPU usage is computed from two samples taken this far apart.
 USAGE_INTERVAL_S = 0.1
@@ -26,9 +28,10 @@ CRASH_REPORT_TTL_MS = 600_000
 class ClusterReporter:
     """Probes the nodes of a process tree and measures their resource usage."""
 
-    def __init__(self, directory: ClusterDirectory, tree: ProcessTree) -> None:
+    def __init__(self, directory: ClusterDirectory, tree: ProcessTree, unapplied: UnappliedSettings) -> None:
         self._directory = directory
         self._tree = tree
+        self._unapplied = unapplied
         self._meter = UsageMeter()
         self._loads = CommandRateMeter()
 
@@ -68,8 +71,9 @@ class ClusterReporter:
                     and each.state is State.SERVING
                     and each.plan.node_id not in node_replies
                 )
-                processes[each.plan.node_id] = _process_report(
-                    each, SILENT if is_unresponsive else str(each.state)
+                processes[each.plan.node_id] = attrs.evolve(
+                    _process_report(each, SILENT if is_unresponsive else str(each.state)),
+                    settings_problem=self._unapplied.describe_rejections(each.plan.node_id),
                 )
         return build_report(
             self._directory.path,

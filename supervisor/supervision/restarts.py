@@ -58,8 +58,8 @@ class NodeRestarter:
 
         Raises:
             InputError: there is no such node.
-            StartError: the node keeps serving because it cannot save data that no other node has, or the node
-                does not come back.
+            StartError: the node keeps serving because it cannot save data that no other node has or because
+                a replica has rejected a setting, or the node does not come back.
         """
         async with self._lock:
             node = self._child_of(self._tree.config.find_node(name))
@@ -104,6 +104,12 @@ class NodeRestarter:
         state, lagging = await self._wait_for_catch_up(
             node, unsynced_peers, "before restarting it", timeout_ms=timeout_ms
         )
+        for each in state.report.nodes if state and not is_forced else ():
+            if each.role == "replica" and each.primary == node.name and each.settings_problem:
+                raise StartError(
+                    f"{node.name} was not restarted, because its replica {each.name} "
+                    f"{each.settings_problem}; restart {each.name} first"
+                )
         if lagging:
             log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
             return True

@@ -58,6 +58,8 @@ from pycluster.supervisor.supervision.secret_rotation import SecretRotation
 from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
 from pycluster.supervisor.supervision.settings_sync import SettingsSync
 from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, start_timeout_s
+from pycluster.supervisor.supervision.unapplied_password import UnappliedPassword
+from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
 
 log = logging.getLogger(__name__)
 
@@ -95,18 +97,22 @@ class SupervisorRun:
         self._restarter = NodeRestarter(directory, self._tree)
         self._membership = Membership(self._tree, self._rebalance_memory)
         self._startup = StartupMonitor(self._tree, self.report)
-        self._reporter = ClusterReporter(directory, self._tree)
+        self._unapplied = UnappliedSettings(self._tree)
+        self._reporter = ClusterReporter(directory, self._tree, self._unapplied)
         self._stop_requested = trio.Event()
         self._serving = False
         self._change_lock = trio.Lock()
         self._secrets = SecretRotation(self._tree, self._change_lock)
-        self._settings_retrier = SettingsRetrier(self._tree, self._restarter.restart_each, self._change_lock)
+        self._settings_retrier = SettingsRetrier(
+            self._tree, self._unapplied, self._restarter.restart_each, self._change_lock
+        )
         self._settings_sync = SettingsSync(self._tree, self._settings_retrier, self._change_lock)
         self._port_changes = PortChanges(self._tree, self._settings_sync)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
         self._stopped = trio.Event()
         self._problems: list[str] = []
         self._is_interrupted = False
+        self._password = UnappliedPassword(claimed.new_password, directory.bus_socket)
         self._token = clock.new_token()
         self.replacement: ReexecCommand | None = None
         """The program that takes over the bus and the nodes after `run` returns; None if they were
@@ -150,7 +156,7 @@ class SupervisorRun:
                 tasks.start_soon(self._resume_change, self._membership.complete_removals)
                 tasks.start_soon(self._restarter.restart_each, self._claimed.applied.to_restart)
                 tasks.start_soon(self._secrets.rotate_weak_secrets)
-                self._settings_retrier.record_pending(self._claimed.applied.unapplied_settings)
+                self._settings_retrier.record(self._claimed.applied)
                 tasks.start_soon(self._settings_retrier.run)
                 tasks.start_soon(self._settings_sync.run)
                 tasks.start_soon(self._backups.run)
@@ -208,6 +214,7 @@ class SupervisorRun:
         unwritten = describe_write_failures(self._directory, files)
         for line in unwritten:
             log.error("%s", line)
+        await self._password.check_at_bus(self._config)
         report = await self.report()
         self._display.show_ready(
             report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
@@ -216,7 +223,9 @@ class SupervisorRun:
             line = json.dumps({"report": report.to_plain()}) + "\n"
             with contextlib.suppress(OSError):
                 os.write(self._lifeline, line.encode())
-        self._on_serving(not (unwritten or self._claimed.applied.settings_rejected))
+        self._on_serving(
+            not (unwritten or self._claimed.applied.settings_rejected or report.password_problem)
+        )
 
     def _on_child_event(self, each: Child, event: ChildEvent) -> None:
         if not self._serving:
@@ -390,7 +399,12 @@ class SupervisorRun:
                 ),
             )
             self._commit_config(after)
-            change = partial(apply_to_running_nodes, self._directory, dropped=request.get("dropped", ()))
+            # A repeated `up` must not succeed without applying what a node has rejected.
+            rejected = {
+                name for plan in before.nodes for name in self._unapplied.rejected_names(plan.node_id)
+            }
+            dropped = [*request.get("dropped", ()), *rejected.intersection(given.settings)]
+            change = partial(apply_to_running_nodes, self._directory, dropped=dropped)
             outcome: ApplyResult | None = None
             if ack_replicas_delta(before, after) > 0:
                 outcome = await trio.to_thread.run_sync(change, before, after)
@@ -417,9 +431,9 @@ class SupervisorRun:
             if outcome is None:
                 # Use the current config, whose memory shares include the new nodes.
                 outcome = await trio.to_thread.run_sync(change, before, self._config)
+            self._settings_retrier.record(outcome)
             failures += await self._restarter.restart_each(outcome.to_restart)
             problems = [*outcome.problems, *failures]
-            self._settings_retrier.record_pending(outcome.unapplied_settings)
             if not outcome.unapplied_settings:
                 problems += await self._settings_retrier.retry_once()
         restarted = 0 if failures else len(outcome.to_restart)
@@ -444,7 +458,7 @@ class SupervisorRun:
         outcome = await trio.to_thread.run_sync(change)
         for problem in outcome.problems:
             log.warning("%s", problem)
-        self._settings_retrier.record_pending(outcome.unapplied_settings)
+        self._settings_retrier.record(outcome)
 
     async def _handle_wait(self, without_pids: object) -> dict[str, Any]:
         if not isinstance(without_pids, list):
@@ -457,4 +471,5 @@ class SupervisorRun:
 
     async def report(self) -> ClusterReport:
         """Return a report on the current state of the cluster."""
-        return await self._reporter.report(measures_usage=self._serving)
+        report = await self._reporter.report(measures_usage=self._serving)
+        return attrs.evolve(report, password_problem=self._password.problem(self._config))

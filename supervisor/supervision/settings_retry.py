@@ -6,10 +6,10 @@ from functools import partial
 
 import trio
 
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.provisioning.live_settings import ApplyResult, apply_to_running_nodes
 from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
 
 log = logging.getLogger(__name__)
 
@@ -18,11 +18,11 @@ RETRY_DELAY_S = 0.5
 
 
 class SettingsRetrier:
-    """Tracks and retries the settings that running nodes have not applied. A restarted node gets them at
-    startup.
+    """Retries the settings that running nodes have missed.
 
     Args:
         tree: The cluster's processes.
+        unapplied: The settings that nodes lack.
         restart_each: Restarts nodes, for settings that are only read at startup.
         change_lock: The lock that is held while settings change.
     """
@@ -30,6 +30,7 @@ class SettingsRetrier:
     def __init__(
         self,
         tree: ProcessTree,
+        unapplied: UnappliedSettings,
         restart_each: Callable[[Sequence[NodePlan]], Awaitable[list[str]]],
         change_lock: trio.Lock,
     ) -> None:
@@ -37,56 +38,43 @@ class SettingsRetrier:
         self._tree = tree
         self._restart_each = restart_each
         self._change_lock = change_lock
-        self._pending: dict[tuple[str, ProcessIdentity], frozenset[str]] = {}
+        self.unapplied = unapplied
         self._has_pending = trio.Event()
 
-    def record_pending(self, missed: Mapping[str, Iterable[str]]) -> None:
-        """Record, by node id, the names of the settings that each node's current process has not applied."""
-        for each in self._tree.nodes:
-            if each.plan and each.identity and (names := missed.get(each.plan.node_id)):
-                process = (each.plan.node_id, each.identity)
-                self._pending[process] = self._pending.get(process, frozenset()) | set(names)
-        if self._pending:
+    def record(self, outcome: ApplyResult) -> None:
+        """Record the result of an attempt to apply settings, and retry the nodes that missed them."""
+        self.unapplied.record(outcome)
+        if outcome.unapplied_settings:
             self._has_pending.set()
 
-    def pending_names(self, node_id: str) -> frozenset[str]:
-        """Return the names of the settings that a node's current process has not applied."""
-        for each in self._tree.nodes:
-            if each.plan and each.identity and each.plan.node_id == node_id:
-                return self._pending.get((node_id, each.identity), frozenset())
-        return frozenset()
-
-    def record_applied(self, node_id: str, names: Iterable[str]) -> None:
-        """Record that a node has applied pending settings by itself. The caller must hold the lock."""
-        for process in [each for each in self._pending if each[0] == node_id]:
-            self._pending[process] -= set(names)
+    def record_pending(self, missed: Mapping[str, Iterable[str]]) -> None:
+        """Retry these settings, which are given by node id."""
+        self.unapplied.record_pending(missed)
+        self._has_pending.set()
 
     async def run(self) -> None:
         """Retry the pending settings until cancelled."""
         while True:
-            await self._has_pending.wait()
-            await trio.sleep(RETRY_DELAY_S)
+            # The first round retries the settings that the previous supervisor has left.
             async with self._change_lock:
+                self._has_pending = trio.Event()
                 for line in await self.retry_once():
                     log.info("%s", line)
+            await self._has_pending.wait()
+            await trio.sleep(RETRY_DELAY_S)
 
     async def retry_once(self) -> list[str]:
         """Retry each node with pending settings once, and return the resulting messages. The caller must hold
         the lock.
         """
-        running = {(each.plan.node_id, each.identity) for each in self._tree.nodes if each.plan}
-        self._pending = {each: names for each, names in self._pending.items() if names and each in running}
-        self._has_pending = trio.Event()
         lines: list[str] = []
         for each in self._tree.nodes:
-            if each.plan is None or each.identity is None:
-                continue
-            process = (each.plan.node_id, each.identity)
-            if names := self._pending.get(process):
+            if each.plan and (names := self.unapplied.pending_names(each.plan.node_id)):
                 outcome = await self._apply(each.plan, names)
-                del self._pending[process]
-                self.record_pending(outcome.unapplied_settings)
                 if not outcome.unapplied_settings:
+                    self.unapplied.discard(each.plan.node_id, names)
+                self.record(outcome)
+                if not (outcome.unapplied_settings or outcome.settings_rejected):
                     lines.append(f"{each.name} has applied its pending settings")
                 lines += [*outcome.problems, *await self._restart_each(outcome.to_restart)]
         return lines

@@ -86,11 +86,18 @@ class SettingsSync:
         """
         with trio.move_on_after(APPLY_TIMEOUT_S):
             await self.wait_for_version(since + 1)
-            lagging = [
-                plan.name
+            missed = [
+                plan
                 for plan in self._tree.config.nodes
-                if self._missed_versions.get(plan.node_id, -1) > since and self.pending_names(plan.node_id)
+                if self._missed_versions.get(plan.node_id, -1) > since
             ]
+            if rejections := [
+                f"{plan.name} {text}"
+                for plan in missed
+                if (text := self._retrier.unapplied.describe_rejections(plan.node_id))
+            ]:
+                return "; ".join(rejections), True
+            lagging = [plan.name for plan in missed if self.pending_names(plan.node_id)]
             if not (lagging or self._settings_rejected):
                 return "", False
             problems = self._problems or [f"{', '.join(lagging)}: the change is still pending"]
@@ -101,13 +108,13 @@ class SettingsSync:
 
     def pending_names(self, node_id: str) -> frozenset[str]:
         """Return the settings and users (`user NAME`) that a running node has not applied."""
-        return self._retrier.pending_names(node_id)
+        return self._retrier.unapplied.pending_names(node_id)
 
     async def record_applied(self, node_id: str, names: Collection[str], version: int) -> None:
         """Record that a node has itself applied its pending settings, with their values at `version`."""
         async with self._change_lock:
             if version == self._version:
-                self._retrier.record_applied(node_id, names)
+                self._retrier.unapplied.discard(node_id, names)
             else:
                 # The node may have overwritten newer values.
                 self._missed_versions[node_id] = self._version
@@ -164,6 +171,8 @@ class SettingsSync:
             await trio.to_thread.run_sync(self._drop_node_overrides, after, names)
             change = partial(apply_to_running_nodes, self._directory, before, after, dropped=names)
             outcome = await trio.to_thread.run_sync(change)
+            self._retrier.record(outcome)
+            self._missed_versions |= dict.fromkeys(outcome.unapplied_settings, version)
             start_files = partial(start_initial_files, self._directory, before, after, dropped=names)
             await trio.to_thread.run_sync(start_files)
             await trio.to_thread.run_sync(self._directory.write_config, after)
@@ -172,8 +181,6 @@ class SettingsSync:
             raise
         with trio.move_on_after(PROXY_TIMEOUT_S):
             await self._tree.proxy.wait_applied()
-        self._retrier.record_pending(outcome.unapplied_settings)
-        self._missed_versions |= dict.fromkeys(outcome.unapplied_settings, version)
         for problem in outcome.problems:
             log.warning("%s", problem)
         self._settings_rejected = outcome.settings_rejected

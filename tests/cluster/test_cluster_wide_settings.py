@@ -2,21 +2,27 @@
 
 import json
 import os
+import resource
 import signal
+import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
-from support.command_line import CommandLine
+from support.command_line import CommandLine, pycluster
+from support.processes import running
 from support.retries import NO_RETRY
 from support.waiting import wait_until
 
+from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 Up = Callable[..., int]
 MIB = 2**20
+CAP_SYS_RESOURCE = 24
 
 
 def _node(port: int, **options: Any) -> Any:
@@ -231,19 +237,81 @@ def test_default_user_password_applies_to_all_nodes(up: Up, command_line: Comman
             _node(each, retry=NO_RETRY).ping()
         assert _node(each, password="secret").ping()
     assert {node["state"] for node in command_line.complete_status()["nodes"]} == {"serving"}
-    # `up` changes the cluster-wide password of a running cluster, but only warns when it starts one.
     command_line.succeed("up", "--requirepass", "other")
     command_line.succeed("restart", str(port))
     for each in (port, port + 1):
         assert _node(each, password="other").acl_users() == ["default"]
+
+
+def test_start_does_not_succeed_with_a_password_that_it_cannot_apply(command_line: CommandLine) -> None:
+    port = find_free_port_range(1)
+    start = ("up", "--detach", "--requirepass")
+    command_line.succeed(*start, "original", "--nodes", "1", "--replicas", "0", "--port", str(port))
+    command_line.succeed("acl", "set", "default", "resetpass", ">current")
     command_line.succeed("down")
-    started = command_line.run("up", "--detach", "--requirepass", "secret")
+    assert "Nothing was started" in _expect_error(command_line, *start, "new", status=1)
+    assert not adoption.is_up(command_line.directory, command_line.config)
+    # A start script that still passes the original password keeps working.
+    started = command_line.run(*start, "original")
     assert (started.returncode, "the password was NOT changed" in started.stderr) == (0, True)
-    assert "up --requirepass-file FILE" in started.stderr
     assert "password  NOT changed" in started.stdout
-    assert _node(port, password="other").ping()
-    assert "NOT changed" not in command_line.run("up", "--detach", "--requirepass", "secret").stderr
-    assert _node(port, password="secret").ping()
+    assert _node(port, password="current").ping()
+    assert not command_line.status()["password_problem"]
+    command_line.succeed("down")
+    # A service starts with any password, and the mismatch is reported until it is resolved.
+    service = [*pycluster(), "up", "--dir", str(command_line.path), "--requirepass", "new"]
+    with running(service, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
+        wait_until(lambda: command_line.run("status").returncode == 0, "the start")
+        assert _node(port, password="current").ping()
+        assert "is not in effect" in command_line.succeed("status")
+        done = command_line.run("doctor")
+        assert (done.returncode, "is not in effect" in done.stdout) == (1, True)
+        command_line.succeed("up", "--requirepass", "new")
+        assert _node(port, password="new").ping()
+        assert not command_line.status()["password_problem"]
+        command_line.succeed("down")
+
+
+def _can_raise_hard_limits() -> bool:
+    capabilities = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
+    return bool(int(capabilities, 16) >> CAP_SYS_RESOURCE & 1)
+
+
+@pytest.mark.skipif(_can_raise_hard_limits(), reason="the node would raise its open file limit")
+def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandLine) -> None:
+    port = find_free_port_range(2)
+    command_line.succeed(
+        *("up", "--detach", "--nodes", "2", "--replicas", "1", "--port", str(port)),
+        *("--cluster-node-timeout", "600000"),
+    )
+    # This change also runs a round of retries, which must not disable the later ones.
+    command_line.succeed("up", "--maxclients", "100")
+    primary, replica = sorted(
+        command_line.complete_status()["nodes"], key=lambda node: node["role"] != "primary"
+    )
+    os.kill(replica["pid"], signal.SIGSTOP)
+    try:
+        command_line.succeed("config", "set", "maxclients", "500")
+        resource.prlimit(replica["pid"], resource.RLIMIT_NOFILE, (200, 200))
+    finally:
+        os.kill(replica["pid"], signal.SIGCONT)
+    problem = f"{replica['name']} rejected the new value of maxclients"
+
+    def is_reported() -> bool:
+        done = command_line.run("status")
+        return done.returncode == 1 and problem in done.stdout
+
+    wait_until(is_reported, "the retry")
+    command_line.kill_supervisor()
+    command_line.succeed("up", "--detach")
+    wait_until(is_reported, "the next supervisor's retry")
+    done = command_line.run("doctor")
+    assert (done.returncode, "rejected the new value of maxclients" in done.stdout) == (1, True)
+    done = command_line.run("restart", primary["name"])
+    assert (done.returncode, problem in done.stderr) == (1, True)
+    command_line.succeed("config", "set", "maxclients", "60")
+    assert _value(replica["port"], "maxclients") == "60"
+    assert not any(node["settings_problem"] for node in command_line.status()["nodes"])
 
 
 def test_cli_and_doctor_follow_changes_at_a_proxy_port(command_line: CommandLine) -> None:

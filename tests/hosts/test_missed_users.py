@@ -75,6 +75,21 @@ def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:
     return has_data
 
 
+def test_start_succeeds_only_with_the_password_of_the_cluster(hosts: tuple[Host, ...]) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one")
+    second.join(first)
+    first.cli.succeed("up", "--requirepass", "two")
+    second.cli.succeed("down")
+    wait_until(
+        lambda: first.cli.run("up", "--requirepass", "three").returncode == 0,
+        "the host to be detected as down",
+    )
+    started = second.cli.run("up", "--detach", "--requirepass", "four")
+    assert (started.returncode, "password  NOT changed" in started.stdout) == (1, True), started.stderr
+    assert not Session(second, "four").is_authenticated
+
+
 def test_partitioned_host_closes_sessions_of_changed_users_when_it_reconnects(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:
