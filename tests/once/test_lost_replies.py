@@ -9,6 +9,7 @@ import redis
 from client_servers.cutting_proxy import CuttingProxy
 from client_servers.scripted import ScriptedServer
 from client_servers.shells import SHELLS, run
+from client_servers.timeouts import long_default_timeouts  # noqa: F401
 from support.accelerator import both_implementations
 from support.waiting import wait_until
 

@@ -3,6 +3,7 @@ from collections.abc import Iterator
 import pytest
 import redis
 from client_servers.shells import SHELLS
+from client_servers.timeouts import long_default_timeouts, long_holder_timeout, restore_outage_budget  # noqa: F401
 from client_servers.valkey import ValkeyCluster, send_command
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster

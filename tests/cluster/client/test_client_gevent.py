@@ -14,7 +14,7 @@ from gevent.pool import Pool
 from pycluster.client import Cluster, DeadlineExceededError
 from pycluster.client.patterns import Lock
 
-cluster = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30)
+cluster = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30, connect_timeout_s=30)
 cluster.delete("green:jobs", "green:count")
 
 # The RPUSH below would never run if BLPOP blocked the other greenlets.

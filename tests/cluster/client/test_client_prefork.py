@@ -16,7 +16,7 @@ APPLICATION = """
 import os
 from pycluster.client import Cluster
 
-client = Cluster({host!r}, {port})
+client = Cluster({host!r}, {port}, timeout_s=30, connect_timeout_s=30)
 client.set("made", "before the fork")
 
 def app(environ, start):

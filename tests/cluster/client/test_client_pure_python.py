@@ -9,7 +9,8 @@ from support.accelerator import native_module
 
 def test_environment_variable_selects_pure_python(pycluster_cluster):
     script = (
-        "import sys; from pycluster.client import Cluster; client = Cluster(sys.argv[1], int(sys.argv[2]))\n"
+        "import sys; from pycluster.client import Cluster\n"
+        "client = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30, connect_timeout_s=30)\n"
         "print(client.pipeline().set('pure', 1).incr('pure').execute(), client.mget('pure', 'pure:absent'))\n"
         "print(client.delete('pure'), 'pycluster.client.protocol.accelerator._native' in sys.modules)"
     )

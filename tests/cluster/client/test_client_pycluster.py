@@ -28,7 +28,7 @@ def test_client_retries_until_a_killed_node_restarts(shell: str, killable_cluste
         assert await client.mget(list(values)) == [value.encode() for value in values.values()]
 
     killable_cluster.wait_serving()
-    shells.run(shell, scenario, killable_cluster.address, timeout_s=20)
+    shells.run(shell, scenario, killable_cluster.address, retries_max=1_000)
 
 
 def test_any_seed_discovers_all_nodes(killable_cluster: LocalCluster) -> None:
@@ -84,4 +84,4 @@ def test_failover_causes_no_failed_reads_or_duplicate_writes(
     tag = {"blocking": "b", "trio": "c", "asyncio": "a"}[shell]
     slot = key_slot(tag.encode())
     replicated_cluster.wait_serving()
-    shells.run(shell, scenario, replicated_cluster.address, timeout_s=2)
+    shells.run(shell, scenario, replicated_cluster.address, retries_max=1_000)

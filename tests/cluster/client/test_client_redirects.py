@@ -90,7 +90,7 @@ def test_multi_key_command_is_retried_on_tryagain_during_migration(
             timer.join()
         await client.delete(f"{tag}a", f"{tag}b")
 
-    shells.run(shell, scenario, valkey_cluster.address)
+    shells.run(shell, scenario, valkey_cluster.address, retries_max=1_000)
 
 
 def test_client_follows_a_failover_to_the_promoted_replica(shell: str, valkey_cluster: ValkeyCluster) -> None:
@@ -135,7 +135,7 @@ def test_client_retries_through_a_brief_server_outage(shell: str) -> None:
         timer.join()
 
     with StandaloneValkey() as standalone:
-        shells.run(shell, scenario, standalone.address)
+        shells.run(shell, scenario, standalone.address, retries_max=1_000)
 
 
 def test_threads_sharing_a_client_lose_no_writes_during_slot_migration(valkey_cluster: ValkeyCluster) -> None:

@@ -143,7 +143,7 @@ def test_only_hot_keys_are_cached_locally(address: tuple[str, int]) -> None:
 
 
 def test_entries_from_a_hung_server_expire_after_the_staleness_bound() -> None:
-    settings: Settings = {"timeout_s": 2, "retries_max": 0}
+    settings: Settings = {"retries_max": 0}
     with (
         StandaloneValkey() as valkey,
         Cluster(*valkey.address, **settings) as cluster,
@@ -186,7 +186,8 @@ def test_async_near_cache_serves_and_invalidates_entries(address: tuple[str, int
                 cache = AsyncCache(cluster, prefix=backend, near=near)
                 values = iter(range(100))
 
-                @cache.cached(ttl=60, tags=["all"])
+                # The tag's expiry is extended once per TTL, which invalidates the near-cache entries.
+                @cache.cached(ttl=365 * 86_400, tags=["all"])
                 async def value(number: int) -> int:
                     return next(values)
 

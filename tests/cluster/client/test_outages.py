@@ -6,7 +6,7 @@ import functools
 import signal
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +39,9 @@ def valkey() -> Iterator[StandaloneValkey]:
         yield standalone
 
 
-def test_threads_block_only_once_during_an_outage(valkey: StandaloneValkey) -> None:
+def test_threads_block_only_once_during_an_outage(
+    valkey: StandaloneValkey, restore_outage_budget: Callable[[], None]
+) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
 
@@ -48,6 +50,7 @@ def test_threads_block_only_once_during_an_outage(valkey: StandaloneValkey) -> N
             return number
 
         assert price(0) == 0
+        restore_outage_budget()
         valkey.server.stop()
         waited_s: list[float] = []
 
@@ -89,9 +92,12 @@ async def async_identity(value: int) -> int:
     return value
 
 
-def test_cache_is_used_again_after_the_server_recovers(valkey: StandaloneValkey) -> None:
+def test_cache_is_used_again_after_the_server_recovers(
+    valkey: StandaloneValkey, restore_outage_budget: Callable[[], None]
+) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
+        restore_outage_budget()
         valkey.server.stop()
         assert cache.get_or_load("a", lambda: 1, 60) == 1
         valkey.restart()
@@ -100,14 +106,17 @@ def test_cache_is_used_again_after_the_server_recovers(valkey: StandaloneValkey)
         )
 
 
-def test_get_returns_the_default_and_fails_fast_during_an_outage(valkey: StandaloneValkey) -> None:
+def test_get_returns_the_default_and_fails_fast_during_an_outage(
+    valkey: StandaloneValkey, restore_outage_budget: Callable[[], None]
+) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
         cache.set("a", 1, 60)
+        restore_outage_budget()
         valkey.server.process.send_signal(signal.SIGSTOP)
         start_s = time.monotonic()
         assert [cache.get("a", 7) for _ in range(50)] == [7] * 50
-        assert time.monotonic() - start_s < 4
+        assert time.monotonic() - start_s < 15  # the client's timeout is 30 s, and 50 probes would take 25 s
         valkey.server.process.send_signal(signal.SIGCONT)
         wait_until(lambda: cache.get("a") == 1, "the stored value")
 

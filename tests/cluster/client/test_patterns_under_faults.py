@@ -35,6 +35,7 @@ class Workload:
 
     cluster: Cluster[bytes]
     near: NearCache
+    lock_ttl_s: float = 10
     done: Counter[str] = attrs.field(factory=Counter)
     errors: list[str] = attrs.field(factory=list)
     tokens: list[int] = attrs.field(factory=list)
@@ -89,7 +90,7 @@ class Workload:
 
     def _lock(self) -> None:
         try:
-            with Lock(self.cluster, "faults-lock", ttl=1, wait=5) as held:
+            with Lock(self.cluster, "faults-lock", ttl=self.lock_ttl_s, wait=5) as held:
                 self.tokens.append(held.token)
         except LockError:
             self.done["locks lost or late"] += 1
@@ -113,6 +114,11 @@ class Workload:
         self.done["change"] = number
 
 
+@pytest.fixture(autouse=True)
+def _real_outage_budget(restore_outage_budget: Callable[[], None]) -> None:
+    restore_outage_budget()
+
+
 @pytest.fixture
 def local_cluster() -> Iterator[LocalCluster]:
     with LocalCluster(nodes=6, replicas=1) as cluster:
@@ -124,7 +130,7 @@ def test_patterns_stay_correct_while_primaries_are_killed(local_cluster: LocalCl
         Cluster(*local_cluster.address, timeout_s=5) as cluster,
         NearCache(cluster, hot_reads=0, bound=0.5) as near,
     ):
-        work = Workload(cluster, near)
+        work = Workload(cluster, near, lock_ttl_s=1)  # a failover can lose a release
 
         def kill() -> None:
             for key in BUSY_KEYS:

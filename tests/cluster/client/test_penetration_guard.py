@@ -403,7 +403,7 @@ def test_slot_that_returns_to_the_sealing_primary_fails_open() -> None:
         assert not shop.loads(2)
 
 
-def test_failover_and_outage_fail_open() -> None:
+def test_failover_and_outage_fail_open(restore_outage_budget: Callable[[], None]) -> None:
     with LocalCluster(nodes=2, replicas=1) as cluster, Cluster(*cluster.address) as client:
         shop = Shop(client)
         assert shop.guard.rebuild(lambda: [1])
@@ -417,6 +417,7 @@ def test_failover_and_outage_fail_open() -> None:
         assert (shop.loads(2), shop.guard.is_ready()) == (True, False)
         assert shop.guard.rebuild(lambda: [1])
         wait_until(lambda: not shop.loads(2), "the circuit breaker to close")
+        restore_outage_budget()
         cluster.stop()
         assert shop.loads(2)
 

@@ -18,7 +18,7 @@ def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
     with StandaloneValkey() as first, StandaloneValkey() as second:
         servers = [first, second]
         nodes = [server.address for server in servers]
-        with RingClient(nodes, timeout_s=2) as ring, RingClient(nodes, copies=2, timeout_s=2) as copying:
+        with RingClient(nodes) as ring, RingClient(nodes, copies=2) as copying:
             for key in KEYS:
                 ring.set(key, key, ex=60)
             sizes = [

@@ -103,7 +103,7 @@ async def run_actions(todo: list[tuple[str, int]]) -> None:
 
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(listener.serve, server.serve)
-        async with AsyncCluster(HOST, port, timeout_s=60) as client:
+        async with AsyncCluster(HOST, port, timeout_s=60, connect_timeout_s=30) as client:
             begin("command", 1)
             begin("pipeline", 1)
             await finish()
