@@ -101,6 +101,7 @@ def test_documented_acl_allows_connecting(shop: RestrictedUser) -> None:
 
 
 @with_acl_for("Cache")
+@pytest.mark.usefixtures("long_holder_timeout")
 def test_documented_acl_allows_waiting_for_a_concurrent_cache_load(shop: RestrictedUser) -> None:
     one, other = (Cache(shop.client(), prefix="shop:") for _ in range(2))
     for key in ("plain", "{tag}", "odd{"):

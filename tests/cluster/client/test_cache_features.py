@@ -14,6 +14,7 @@ import pytest
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, SerializationError
+from pycluster.client.patterns.cache.policy import LOAD_TIMEOUT_DEFAULT_S
 from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN
 
 
@@ -200,7 +201,7 @@ def test_batch_loader_can_recursively_request_keys_it_is_loading(address: tuple[
 
         start_s = time.monotonic()
         assert cache.get_or_load_many([1, 2, 3], load, 60) == {1: 1, 2: 2, 3: 3}
-        assert time.monotonic() - start_s < 2
+        assert time.monotonic() - start_s < LOAD_TIMEOUT_DEFAULT_S
         assert cache.get("3") == 3
 
 

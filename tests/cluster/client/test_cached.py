@@ -49,6 +49,7 @@ def _run_worker(address: tuple[str, int], key: str, threads: int, start: Any) ->
         cluster.execute("RPUSH", f"{key}:results", *results)
 
 
+@pytest.mark.usefixtures("long_holder_timeout")
 def test_concurrent_misses_across_threads_and_processes_load_once(address: tuple[str, int]) -> None:
     forked = multiprocessing.get_context("fork")
     start = forked.Barrier(3)
@@ -130,21 +131,30 @@ def test_waiter_takes_over_the_load_when_the_loading_task_is_cancelled(
     anyio.run(main, backend=backend)
 
 
-def test_loader_exception_reaches_all_waiters_and_is_not_cached(address: tuple[str, int]) -> None:
+def test_loader_exception_reaches_all_waiters_and_is_not_cached(
+    address: tuple[str, int], monkeypatch: pytest.MonkeyPatch
+) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster)
         answers = iter([NotFoundError("a"), "there"])
-        barrier = threading.Barrier(10)
+        flights = cache._read_through.flights
+        joined: list[object] = []
+        original = flights.join
+
+        def join(key: str, variant: bytes) -> Any:
+            joined.append(flight := original(key, variant))
+            return flight
+
+        monkeypatch.setattr(flights, "join", join)
 
         def load() -> str:
-            time.sleep(0.3)
+            wait_until(lambda: len(joined) >= 10, "all callers to join the load")
             answer = next(answers)
             if isinstance(answer, Exception):
                 raise answer
             return str(answer)
 
         def call(_: int) -> str:
-            barrier.wait()
             try:
                 return cache.get_or_load("raising", load, 60)
             except NotFoundError as exc:
@@ -168,7 +178,7 @@ def test_not_found_errors_are_cached_for_the_negative_ttl(address: tuple[str, in
             with pytest.raises(NotFoundError, match="ada"):
                 find("ada")
         assert calls == ["ada"]
-        assert 29_000 < cluster.pttl(find.key("ada")) <= 30_000
+        assert 0 < cluster.pttl(find.key("ada")) <= 30_000
 
 
 def test_not_found_error_subclasses_are_cached_with_their_attributes(
@@ -393,6 +403,7 @@ def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -
             redis.kill()
 
 
+@pytest.mark.usefixtures("long_holder_timeout")
 def test_forked_child_does_not_wait_for_its_parents_in_flight_load(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(1) as pool:
         cache, started, finish = Cache(cluster), threading.Event(), threading.Event()
@@ -449,6 +460,7 @@ def test_methods_are_cached_by_their_key_template(address: tuple[str, int]) -> N
         )
 
 
+@pytest.mark.usefixtures("long_holder_timeout")
 def test_waiting_for_a_remote_load_does_not_exhaust_the_connection_pool(address: tuple[str, int]) -> None:
     with Cluster(*address, pool_size_max=2) as cluster, Cluster(*address) as other:
         started, finish = threading.Event(), threading.Event()

@@ -13,7 +13,8 @@ from typing import Any
 
 import anyio
 import pytest
-from client_servers.valkey import ValkeyCluster
+from client_servers.valkey import ValkeyCluster, send_command
+from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
@@ -46,8 +47,12 @@ def test_result_is_cached_even_if_loading_exceeds_load_timeout(address: tuple[st
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 def test_async_result_is_cached_even_if_loading_exceeds_load_timeout(
-    address: tuple[str, int], backend: str
+    address: tuple[str, int], backend: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # Postpone only the cancellation at twice the load timeout, which a stall could otherwise reach.
+    original = anyio.move_on_after
+    monkeypatch.setattr(anyio, "move_on_after", lambda delay_s: original(60 if delay_s == 0.4 else delay_s))
+
     async def main() -> None:
         async with AsyncCluster(*address) as cluster:
             calls = []
@@ -76,6 +81,18 @@ def _in_processes(count: int, work: Callable[[Any], None]) -> list[Any]:
     return found
 
 
+def _cache_with_long_waits(cluster: Cluster[bytes]) -> Cache:
+    """Return a cache whose waiters stay in one blocking command, where `_wait_for_waiters` counts them."""
+    cache = Cache(cluster)
+    cache._read_through.load_locks._wait_slice_s = 60
+    return cache
+
+
+def _wait_for_waiters(cluster: Cluster[bytes], key: str, count: int) -> None:
+    node, line = cluster.primary_of(key), b"blocked_clients:%d" % count
+    wait_until(lambda: line in send_command(node, "INFO", "clients").split(), "the other processes to wait")
+
+
 def test_load_lock_is_renewed_while_the_loader_runs(valkey_cluster: ValkeyCluster) -> None:
     """The load takes longer than `HOLDER_TIMEOUT_MS`, after which waiters consider a silent holder dead."""
     with Cluster(*valkey_cluster.address) as cluster:
@@ -91,20 +108,19 @@ def test_load_lock_is_renewed_while_the_loader_runs(valkey_cluster: ValkeyCluste
         )
 
 
+@pytest.mark.usefixtures("long_holder_timeout")
 def test_loader_exception_is_raised_in_waiting_processes(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cluster.delete("raising", "raising:calls")
-        barrier = FORKED.Barrier(4)
 
         def load() -> int:
             cluster.incr("raising:calls")
-            time.sleep(0.5)
+            _wait_for_waiters(cluster, "raising", 3)
             raise NoReportError("ada", code=7)
 
         def work(results: Any) -> None:
-            barrier.wait()
             try:
-                Cache(cluster).get_or_load("raising", load, 60)
+                _cache_with_long_waits(cluster).get_or_load("raising", load, 60)
             except NoReportError as exc:
                 results.put((str(exc), exc.code))
 
@@ -136,18 +152,17 @@ def test_waiter_takes_over_from_a_killed_loader_before_load_timeout(valkey_clust
         os.close(writing)
 
 
+@pytest.mark.usefixtures("long_holder_timeout")
 def test_uncached_result_is_still_shared_with_all_waiters(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cluster.delete("none", "none:calls")
-        barrier = FORKED.Barrier(4)
 
         def load() -> None:
             cluster.incr("none:calls")
-            time.sleep(0.5)
+            _wait_for_waiters(cluster, "none", 3)
 
         def work(results: Any) -> None:
-            barrier.wait()
-            results.put(Cache(cluster).get_or_load("none", load, 60, absent_ttl=0))
+            results.put(_cache_with_long_waits(cluster).get_or_load("none", load, 60, absent_ttl=0))
 
         assert _in_processes(4, work) == [None] * 4
         assert (cluster.get("none:calls"), cluster.exists("none")) == (b"1", 0)
