@@ -129,7 +129,8 @@ HASHES: Final[list[Idiom]] = [
     lambda r: [
         r.hexpire("h", 100, "a", "none"),
         r.hexpire("h", SOON, "b", nx=True),
-        r.httl("h", "a", "b", "none"),
+        # Round up to 50 seconds, because the TTLs count down between the calls.
+        [ttl if ttl < 0 else ttl + -ttl % 50 for ttl in r.httl("h", "a", "b", "none")],
     ],
     lambda r: [
         r.hpexpire("h", 10**6, "a"),

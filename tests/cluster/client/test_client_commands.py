@@ -63,7 +63,7 @@ def test_key_commands_return_their_documented_results(shell: str, address: tuple
         assert await client.object_encoding(key) == "int"
         assert await client.expire(key, 500, "XX") is False
         assert await client.pexpire(key, 500_000) is True
-        assert 499_000 < await client.pttl(key) <= 500_000
+        assert 440_000 < await client.pttl(key) <= 500_000
         unix_s = int(time.time()) + 900
         assert await client.expireat(key, unix_s, "GT") is True
         assert await client.expiretime(key) == unix_s

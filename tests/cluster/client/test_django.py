@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import gc
 import hashlib
 import pickle
 import random
@@ -48,6 +49,11 @@ def url(address: tuple[str, int]) -> str:
     return f"redis://{address[0]}:{address[1]}"
 
 
+def about(ttl_s: int) -> object:
+    """Match a TTL that was set to `ttl_s` at most 20 seconds ago."""
+    return pytest.approx(ttl_s - 10, abs=10)
+
+
 def test_basic_operations_follow_the_django_cache_api(cache: ClusterCache) -> None:
     today = {"day": datetime.date.today(), "sizes": (1, 2)}
     cache.set("a", today)
@@ -72,13 +78,18 @@ def test_timeout_and_touch_set_the_ttl(cache: ClusterCache) -> None:
     cache.set("default", 1)
     cache.set("forever", bytes(3_000_000), timeout=None)
     cache.set("odd", "a", timeout=59.8)
-    assert [cache.ttl(key) for key in ("default", "forever", "odd", "missing")] == [300, None, 60, 0]
+    before_ms, ttl, after_ms = cache.pttl("odd"), cache.ttl("odd"), cache.pttl("odd")
+    assert before_ms is not None
+    assert after_ms is not None
+    assert 40_000 < before_ms <= 59_800
+    assert ttl in range((after_ms + 500) // 1_000, (before_ms + 500) // 1_000 + 1)
+    assert [cache.ttl(key) for key in ("default", "forever", "missing")] == [about(300), None, 0]
     assert [cache.touch("forever", 50), cache.touch("default", None), cache.touch("missing")] == [
         True,
         True,
         False,
     ]
-    assert [cache.ttl("forever"), cache.ttl("default")] == [50, None]
+    assert [cache.ttl("forever"), cache.ttl("default")] == [about(50), None]
     assert cache.touch("default", None)
     for timeout in (0, -1):
         cache.set("default", 1, timeout=timeout)
@@ -87,7 +98,7 @@ def test_timeout_and_touch_set_the_ttl(cache: ClusterCache) -> None:
 
 def test_incr_and_decr_run_on_the_server(cache: ClusterCache) -> None:
     cache.set("n", 41, timeout=60)
-    assert [cache.incr("n"), cache.decr("n", 10), cache.get("n"), cache.ttl("n")] == [42, 32, 32, 60]
+    assert [cache.incr("n"), cache.decr("n", 10), cache.get("n"), cache.ttl("n")] == [42, 32, 32, about(60)]
     with pytest.raises(ValueError, match="not found"):
         cache.incr("missing")
     cache.set("half", 1.5)
@@ -253,12 +264,12 @@ def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
         await cache.aset_many({"n": 1, "m": 2})
         assert await cache.aget_many(["n", "m", "o"]) == {"n": 1, "m": 2}
         assert [await cache.aincr("n", 4), await cache.adecr("n")] == [5, 4]
-        assert [await cache.aadd("n", 1), await cache.ahas_key("n"), await cache.atouch("n", 9)] == [
+        assert [await cache.aadd("n", 1), await cache.ahas_key("n"), await cache.atouch("n", 90)] == [
             False,
             True,
             True,
         ]
-        assert await cache.attl("n") == 9
+        assert await cache.attl("n") == about(90)
         assert [await cache.adelete("n"), await cache.adelete("n")] == [True, False]
         assert await cache.aget_or_set("new", 3) == 3
         async with cache.alock("job"):
@@ -315,7 +326,7 @@ def test_django_redis_extensions_are_supported(cache: ClusterCache) -> None:
     assert list(cache.iter_keys("user:*", itersize=5)) == ["user:1"]
     assert [cache.expire("a", 50), cache.ttl("a"), cache.persist("a"), cache.ttl("a")] == [
         True,
-        50,
+        about(50),
         True,
         None,
     ]
@@ -408,6 +419,7 @@ def test_finished_event_loops_leak_no_connections(cache: ClusterCache) -> None:
         cache.close()
 
     serve()
+    gc.collect()  # unclosed clients of earlier tests would otherwise be finalized between the counts
     before = open_files()
     for _ in range(5):
         serve()

@@ -7,6 +7,7 @@ from typing import Any
 
 import anyio
 import pytest
+from support.waiting import attempts_until_timeout
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.errors import UsageError
@@ -37,15 +38,15 @@ def test_sliding_window_never_exceeds_its_limit(scripted: tuple[str, int]) -> No
     with Cluster(*scripted) as cluster:
         window = SlidingWindow(cluster, "busy", limit=limit, period=period_s)
         allowed = []
-        end_s = time.monotonic() + 0.6
-        while time.monotonic() < end_s:
+        for _ in attempts_until_timeout("the permits of several periods"):
             before_s = time.monotonic()
             if window.allow():
                 allowed.append((before_s, time.monotonic()))
+            if len(allowed) == 6 * limit:
+                break
         # Any six consecutive permits must span at least one period, or the limit was exceeded.
         for first, last in zip(allowed, allowed[limit:], strict=False):
             assert last[1] - first[0] >= period_s
-        assert len(allowed) > 2 * limit
 
 
 def test_concurrent_threads_cannot_exceed_the_limit(scripted: tuple[str, int]) -> None:
@@ -87,10 +88,10 @@ def test_token_bucket_keeps_a_rate_that_does_not_divide_a_second(scripted: tuple
 
 def test_limiter_keys_expire_once_they_have_no_effect(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
-        SlidingWindow(cluster, "gone", limit=3, period=1).allow("k")
-        TokenBucket(cluster, "gone2", rate=1, size=5).allow("k", cost=2)
-        assert 0 < cluster.pttl("limit:gone:k") <= 1_001
-        assert 0 < cluster.pttl("limit:gone2:k") <= 2_001
+        SlidingWindow(cluster, "gone", limit=3, period=100).allow("k")
+        TokenBucket(cluster, "gone2", rate=0.01, size=5).allow("k", cost=2)
+        assert 0 < cluster.pttl("limit:gone:k") <= 100_001
+        assert 0 < cluster.pttl("limit:gone2:k") <= 200_001
 
 
 def test_invalid_limiter_arguments_are_rejected(scripted: tuple[str, int]) -> None:
@@ -110,7 +111,7 @@ def test_async_limiters_enforce_their_limits(scripted: tuple[str, int], backend:
     async def main() -> None:
         async with AsyncCluster(*scripted) as cluster:
             window = AsyncSlidingWindow(cluster, backend, limit=1, period=60)
-            bucket = AsyncTokenBucket(cluster, backend + "bucket", rate=1, size=1)
+            bucket = AsyncTokenBucket(cluster, backend + "bucket", rate=0.01, size=1)
             assert [bool(await window.allow()), bool(await window.allow())] == [True, False]
             assert await bucket.allow()
             with pytest.raises(RateLimitedError):

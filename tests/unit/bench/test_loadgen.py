@@ -58,7 +58,7 @@ def test_writes_use_requested_sizes_and_ttl(valkey: Server) -> None:
     )
     key = b"key:" + b"0" * 16
     assert send_inline(valkey.port, b"STRLEN", key) == b":37"
-    assert send_inline(valkey.port, b"TTL", key) == b":600"
+    assert 540 < int(send_inline(valkey.port, b"TTL", key).removeprefix(b":")) <= 600
 
 
 def test_opens_requested_number_of_connections(valkey: Server) -> None:
