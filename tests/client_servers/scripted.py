@@ -85,8 +85,9 @@ class ScriptedServer:
         if name == b"CLUSTER":
             self.slots_queries += 1
             return self.slots
+        script = self.script  # a test may replace the script as soon as it sees the command
         self.received.append(command)
-        return self.script(command)
+        return script(command)
 
     def count(self, *command: bytes) -> int:
         """Return how many times `command` was received."""

@@ -115,6 +115,16 @@ async def _awaited_iterator(iterator: Any) -> Any:
         yield one
 
 
+def set_timeout(client: Any, timeout_s: float) -> None:
+    """Change a client's default timeout, so that a short timeout does not apply to a scenario's setup.
+
+    A multiplexed connection keeps the timeout with which it was opened.
+    """
+    for options in (client.options, client._executor.options):
+        object.__setattr__(options, "timeout_s", timeout_s)
+        object.__setattr__(options, "timeout_ms", round(timeout_s * 1_000))
+
+
 def run(shell: str, scenario: Scenario, address: tuple[str, int], **settings: Any) -> None:
     """Run a scenario with a new, unconnected client of the kind that `shell` names."""
     assert inspect.iscoroutinefunction(scenario)

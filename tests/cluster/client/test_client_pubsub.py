@@ -154,12 +154,15 @@ def test_polling_without_a_timeout_receives_messages(shell: str) -> None:
 def test_subscription_confirmed_after_subscribe_returned_reports_missed_messages(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
+            await client.connect()
+            shells.set_timeout(client, 2)
             await subscriber.subscribe("news")
+            shells.set_timeout(client, shells.TIMEOUT_S)
             server.script = reply_sequence(CONFIRMATION)
             assert await subscriber.get_message(timeout=30) == _message("missed", b"news", None)
 
     with ScriptedServer(reply_sequence(b"-CLUSTERDOWN The cluster is down\r\n")) as server:
-        shells.run(shell, scenario, server.address, timeout_s=2)
+        shells.run(shell, scenario, server.address)
 
 
 def test_refused_subscription_can_be_repeated(shell: str) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 import anyio
 import pytest
 from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
+from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster
 from pycluster.client.connections.async_connection import AsyncConnection
@@ -157,9 +158,11 @@ def test_cancelled_run_each_does_not_misalign_later_replies(backend: str) -> Non
         async with AsyncCluster(*server.address, timeout_s=30) as client:
             assert await client.get("a") == b"a"
             server.script = reply_sequence(b"")
-            with anyio.move_on_after(0.05) as scope:
-                await client.run_each(reads("b", "c", "d"))
-            assert scope.cancelled_caught
+            async with anyio.create_task_group() as group:
+                group.start_soon(client.run_each, reads("b", "c", "d"))
+                await anyio.to_thread.run_sync(wait_until, lambda: len(server.received) == 4, "the commands")
+                group.cancel_scope.cancel()
+            assert group.cancel_scope.cancelled_caught
             server.script = lambda command: echo([b"b"]) + echo([b"c"]) + echo([b"d"]) + echo(command)
             assert await client.get("e") == b"e"
             server.script = echo

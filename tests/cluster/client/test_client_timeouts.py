@@ -139,9 +139,9 @@ def test_clusterdown_is_retried_until_the_deadline(shell: str) -> None:
         assert await client.incr("k") == 1
         server.script = reply_sequence(b"-CLUSTERDOWN The cluster is down\r\n")
         for _ in attempts_until_timeout("a CLUSTERDOWN error before the deadline"):
-            with pytest.raises((ClusterDownError, DeadlineExceededError)) as caught:
+            with pytest.raises((ClusterDownError, DeadlineExceededError, ConnectionFailedError)) as caught:
                 await client.execute("INCR", "k", timeout_s=SHORT_S)
-            # On a loaded machine, the deadline may expire while a retry is in flight.
+            # On a loaded machine, the deadline may expire while a retry or a reconnect is in flight.
             if isinstance(caught.value, ClusterDownError):
                 break
         assert caught.value.__notes__

@@ -184,11 +184,13 @@ def test_pool_timeout_in_a_transaction_is_reported_as_not_executed(
     async def scenario(client: Any) -> None:
         async with client.pipeline(transaction=True) as holder, client.pipeline(transaction=True) as other:
             await holder.watch("{p}a")
+            shells.set_timeout(client, 0.1)
             with pytest.raises(DeadlineExceededError) as caught:
                 await other.watch("{p}a")
             assert not caught.value.maybe_executed
+            shells.set_timeout(client, shells.TIMEOUT_S)
 
-    shells.run(shell, scenario, address, pool_size_max=1, timeout_s=0.5)
+    shells.run(shell, scenario, address, pool_size_max=1)
 
 
 def test_watch_follows_ask_only_for_the_watched_keys(shell: str, valkey_cluster: ValkeyCluster) -> None:

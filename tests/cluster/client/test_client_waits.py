@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import anyio
@@ -19,21 +20,36 @@ SCRIPT = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 
 
 def test_blocking_command_extends_the_default_timeout(shell: str, address: tuple[str, int]) -> None:
-    async def scenario(client: Any) -> None:
-        await client.delete("jobs", "stream")
-        start_s = time.monotonic()
-        assert await client.blpop("jobs", timeout=0.7) is None
-        assert await client.execute("BLPOP", "jobs", 0.7) is None
-        assert await client.xread({"stream": "$"}, block=700) == []
-        assert time.monotonic() - start_s >= 2
-        with pytest.raises(DeadlineExceededError):
-            await client.execute("BLPOP", "jobs", 0.5, timeout_s=0.1)
-        async with client.pipeline() as pipe:
-            pipe.brpop("jobs", timeout=0.7)
-            pipe.rpush("jobs", "a")
-            assert await pipe.execute() == [None, 1]
+    timeout_s = 0.2
 
-    shells.run(shell, scenario, address, timeout_s=0.6)
+    def after_the_timeout(*args: str) -> None:
+        """Run a command on another client, once the default timeout of the next command has passed."""
+
+        def run() -> None:
+            time.sleep(2 * timeout_s)
+            other.execute(*args)
+
+        pool.submit(run)
+
+    async def scenario(client: Any) -> None:
+        await client.execute("PING", timeout_s=shells.TIMEOUT_S)  # loads the slot table
+        after_the_timeout("RPUSH", "jobs", "a")
+        assert await client.blpop("jobs", timeout=60) == (b"jobs", b"a")
+        after_the_timeout("RPUSH", "jobs", "b")
+        assert await client.execute("BLPOP", "jobs", 60) == [b"jobs", b"b"]
+        after_the_timeout("XADD", "stream", "1-1", "f", "v")
+        assert await client.xread({"stream": 0}, block=60_000) == [[b"stream", [(b"1-1", {b"f": b"v"})]]]
+        async with client.pipeline() as pipe:
+            pipe.brpop("jobs", timeout=60)
+            pipe.rpush("jobs", "d")
+            after_the_timeout("RPUSH", "jobs", "c")
+            assert await pipe.execute() == [(b"jobs", b"c"), 1]
+        with pytest.raises(DeadlineExceededError):
+            await client.execute("BLPOP", "{jobs}:none", 60, timeout_s=0.1)
+
+    with Cluster(*address) as other, ThreadPoolExecutor(1) as pool:
+        other.delete("jobs", "stream")
+        shells.run(shell, scenario, address, timeout_s=timeout_s)
 
 
 def test_wait_is_sent_to_the_node_that_received_the_write(shell: str) -> None:

@@ -46,7 +46,9 @@ class Database:
             connection.execute("CREATE TABLE rows (key TEXT PRIMARY KEY, value INT)")
 
     def connect(self) -> sqlite3.Connection:
-        return sqlite3.connect(self._path, timeout=20)
+        connection = sqlite3.connect(self._path, timeout=20)
+        connection.execute("PRAGMA synchronous = OFF")  # slow fsyncs would outlast the patterns' locks
+        return connection
 
     def read(self, key: str) -> int | None:
         with self.connect() as connection:
@@ -185,10 +187,11 @@ def test_write_behind_set_after_exit_warns_and_is_flushed_on_reentry(
 def test_journal_of_a_killed_process_is_flushed_by_the_next_process(
     scripted: tuple[str, int], database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pycluster.client.patterns.writing.journal.LOCK_TTL_S", 1.0)
     writing = multiprocessing.get_context("fork").Event()
 
     def work() -> None:
+        monkeypatch.setattr("pycluster.client.patterns.writing.journal.LOCK_TTL_S", 1.0)
+
         def hang(_: object) -> None:
             writing.set()
             threading.Event().wait()
