@@ -1,5 +1,6 @@
 """Fixtures for the bus tests."""
 
+import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +18,12 @@ def spec(tmp_path: Path) -> BusSpec:
     """The spec of a bus that is not started yet, with three primaries and one replica each."""
     create_state(tmp_path, CLUSTER_ID, plan())
     return BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
+
+
+@pytest.fixture
+def no_fsync(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Skip fsyncs, which on a busy disk take as long as the bus's leases and commit timeouts."""
+    monkeypatch.setattr(os, "fsync", lambda _descriptor: None)
 
 
 @pytest.fixture(scope="module")

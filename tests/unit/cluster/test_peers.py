@@ -34,7 +34,7 @@ HOSTS = tuple(digit * 40 for digit in "abc")
 
 
 @pytest.fixture
-def specs(tmp_path: Path) -> tuple[BusSpec, ...]:
+def specs(tmp_path: Path, no_fsync: None) -> tuple[BusSpec, ...]:
     """Three voting hosts. Only the address of the first is in the initial cluster map."""
     port = find_free_port_range(len(HOSTS))
     records = [HostRecord(host_id=host_id) for host_id in HOSTS]

@@ -42,7 +42,7 @@ TRANSFER = TransferSlots(request_id=7, transfers=(Transfer(source=FIRST, target=
 
 
 @pytest.fixture
-async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
+async def spec(tmp_path: Path, no_fsync: None) -> AsyncIterator[BusSpec]:
     """A running bus with three primaries."""
     StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(CLUSTER_MAP, "a" * 40))
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)

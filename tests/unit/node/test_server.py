@@ -12,6 +12,7 @@ import hiredis
 import pytest
 import trio
 from differential.wire import encode
+from support.ports import free_port
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import CLUSTER_ID, node_id, plan
 from unit.node.specs import node_spec
@@ -61,12 +62,7 @@ class Client:
 
 @pytest.fixture
 def ports() -> list[int]:
-    """Three ports that were free a moment ago."""
-    with socket.socket() as first, socket.socket() as second, socket.socket() as third:
-        for each in (first, second, third):
-            each.bind((HOST, 0))
-        found = [each.getsockname()[1] for each in (first, second, third)]
-    return found
+    return [free_port() for _ in range(3)]
 
 
 @pytest.fixture

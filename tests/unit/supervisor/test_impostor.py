@@ -5,9 +5,11 @@ connects.
 import socket
 import threading
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 import trio
+from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.client import Address, ClientOptions, Cluster
 from pycluster.client.errors import ClusterError
@@ -16,6 +18,7 @@ from pycluster.node.replication.primary_link import PrimaryAddress, connect
 from pycluster.supervisor.connections.exchange import ProbeError
 from pycluster.supervisor.connections.probe import Target, client_options, execute, query_blocking
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.state import collector
 from pycluster.supervisor.state.collector import probe_node
 from pycluster.supervisor.state.queries import STATUS_QUERY
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
@@ -50,7 +53,7 @@ class Impostor:
             except OSError:
                 return
             with connection:
-                connection.settimeout(5)
+                connection.settimeout(WAIT_TIMEOUT_S)
                 try:
                     while data := connection.recv(65_536):
                         self.received += data
@@ -72,13 +75,14 @@ def connect_as_replica(config: ClusterConfig, target: Target) -> None:
     address = PrimaryAddress(target.host, target.port, is_member=True)
 
     async def run() -> None:
-        await connect(address, replica_info, timeout_s=5, secret=config.secret)
+        await connect(address, replica_info, timeout_s=WAIT_TIMEOUT_S, secret=config.secret)
 
     trio.run(run)
 
 
 def connect_as_client(config: ClusterConfig, target: Target) -> None:
-    with Cluster(target.host, target.port, timeout_s=0.3, **client_options(config)) as client:
+    timeouts: Any = {"timeout_s": WAIT_TIMEOUT_S, "connect_timeout_s": WAIT_TIMEOUT_S}
+    with Cluster(target.host, target.port, **timeouts, **client_options(config)) as client:
         client.ping()
 
 
@@ -90,9 +94,9 @@ def connect_as_backup(config: ClusterConfig, target: Target) -> None:
 @pytest.mark.parametrize(
     "contact",
     [
-        lambda _config, target: query_blocking(target, STATUS_QUERY),
+        lambda _config, target: query_blocking(target, STATUS_QUERY, timeout_s=WAIT_TIMEOUT_S),
         lambda _config, target: trio.run(probe_node, target),
-        lambda _config, target: execute(target, [("SHUTDOWN",)]),
+        lambda _config, target: execute(target, [("SHUTDOWN",)], timeout_s=WAIT_TIMEOUT_S),
         connect_as_replica,
         connect_as_client,
         connect_as_backup,
@@ -100,8 +104,9 @@ def connect_as_backup(config: ClusterConfig, target: Target) -> None:
     ids=["blocking", "async", "command", "replica", "client", "backup"],
 )
 def test_impostor_on_node_port_receives_neither_secret_nor_password(
-    impostor: Impostor, contact: Callable[[ClusterConfig, Target], object]
+    impostor: Impostor, contact: Callable[[ClusterConfig, Target], object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(collector, "PROBE_TIMEOUT_S", WAIT_TIMEOUT_S)
     config = ClusterConfig.new(
         host="127.0.0.1",
         port=impostor.port,
