@@ -44,6 +44,7 @@ BATCHES_PER_CALL_MAX: Final = 4
 LOST_BATCH_KEYS: Final = 10_000
 KEEPERS_MAX: Final = 3
 MARKER_TTL_S: Final = 24 * 3_600
+WARNING_INTERVAL_MS: Final = 60_000
 SEAL: Final = b"ring:missed:seal"
 """The member of a set that has not been lost since its server last had no missed writes."""
 
@@ -79,6 +80,7 @@ class MissedWrites:
         """The servers whose sets were not empty when this client last read them."""
         self._unsealed_until_ms: dict[Address, int] = {}
         """The servers without a sealed set, and the time at which each is checked again."""
+        self._next_warning_ms: dict[Address, int] = {}
 
     def record(self, node: Address, key: bytes) -> None:
         """Record that ``node`` has missed a write of ``key``. Raises ClusterError if that is impossible."""
@@ -138,7 +140,7 @@ class MissedWrites:
             is_flagged = self._execute(node, "GET", self._flag_name(node)) is not None
             seals = self._on_keepers(node, "SISMEMBER", _set_name(node), SEAL)
         except NoPermissionError as exc:
-            log.debug("cannot check which writes %s has missed: %s", node, exc)
+            self._warn_unchecked(node, exc)
             return []
         if is_flagged and not any(seals.values()):
             if node not in self._unsealed_until_ms:
@@ -152,6 +154,13 @@ class MissedWrites:
         self._unsealed_until_ms.pop(node, None)
         unsealed = [keeper for keeper, is_sealed in seals.items() if not is_sealed]
         return unsealed if is_flagged else [*unsealed, node]
+
+    def _warn_unchecked(self, node: Address, cause: Exception) -> None:
+        """Report that ``node`` is used although its sets cannot be read."""
+        now_ms = clock.monotonic_ms()
+        if now_ms >= self._next_warning_ms.get(node, now_ms):
+            self._next_warning_ms[node] = now_ms + WARNING_INTERVAL_MS
+            log.warning("%s may return old values, because its missed writes cannot be read: %s", node, cause)
 
     def _seal(self, node: Address, servers: list[Address]) -> None:
         """Seal the sets on ``servers``, and flag ``node`` if it is among them. It has no missed writes."""
@@ -190,7 +199,7 @@ class MissedWrites:
             is_outage = isinstance(exc, UNREACHABLE_ERRORS)
             if node in self._behind or (is_outage and len(self._keepers[node]) > 1):
                 raise
-            log.debug("cannot check which writes %s has missed: %s", node, exc)
+            self._warn_unchecked(node, exc)
             return []
         keys = list({encode(key) for batch in batches.values() for key in batch} - {SEAL})
         if keys:

@@ -171,6 +171,16 @@ def test_server_with_missed_writes_is_not_used_while_its_sets_are_unreachable(se
             writer.get(key)
 
 
+def test_ring_of_two_warns_once_while_it_cannot_read_a_set(
+    servers: list[Address], caplog: pytest.LogCaptureFixture
+) -> None:
+    with RingClient(servers[:2]) as reader, unreachable(reader, servers[1]):
+        for _ in range(2):
+            reader._missed._lease_end_ms.clear()
+            reader.get("absent")
+    assert caplog.text.count(f"{servers[0]} may return old values") == 1
+
+
 def test_executed_write_changes_every_copy() -> None:
     with (
         StandaloneValkey() as first,
