@@ -49,6 +49,10 @@ SEAL: Final = b"ring:missed:seal"
 """The member of a set that has not been lost since its server last had no missed writes."""
 
 
+class _UnrecordedWriteError(ClusterError):
+    """A missed write is absent from the set of an unreachable keeper."""
+
+
 class MissedWrites:
     """One client's access to the sets of missed writes. Thread-safe.
 
@@ -82,15 +86,15 @@ class MissedWrites:
         """The servers without a sealed set, and the time at which each is checked again."""
         self._next_warning_ms: dict[Address, int] = {}
 
-    def record(self, node: Address, key: bytes) -> None:
-        """Record that ``node`` has missed a write of ``key``. Raises ClusterError if that is impossible."""
+    def record(self, node: Address, *keys: bytes) -> None:
+        """Record that ``node`` has missed writes of ``keys``. Raises ClusterError if that is impossible."""
         name, recorded = _set_name(node), self._recorded[node]
         sizes = self._on_keepers(node, "SCARD", name).values()
         if max(len(recorded), *sizes) >= MISSED_KEYS_MAX:
             raise ClusterError(
                 f"{node} has missed writes of {MISSED_KEYS_MAX:,} keys; restart it or remove it from the ring"
             )
-        keepers = self._on_keepers(node, "SADD", name, key)
+        keepers = self._on_keepers(node, "SADD", name, *keys)
         # While the marker is in a set, no client has found that set empty.
         marker, added_ms = self._markers.get(node, ("", 0))
         if not marker or not all(self._on_keepers(node, "SISMEMBER", name, marker).values()):
@@ -98,12 +102,12 @@ class MissedWrites:
             self._on_keepers(node, "SADD", name, marker)
             added_ms = clock.monotonic_ms()
             self._markers[node] = marker, added_ms
-        recorded[key] = marker
+        recorded.update(dict.fromkeys(keys, marker))
         self._behind.add(node)
         time.sleep(max(0, added_ms + LEASE_MS - clock.monotonic_ms()) / 1_000)
         for keeper in self._keepers[node]:
             if keeper not in keepers:
-                raise ClusterError(
+                raise _UnrecordedWriteError(
                     f"{node} has missed the write, and {keeper} is unreachable and cannot record that; "
                     "the old value may reappear, so retry the write"
                 )
@@ -126,7 +130,7 @@ class MissedWrites:
                     self._lease_end_ms[node] = now_ms + LEASE_MS
                     return True
                 self._delete(node, keys)
-            except UNREACHABLE_ERRORS as exc:
+            except (*UNREACHABLE_ERRORS, _UnrecordedWriteError) as exc:
                 log.info("failed to delete the keys whose writes %s has missed: %s", node, exc)
                 return False
         return False
@@ -182,9 +186,7 @@ class MissedWrites:
         replies, failed = {}, list[tuple[Address, Exception]]()
         for keeper in self._keepers[node]:
             try:
-                if self._is_down(keeper):
-                    raise ConnectionFailedError(keeper, "it was unreachable a moment ago")
-                replies[keeper] = self._execute(keeper, *command)
+                replies[keeper] = self._execute_unless_down(keeper, *command)
             except UNREACHABLE_ERRORS as exc:
                 failed.append((keeper, exc))
         if not replies:
@@ -222,18 +224,36 @@ class MissedWrites:
     def _delete(self, node: Address, keys: list[bytes]) -> None:
         """Delete the keys on ``node``, and on the fallback servers, where the next outage would find them."""
         name = _set_name(node)
+        markers = {key for key in keys if key.startswith(f"{name}:".encode())}
+        homes = {key: self._ring.nodes(key, self._copies) for key in keys if key not in markers}
+        fallbacks = {
+            other: fallback_keys
+            for other in self._keepers
+            if other != node and (fallback_keys := [key for key in homes if other not in homes[key]])
+        }
         self._execute(node, "DEL", *keys)
+        # The keys stay in the sets until their fallback copies are gone, in case this client crashes.
+        self._delete_fallback_copies(fallbacks)
+        for marker in markers:
+            self._execute(node, "SET", marker, "", "EX", MARKER_TTL_S)
         for key in keys:
             self._recorded[node].pop(key, None)
-            if key.startswith(f"{name}:".encode()):
-                self._execute(node, "SET", key, "", "EX", MARKER_TTL_S)
-        # Before the fallback servers, so that a concurrent write to one of them is recorded again.
         self._on_keepers(node, "SREM", name, *keys)
-        homes = {key: self._ring.nodes(key, self._copies) for key in keys}
-        for other in self._keepers:
-            fallback_keys = [key for key in keys if other not in homes[key]]
-            if fallback_keys and other != node and not self._is_down(other):
-                self._execute(other, "DEL", *fallback_keys)
+        # That may have removed the record of a concurrent write to a fallback server.
+        self._delete_fallback_copies(fallbacks)
+
+    def _delete_fallback_copies(self, keys_by_server: dict[Address, list[bytes]]) -> None:
+        """Delete keys on each server. For an unreachable server, record the deletion as a missed write."""
+        for server, keys in keys_by_server.items():
+            try:
+                self._execute_unless_down(server, "DEL", *keys)
+            except UNREACHABLE_ERRORS:
+                self.record(server, *keys)
+
+    def _execute_unless_down(self, server: Address, *command: Argument) -> Any:
+        if self._is_down(server):
+            raise ConnectionFailedError(server, "it was unreachable a moment ago")
+        return self._execute(server, *command)
 
 
 def _set_name(node: Address) -> str:

@@ -171,6 +171,20 @@ def test_server_with_missed_writes_is_not_used_while_its_sets_are_unreachable(se
             writer.get(key)
 
 
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_fallback_server_that_missed_the_cleanup_returns_no_old_value(
+    servers: list[Address], is_deleted: bool
+) -> None:
+    with RingClient(servers) as writer, RingClient(servers) as other, RingClient(servers) as reader:
+        key = miss_a_write(writer, servers[0])
+        with unreachable(other, writer.ring.nodes(key, 2)[1]):
+            other.set(key, "latest")
+            if is_deleted:
+                assert other.delete(key)
+        with unreachable(reader, servers[0]):
+            assert reader.get(key) is None
+
+
 def test_ring_of_two_warns_once_while_it_cannot_read_a_set(
     servers: list[Address], caplog: pytest.LogCaptureFixture
 ) -> None:
