@@ -5,6 +5,10 @@ A client that writes a key to a fallback server adds the key to a set on all of 
 which it takes when it finds those sets empty. Otherwise it deletes the listed keys first. A writer waits
 until all earlier leases have expired, which delays only the first writes of an outage.
 
+A fallback server can hold an old copy of any key, left by a failed write, an earlier outage or a smaller
+ring. Its copy is therefore valid only while the key is in all sets of all skipped servers, and a writer
+replaces an invalid copy before it records the key.
+
 The sets can be evicted or lost in a restart, so each set also holds a *seal*, and a lease needs one sealed
 set. A flag on the server distinguishes lost sets from the first use of the ring. In a ring of two servers,
 that rule would stop the survivor of every failure, so it does not apply there.
@@ -49,10 +53,6 @@ SEAL: Final = b"ring:missed:seal"
 """The member of a set that has not been lost since its server last had no missed writes."""
 
 
-class _UnrecordedWriteError(ClusterError):
-    """A missed write is absent from the set of an unreachable keeper."""
-
-
 class MissedWrites:
     """One client's access to the sets of missed writes. Thread-safe.
 
@@ -86,15 +86,27 @@ class MissedWrites:
         """The servers without a sealed set, and the time at which each is checked again."""
         self._next_warning_ms: dict[Address, int] = {}
 
-    def record(self, node: Address, *keys: bytes) -> None:
-        """Record that ``node`` has missed writes of ``keys``. Raises ClusterError if that is impossible."""
+    def is_recorded(self, nodes: list[Address], key: bytes) -> bool:
+        """Return whether ``key`` is known to be in every set of each of ``nodes``."""
+        try:
+            return all(
+                self._execute_unless_down(keeper, "SISMEMBER", _set_name(node), key)
+                for node in nodes
+                for keeper in self._keepers[node]
+            )
+        except (*UNREACHABLE_ERRORS, NoPermissionError) as exc:
+            log.debug("cannot read the missed writes of %s: %s", nodes, exc)
+            return False
+
+    def record(self, node: Address, key: bytes) -> None:
+        """Record that ``node`` has missed a write of ``key``. Raises ClusterError if that is impossible."""
         name, recorded = _set_name(node), self._recorded[node]
         sizes = self._on_keepers(node, "SCARD", name).values()
         if max(len(recorded), *sizes) >= MISSED_KEYS_MAX:
             raise ClusterError(
                 f"{node} has missed writes of {MISSED_KEYS_MAX:,} keys; restart it or remove it from the ring"
             )
-        keepers = self._on_keepers(node, "SADD", name, *keys)
+        keepers = self._on_keepers(node, "SADD", name, key)
         # While the marker is in a set, no client has found that set empty.
         marker, added_ms = self._markers.get(node, ("", 0))
         if not marker or not all(self._on_keepers(node, "SISMEMBER", name, marker).values()):
@@ -102,12 +114,12 @@ class MissedWrites:
             self._on_keepers(node, "SADD", name, marker)
             added_ms = clock.monotonic_ms()
             self._markers[node] = marker, added_ms
-        recorded.update(dict.fromkeys(keys, marker))
+        recorded[key] = marker
         self._behind.add(node)
         time.sleep(max(0, added_ms + LEASE_MS - clock.monotonic_ms()) / 1_000)
         for keeper in self._keepers[node]:
             if keeper not in keepers:
-                raise _UnrecordedWriteError(
+                raise ClusterError(
                     f"{node} has missed the write, and {keeper} is unreachable and cannot record that; "
                     "the old value may reappear, so retry the write"
                 )
@@ -130,7 +142,7 @@ class MissedWrites:
                     self._lease_end_ms[node] = now_ms + LEASE_MS
                     return True
                 self._delete(node, keys)
-            except (*UNREACHABLE_ERRORS, _UnrecordedWriteError) as exc:
+            except UNREACHABLE_ERRORS as exc:
                 log.info("failed to delete the keys whose writes %s has missed: %s", node, exc)
                 return False
         return False
@@ -141,23 +153,25 @@ class MissedWrites:
             return []
         try:
             # The flag is written after the seals, so it is read before them.
-            is_flagged = self._execute(node, "GET", self._flag_name(node)) is not None
+            flag = encode(self._execute(node, "GET", _flag_name(node)) or b"")
             seals = self._on_keepers(node, "SISMEMBER", _set_name(node), SEAL)
         except NoPermissionError as exc:
             self._warn_unchecked(node, exc)
             return []
-        if is_flagged and not any(seals.values()):
+        keepers = self._flag(node)
+        was_sealed = not set(flag.split()).isdisjoint(keepers.split())
+        if was_sealed and not any(seals.values()):
             if node not in self._unsealed_until_ms:
                 log.warning(
                     "not using %s, because the sets of its missed writes are lost or unreachable; "
-                    "if they are lost, flush all servers of the ring",
+                    "if they are lost, flush that server",
                     node,
                 )
             self._unsealed_until_ms[node] = clock.monotonic_ms() + LEASE_MS
             return None
         self._unsealed_until_ms.pop(node, None)
         unsealed = [keeper for keeper, is_sealed in seals.items() if not is_sealed]
-        return unsealed if is_flagged else [*unsealed, node]
+        return unsealed if flag == keepers else [*unsealed, node]
 
     def _warn_unchecked(self, node: Address, cause: Exception) -> None:
         """Report that ``node`` is used although its sets cannot be read."""
@@ -171,15 +185,15 @@ class MissedWrites:
         try:
             for server in servers:
                 if server == node:
-                    self._execute(node, "SET", self._flag_name(node), "")
+                    self._execute(node, "SET", _flag_name(node), self._flag(node))
                 else:
                     self._execute(server, "SADD", _set_name(node), SEAL)
         except ResponseError as exc:  # a read-only user or a full server; the next lease tries again
             log.debug("cannot seal the sets of %s: %s", node, exc)
 
-    def _flag_name(self, node: Address) -> str:
-        """Return the name of a server's flag. It lists the keepers, because they change with the ring."""
-        return f"{_set_name(node)}@{','.join(map(str, self._keepers[node]))}"
+    def _flag(self, node: Address) -> bytes:
+        """Return the value of a server's flag. It lists the keepers, because another ring has no seals."""
+        return " ".join(map(str, self._keepers[node])).encode()
 
     def _on_keepers(self, node: Address, *command: Argument) -> dict[Address, Any]:
         """Run a command on the reachable keepers of ``node``. Raises NoNodeReachableError if none is."""
@@ -222,33 +236,22 @@ class MissedWrites:
         return [key for key, marker in snapshot.items() if marker in lost_markers][:LOST_BATCH_KEYS]
 
     def _delete(self, node: Address, keys: list[bytes]) -> None:
-        """Delete the keys on ``node``, and on the fallback servers, where the next outage would find them."""
+        """Delete the keys on ``node``, and free the memory of their fallback copies."""
         name = _set_name(node)
         markers = {key for key in keys if key.startswith(f"{name}:".encode())}
         homes = {key: self._ring.nodes(key, self._copies) for key in keys if key not in markers}
-        fallbacks = {
-            other: fallback_keys
-            for other in self._keepers
-            if other != node and (fallback_keys := [key for key in homes if other not in homes[key]])
-        }
         self._execute(node, "DEL", *keys)
-        # The keys stay in the sets until their fallback copies are gone, in case this client crashes.
-        self._delete_fallback_copies(fallbacks)
+        for other in self._keepers:
+            if other != node and (fallback_keys := [key for key in homes if other not in homes[key]]):
+                try:
+                    self._execute_unless_down(other, "DEL", *fallback_keys)
+                except UNREACHABLE_ERRORS as exc:
+                    log.info("leaving invalid fallback copies on %s: %s", other, exc)
         for marker in markers:
             self._execute(node, "SET", marker, "", "EX", MARKER_TTL_S)
         for key in keys:
             self._recorded[node].pop(key, None)
         self._on_keepers(node, "SREM", name, *keys)
-        # That may have removed the record of a concurrent write to a fallback server.
-        self._delete_fallback_copies(fallbacks)
-
-    def _delete_fallback_copies(self, keys_by_server: dict[Address, list[bytes]]) -> None:
-        """Delete keys on each server. For an unreachable server, record the deletion as a missed write."""
-        for server, keys in keys_by_server.items():
-            try:
-                self._execute_unless_down(server, "DEL", *keys)
-            except UNREACHABLE_ERRORS:
-                self.record(server, *keys)
 
     def _execute_unless_down(self, server: Address, *command: Argument) -> Any:
         if self._is_down(server):
@@ -258,3 +261,7 @@ class MissedWrites:
 
 def _set_name(node: Address) -> str:
     return f"ring:missed:{node}"
+
+
+def _flag_name(node: Address) -> str:
+    return f"{_set_name(node)}@keepers"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, Final, Self, Unpack
 
@@ -18,6 +18,8 @@ from pycluster.runtime import clock
 
 DOWN_BACKOFF_MS: Final = 1_000
 """How long an unreachable server is skipped before it is tried again."""
+ABSENT_SUFFIX: Final = b":ring:missed:absent"
+"""Turns a key into one that does not exist, so that any read command returns its reply for a miss."""
 
 
 class RingClient:
@@ -61,20 +63,14 @@ class RingClient:
     def client(self, key: Argument) -> Cluster[bytes]:
         """Return the client of the server that currently owns ``key``, for running arbitrary commands.
 
-        If that server is a fallback, the key counts as written. Raises NoNodeReachableError if no server is
-        usable.
+        The key counts as written, as in :meth:`execute`. Raises NoNodeReachableError if no server is usable.
         """
-        nodes = self._servers_of(key)
-        index = next((index for index, node in enumerate(nodes) if self._is_usable(node)), None)
-        if index is None:
-            raise NoNodeReachableError([(node, _skipped_error(node)) for node in nodes])
-        for skipped in nodes[:index]:
-            self._missed.record(skipped, encode(key))
-        return self._clients[nodes[index]]
+        node, _reply = self._write(key, (), ("DEL", key))
+        return self._clients[node]
 
     def get(self, key: Argument) -> bytes | None:
         """Return the value of ``key``, or None if no reachable server has it."""
-        for value in self._execute_on_copies(key, "GET", key):
+        for value in self._read(key, "GET"):
             if value is not None:
                 result: bytes = value
                 return result
@@ -82,7 +78,8 @@ class RingClient:
 
     def set(self, key: Argument, value: Argument, *, ex: int | None = None) -> None:
         """Set a key on all its servers, with an expiry of ``ex`` seconds."""
-        list(self._execute_on_copies(key, "SET", key, value, *(() if ex is None else ("EX", ex))))
+        command = ("SET", key, value, *(() if ex is None else ("EX", ex)))
+        self._write(key, command, command)
 
     def delete(self, key: Argument) -> bool:
         """Delete a key and return whether it existed.
@@ -108,13 +105,71 @@ class RingClient:
     def execute(self, *args: Argument) -> Any:
         """Execute a command whose first argument is a key, and return the reply of the key's first server.
 
-        A write is executed on all ``copies`` servers.
+        A write deletes the key's other copies, on which it could have a different result.
         """
         if len(args) < 2:
             raise UsageError("cannot route a command without a key; use client(key) to choose a server")
-        replies = self._execute_on_copies(args[1], *args)
-        first, *_others = replies if self._is_write(args) else [next(replies)]
-        return first
+        name, key, *rest = args
+        spec = self._commands.find(args)
+        if spec is not None and spec.access is Access.READ:
+            return next(self._read(key, name, *rest))
+        _node, reply = self._write(key, args, ("DEL", key))
+        return reply
+
+    def _read(self, key: Argument, name: Argument, *args: Argument) -> Iterator[Any]:
+        """Yield the reply of each of the key's servers to a read command. An invalid copy is a miss."""
+
+        def read(node: Address, is_valid: bool) -> Any:
+            return self._execute_on(node, name, key if is_valid else encode(key) + ABSENT_SUFFIX, *args)
+
+        return self._on_copies(key, read, skipped=[])
+
+    def _write(
+        self, key: Argument, first: Sequence[Argument], others: Sequence[Argument]
+    ) -> tuple[Address, Any]:
+        """Run ``first``, unless it is empty, on the key's first server, and ``others`` on its other servers.
+
+        Returns the first server and its reply.
+        """
+        written, skipped = list[Address](), list[Address]()
+
+        def write(node: Address, is_valid: bool) -> Any:
+            if not is_valid:
+                self._execute_on(node, "DEL", key)
+            command = others if written else first
+            reply = self._execute_on(node, *command) if command else None
+            written.append(node)
+            return reply
+
+        reply, *_others = self._on_copies(key, write, skipped)
+        # A server's record validates the copies on later servers, so those servers' records precede it.
+        for node in reversed(skipped):
+            self._missed.record(node, encode(key))
+        return written[0], reply
+
+    def _on_copies(
+        self, key: Argument, run: Callable[[Address, bool], Any], skipped: list[Address]
+    ) -> Iterator[Any]:
+        """Yield the result of ``run`` for ``copies`` servers, replacing an unusable server with the next.
+
+        ``run`` receives the server and whether its copy is valid. Unusable servers are added to ``skipped``.
+        """
+        reply_count, errors = 0, list[Exception]()
+        for index, node in enumerate(self._servers_of(key)):
+            try:
+                if not self._is_usable(node):
+                    raise ConnectionFailedError(node, "it is unreachable, or may have missed writes")
+                reply = run(node, index < self._copies or self._missed.is_recorded(skipped, encode(key)))
+            except UNREACHABLE_ERRORS as exc:
+                skipped.append(node)
+                errors.append(exc)
+                continue
+            yield reply
+            reply_count += 1
+            if reply_count == self._copies:
+                return
+        if not reply_count:
+            raise NoNodeReachableError(list(zip(skipped, errors, strict=True))) from errors[-1]
 
     def _servers_of(self, key: Argument) -> list[Address]:
         return self.ring.nodes(encode(key), len(self.ring))
@@ -137,40 +192,6 @@ class RingClient:
         self._down_until_ms.pop(node, None)
         return reply
 
-    def _execute_on_copies(self, key: Argument, *command: Argument) -> Iterator[Any]:
-        """Run a command on ``copies`` servers and yield the replies. An unreachable server is replaced by the
-        next.
-        """
-        reply_count, skipped, failed = 0, list[Address](), list[tuple[Address, Exception]]()
-        for node in self._servers_of(key):
-            if not self._is_usable(node):
-                skipped.append(node)
-                failed.append((node, _skipped_error(node)))
-                continue
-            try:
-                reply = self._execute_on(node, *command)
-            except UNREACHABLE_ERRORS as exc:
-                skipped.append(node)
-                failed.append((node, exc))
-                continue
-            self._record_if_write(skipped, key, command)
-            reply_count, skipped = reply_count + 1, []
-            yield reply
-            if reply_count == self._copies:
-                return
-        if not reply_count:
-            raise NoNodeReachableError(failed) from (failed[-1][1] if failed else None)
-        self._record_if_write(skipped, key, command)
-
-    def _is_write(self, command: Sequence[Argument]) -> bool:
-        spec = self._commands.find(command)
-        return spec is None or spec.access is not Access.READ
-
-    def _record_if_write(self, skipped: list[Address], key: Argument, command: Sequence[Argument]) -> None:
-        if skipped and self._is_write(command):
-            for node in skipped:
-                self._missed.record(node, encode(key))
-
     def close(self) -> None:
         """Close all connections; a new ``with`` block reopens the client."""
         self._closed = True
@@ -185,7 +206,3 @@ class RingClient:
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
-
-
-def _skipped_error(node: Address) -> ConnectionFailedError:
-    return ConnectionFailedError(node, "it is unreachable, or may have missed writes")

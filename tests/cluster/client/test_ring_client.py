@@ -121,9 +121,8 @@ def test_server_is_not_used_after_all_its_sets_are_lost(servers: list[Address]) 
         key = miss_a_write(writer, servers[0])
         for keeper in servers[1:]:
             send_command(keeper, "DEL", f"ring:missed:{servers[0]}")
-        assert reader.get(key) == b"new"
-        for server in servers:
-            send_command(server, "FLUSHALL")
+        assert (reader.get(key), send_command(servers[0], "GET", key)) == (None, b"old")
+        send_command(servers[0], "FLUSHALL")
         later.set(key, "latest")
         assert send_command(servers[0], "GET", key) == b"latest"
 

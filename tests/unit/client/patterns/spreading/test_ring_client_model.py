@@ -1,0 +1,195 @@
+"""`RingClient` returns a key's latest value or a miss, under random faults of in-memory servers."""
+
+import random
+from collections import Counter, defaultdict
+from functools import cache, partial
+from itertools import product
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pycluster.client import Address
+from pycluster.client.errors import ClusterError, ConnectionFailedError
+from pycluster.client.patterns import Ring, RingClient
+from pycluster.client.patterns.spreading import missed_writes, ring_client
+from pycluster.client.protocol.resp import Argument, encode
+from pycluster.runtime import clock
+
+SEEDS = 12
+STEPS = 200
+KEYS = ["a", "b", "c"]
+SERVERS_MAX = 5
+
+
+@cache
+def small_ring(*nodes: Address) -> Ring[Address]:
+    """Return a ring that is quick to build."""
+    return Ring(nodes, points=3)
+
+
+class Servers:
+    """In-memory servers and a fake clock, which replace those of every `RingClient`."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.data: defaultdict[Address, dict[bytes, Any]] = defaultdict(dict)
+        self.down: set[Address] = set()
+        self.commands_until_outage = 0
+        """If positive, the server that receives the last of these commands becomes unreachable."""
+        self.now_ms = 0
+        monkeypatch.setattr(ring_client, "Cluster", self.connect)
+        monkeypatch.setattr(ring_client, "Ring", lambda weights: small_ring(*weights))
+        monkeypatch.setattr(missed_writes, "time", self)
+        monkeypatch.setattr(clock, "monotonic_ms", lambda: self.now_ms)
+
+    def sleep(self, seconds: float) -> None:
+        self.now_ms += round(seconds * 1_000)
+
+    def connect(self, host: str, port: int, **_settings: object) -> SimpleNamespace:
+        return SimpleNamespace(execute=partial(self.execute, Address(host, port)))
+
+    def execute(self, node: Address, name: str, *args: Argument, **_options: object) -> Any:
+        self.commands_until_outage -= 1
+        if self.commands_until_outage == 0:
+            self.down.add(node)
+        if node in self.down:
+            raise ConnectionFailedError(node, "partitioned")
+        data, (key, *rest) = self.data[node], map(encode, args)
+        match name:
+            case "GET":
+                return data.get(key)
+            case "SET":
+                data[key] = rest[0]
+            case "INCRBY":
+                data[key] = encode(int(data.get(key, 0)) + int(rest[0]))
+                return int(data[key])
+            case "DEL":
+                return sum(data.pop(one, None) is not None for one in (key, *rest))
+            case "SADD":
+                data.setdefault(key, set()).update(rest)
+            case "SREM":
+                data.get(key, set()).difference_update(rest)
+            case "SCARD":
+                return len(data.get(key, ()))
+            case "SISMEMBER":
+                return rest[0] in data.get(key, ())
+            case _:
+                assert name == "SRANDMEMBER"
+                return sorted(data.get(key, ()))
+        return None
+
+
+class Scenario:
+    """Three clients, random faults, and a model of the values that each key may have."""
+
+    def __init__(self, servers: Servers, seed: int, server_count: int, copies: int) -> None:
+        self.servers, self.seed, self.copies = servers, seed, copies
+        self.random = random.Random(seed)
+        self.nodes = [Address(f"host-{seed}", port) for port in self.random.sample(range(1, 99), SERVERS_MAX)]
+        self.spare_nodes = [self.nodes.pop() for _ in range(SERVERS_MAX - server_count)]
+        self.clients = [self.new_client() for _ in range(3)]
+        self.possible: dict[str, set[int]] = {key: set() for key in KEYS}
+        """The last acknowledged value of each key, and the results of later writes that raised."""
+        self.reads: Counter[str] = Counter()
+
+    def new_client(self) -> RingClient:
+        return RingClient(self.nodes, copies=self.copies)
+
+    def run(self) -> None:
+        for step in range(1, STEPS):
+            if self.random.random() < 0.25:
+                self.inject_fault()
+                continue
+            call = self.random.choices([self.get, self.set, self.increment, self.delete], [10, 6, 3, 1])[0]
+            try:
+                call(self.random.choice(self.clients), self.random.choice(KEYS), step)
+            except ClusterError:
+                self.reads["error"] += call == self.get
+
+    def inject_fault(self) -> None:
+        servers = self.servers
+        weights = {"outage": 10, "pause": 10, "outage in a call": 2, "new client": 2, "restart": 1, "add": 1}
+        match self.random.choices(list(weights), list(weights.values()))[0]:
+            case "outage":
+                servers.down = set(self.random.sample(self.nodes, self.random.choice([0, 0, 1, 1, 1, 2])))
+                servers.sleep(self.random.choice([0, 1.1, 1.1]))
+            case "pause":
+                servers.sleep(self.random.choice([0.1, 0.3, 1.1]))
+            case "outage in a call":
+                servers.commands_until_outage = self.random.randint(1, 20)
+            case "new client":
+                self.clients[self.random.randrange(len(self.clients))] = self.new_client()
+            case "restart":
+                servers.data[self.random.choice(self.nodes)].clear()
+            case "add" if self.spare_nodes:
+                self.nodes.append(self.spare_nodes.pop())
+                self.clients = [self.new_client() for _ in self.clients]
+
+    def get(self, client: RingClient, key: str, step: int) -> None:
+        value = client.get(key)
+        assert value is None or int(value) in self.possible[key], f"seed {self.seed}, step {step}"
+        if self.possible[key]:
+            self.reads["miss" if value is None else "hit"] += 1
+
+    def set(self, client: RingClient, key: str, step: int) -> None:
+        value = step * STEPS**2
+        self.possible[key].add(value)
+        client.set(key, value)
+        self.possible[key] = {value}
+
+    def increment(self, client: RingClient, key: str, step: int) -> None:
+        results = {value + step for value in (0, *self.possible[key])}
+        self.possible[key] |= results
+        value = client.execute("INCRBY", key, step)
+        assert value in results, f"seed {self.seed}, step {step}"
+        self.possible[key] = {value}
+
+    def delete(self, client: RingClient, key: str, _step: int) -> None:
+        client.delete(key)
+        self.possible[key].clear()
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+@pytest.mark.parametrize("server_count", [3, 4, 5])
+def test_reads_mostly_hit_and_are_never_stale(
+    monkeypatch: pytest.MonkeyPatch, server_count: int, copies: int
+) -> None:
+    reads = Counter[str]()
+    for seed in range(SEEDS):
+        scenario = Scenario(Servers(monkeypatch), seed, server_count, copies)
+        scenario.run()
+        reads += scenario.reads
+    assert reads["hit"] > reads.total() / 2
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+@pytest.mark.parametrize("server_count", [2, 3, 4, 5])
+def test_clients_share_their_writes_during_a_single_outage(
+    monkeypatch: pytest.MonkeyPatch, server_count: int, copies: int
+) -> None:
+    servers = Servers(monkeypatch)
+    scenario = Scenario(servers, 0, server_count, copies)
+    writer, counter, reader = scenario.clients
+    for value, node in enumerate(scenario.nodes):
+        servers.down = {node}
+        writer.set("key", value)
+        assert counter.execute("INCRBY", "key", 10) == value + 10
+        assert reader.get("key") == reader.execute("GET", "key") == encode(value + 10)
+        servers.down = set()
+        servers.sleep(2)
+        for client, other_key in product(scenario.clients, range(50)):  # traffic on all servers
+            client.get(other_key)
+
+
+def test_excluded_server_is_used_again_when_an_intact_set_returns(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = Servers(monkeypatch)
+    client = Scenario(servers, 0, server_count=3, copies=1).new_client()
+    _owner, partitioned, restarted = client.ring.nodes("key", 3)
+    client.set("key", "value")
+    servers.down = {partitioned}
+    servers.data[restarted].clear()
+    servers.sleep(2)
+    assert client.get("key") is None
+    servers.down = set()
+    servers.sleep(2)
+    assert client.get("key") == b"value"
