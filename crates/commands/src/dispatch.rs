@@ -41,7 +41,7 @@ use eviction::evict_if_needed;
 use held_keys::writes_held_keys;
 use once::run_with_token;
 use queued::{is_never_queued, queue};
-use reject::{redirect, reject, reject_oversized, reject_unresolved};
+use reject::{depends_on_keys, redirect, reject, reject_oversized, reject_unresolved};
 use resolve::resolve;
 use slot_import::run_from_source;
 
@@ -298,7 +298,7 @@ fn check_and_run<const SLOW_PATH: bool>(
     invocation: Invocation<'_>,
     run: impl FnOnce(&mut Call<'_>) -> CommandResult,
 ) -> Outcome {
-    let slot = match check::<SLOW_PATH>(core, session, reply, invocation) {
+    let slot = match check::<SLOW_PATH, false>(core, session, reply, invocation) {
         Ok(slot) => slot,
         Err(outcome) => return outcome,
     };
@@ -313,10 +313,11 @@ fn check_and_run<const SLOW_PATH: bool>(
 }
 
 /// Returns the slot of a command that may run now. Otherwise the command is rejected, queued or postponed.
+/// `IS_REPLAY` means that the request gets a stored reply, for which its keys need not be on this node.
 ///
 /// Any condition that rejects or postpones a write here must also prevent GETORLOCK from storing its lock.
 #[inline(always)]
-fn check<const SLOW_PATH: bool>(
+fn check<const SLOW_PATH: bool, const IS_REPLAY: bool>(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
@@ -366,6 +367,7 @@ fn check<const SLOW_PATH: bool>(
                 session,
                 transaction,
             )
+            && !(IS_REPLAY && depends_on_keys(&error))
         {
             return Err(redirect(core, session, reply, entry, error));
         }
@@ -381,6 +383,7 @@ fn check<const SLOW_PATH: bool>(
             first_key,
         ) {
             Ok(found) => slot = found,
+            Err(error) if IS_REPLAY && depends_on_keys(&error) => {}
             Err(error) => return Err(redirect(core, session, reply, entry, error)),
         }
     }

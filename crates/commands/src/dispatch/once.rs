@@ -216,14 +216,20 @@ fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result
     Err(CommandError::new(format!("TOKENEXPIRED {time_ms} {cause}; this attempt was not executed")))
 }
 
-/// Returns whether the token may have been executed on the source of a key-by-key migration.
+/// Returns whether the token may have been executed on the other node of a key-by-key migration.
 #[inline]
 fn may_lack_records(core: &Core, request: &TokenRequest) -> bool {
     let (horizons, topology) = (&core.keyspace.once.slot_horizons, &core.server.ownership.topology);
     // A slot that arrives while writes are paused gets its horizon shortly after the pause.
-    let awaits_horizon =
-        |slot: &SlotIndex| topology.owns(*slot) && request.slot.is_none_or(|own| own == *slot);
-    horizons.may_lack_records(request.slot, request.token.session.created_ms())
+    let awaits_horizon = |slot: &SlotIndex| {
+        topology.owns(*slot)
+            && topology.open_slot(*slot).is_none_or(|open| open.is_import)
+            && request.slot.is_none_or(|own| own == *slot)
+    };
+    // A former source redirects the request, because the new owner may have the record.
+    let is_local = |slot: SlotIndex| topology.is_owned_by_shard(slot) || topology.open_slot(slot).is_some();
+    (horizons.may_lack_records(request.slot, request.token.session.created_ms())
+        && request.slot.is_none_or(is_local))
         || horizons.importing().iter().any(awaits_horizon)
 }
 
@@ -260,7 +266,7 @@ fn run_new(
 }
 
 /// Replies with a token's stored reply. The request passes the checks of its command, except for the memory
-/// limit, and counts as a call of ONCE.
+/// limit and the presence of its keys, and counts as a call of ONCE.
 #[cold]
 fn replay(
     core: &mut Core,
@@ -270,7 +276,7 @@ fn replay(
     request: &TokenRequest,
 ) -> Outcome {
     let flags = invocation.flags - Flags::DENYOOM - Flags::NO_MANDATORY_KEYS;
-    let outcome = match check::<true>(core, session, reply, Invocation { flags, ..invocation }) {
+    let outcome = match check::<true, true>(core, session, reply, Invocation { flags, ..invocation }) {
         Ok(_) => {
             if invocation.entry.spec.name == "exec" {
                 core.server.discard_transaction(session);

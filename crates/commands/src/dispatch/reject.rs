@@ -28,10 +28,8 @@ pub(super) fn reject(
     } else if session.flags.contains(SessionFlags::MULTI) {
         core.server.transactions.get_or_create(session).abort();
     }
-    // ASK and TRYAGAIN reveal that keys of a migrating slot are missing. No other rejection depends on the
-    // data.
     session.revealed_offset = 0;
-    if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
+    if depends_on_keys(&error) {
         core.server.add_reply_dependency(session, None);
     }
     core.server.monitoring.stats.count_error(error.code());
@@ -39,6 +37,12 @@ pub(super) fn reject(
         core.server.monitoring.stats.command(id).rejected += 1;
     }
     if halts { proxy_link::halt_link(session, reply, &error) } else { reply.error_bytes(error.as_bytes()) }
+}
+
+/// Returns whether a rejection reveals that keys of an open slot are missing. No other rejection depends on the
+/// data.
+pub(super) fn depends_on_keys(error: &CommandError) -> bool {
+    matches!(error.code(), b"ASK" | b"TRYAGAIN")
 }
 
 /// Rejects a request that could not be resolved to a command. HTTP requests are disconnected instead, to

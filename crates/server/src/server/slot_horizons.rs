@@ -21,6 +21,9 @@ impl Core {
 
     /// Records the imports that have begun or ended according to the topology. Does nothing while this node may
     /// not write.
+    ///
+    /// A source records its open slots too, because it keeps a slot if the migration is cancelled, and the target
+    /// may have executed tokens by then.
     pub(super) fn update_slot_horizons(&mut self) {
         let (server, horizons) = (&mut self.server, &mut self.keyspace.once.slot_horizons);
         let topology = &server.ownership.topology;
@@ -32,8 +35,7 @@ impl Core {
         if !may_write {
             return;
         }
-        let open: BTreeSet<_> =
-            topology.open_slots().filter(|slot| !topology.is_owned_by_shard(*slot)).collect();
+        let open: BTreeSet<_> = topology.open_slots().collect();
         // The cached time of an idle node may precede the last command on the source.
         let time_ms = Now::read().unix_ms().max(horizons.latest_ms());
         let ended = horizons.importing().difference(&open).map(|slot| SlotImport::Ended(*slot, time_ms));

@@ -1,7 +1,7 @@
 //! Tracks the slots that arrive without the records of their tokens.
 //!
 //! `MIGRATE` moves keys but no records. After a key-by-key migration, the target therefore cannot tell whether a
-//! token of an older session was executed on the source.
+//! token of an older session was executed on the source. After a cancelled migration, the reverse holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use pycluster_resp::slot::SlotIndex;
 
 use super::token::SessionKey;
 
-/// A step of a key-by-key migration to this shard.
+/// A step of a key-by-key migration to or from this shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotImport {
     /// The migration has begun. A node that takes over after a crash learns from this that it must set a horizon.
@@ -42,7 +42,7 @@ impl SlotImport {
     }
 }
 
-/// The slots that are being imported key by key, and the times at which earlier ones arrived.
+/// The slots that are being migrated key by key, and the times at which earlier ones arrived.
 #[derive(Debug, Default)]
 pub struct SlotHorizons {
     importing: BTreeSet<SlotIndex>,
