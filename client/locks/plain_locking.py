@@ -23,7 +23,9 @@ TOKEN_PREFIX: Final = b"pyc-lock".hex()
 """
 
 MARKER_SUFFIX: Final = b":pyc-lock"
-"""The suffix of the marker key, which protects a lock with a custom token from eviction."""
+"""The suffix of the marker key, which protects a lock with a custom token from eviction. The marker
+contains the token, and a node renews it for as long as the lock has that token.
+"""
 _IMPOSSIBLE_MARKER: Final = b"-"
 """Replaces the name of a marker key that would be in another slot than its lock."""
 _OWN_TOKEN: Final = re.compile(TOKEN_PREFIX.encode() + rb"[0-9a-f]{16}")
@@ -37,7 +39,7 @@ local function protect(marker, ttl)
   if marker == '' then return end
   local problem = 'the name needs a hash tag'
   if marker ~= '{_IMPOSSIBLE_MARKER.decode()}' then
-    local reply = redis.pcall('SET', marker, '{TOKEN_PREFIX * 2}', unpack(ttl))
+    local reply = redis.pcall('SET', marker, '{TOKEN_PREFIX * 2}' .. ARGV[1], unpack(ttl))
     if not reply.err then return end
     if reply.err:find('^OOM') then return reply end
     problem = reply.err

@@ -134,6 +134,26 @@ def test_lock_with_a_custom_token_is_not_evicted(client: Cluster[bytes], name: s
     assert client.keys() == []
 
 
+@pytest.mark.parametrize(("name", "token"), [("job", "42"), ("{tagged}job", "worker-1")])
+def test_marker_lasts_as_long_as_the_lock_has_its_token(
+    client: Cluster[bytes], name: str, token: str
+) -> None:
+    def expire_marker() -> None:
+        client.pexpire(marker, 1)
+        wait_until(lambda: not 0 <= client.pttl(marker) <= 1, "the marker's deadline")
+
+    assert client.lock(name, timeout=600).acquire(token=token)
+    (marker,) = set(client.keys()) - {name.encode()}
+    client.pexpire(name, 6_000_000)  # redis-py extends only the lock
+    expire_marker()
+    evict_everything(client)
+    assert client.get(name) == token.encode()
+    assert client.ttl(marker) > 600
+    client.set(name, "another token")
+    expire_marker()
+    assert client.keys() == [name.encode()]
+
+
 @pytest.mark.parametrize(("name", "pattern"), [("odd}job", "~*"), ("job", "~job")])
 def test_custom_token_without_a_marker_is_refused_if_the_lock_can_be_evicted(
     client: Cluster[bytes], name: str, pattern: str

@@ -27,6 +27,7 @@ impl Core {
     pub fn set_topology(&mut self, topology: Topology) {
         self.record_reassigned_slots(&topology);
         let Self { keyspace, server, .. } = self;
+        keyspace.set_open_slots(topology.open_slots().collect());
         server.set_topology(topology);
         server.end_export_of_lost_slots(keyspace);
         server.reconcile_foreign_slots(keyspace);

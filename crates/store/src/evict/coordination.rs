@@ -20,6 +20,8 @@ const LOCK_OWNER_PREFIX: &[u8] = b"lock:";
 const PLAIN_LOCK_TOKEN_PREFIX: &[u8] = b"7079632d6c6f636b";
 /// The end of the key that marks a `cluster.lock()` whose token the caller has chosen.
 const LOCK_MARKER_SUFFIX: &[u8] = b":pyc-lock";
+/// The start of that key's value. The lock's token follows.
+const LOCK_MARKER_PREFIX: &[u8] = b"7079632d6c6f636b7079632d6c6f636b";
 /// The start of a cached value or a load lock: the magic byte and the format version.
 const ENVELOPE_PREFIX: &[u8] = b"\xfc\x01";
 /// The bytes after [`ENVELOPE_PREFIX`] in the load lock of a write-through save.
@@ -87,6 +89,26 @@ pub(crate) fn is_lock_marker_key(key: &[u8]) -> bool {
     key.ends_with(LOCK_MARKER_SUFFIX)
 }
 
+/// Returns the names that [`lock_marker_key`] may have turned into `marker_key`.
+pub(crate) fn marked_lock_names(marker_key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let stem = marker_key.strip_suffix(LOCK_MARKER_SUFFIX);
+    stem.into_iter().chain(stem.and_then(|stem| stem.strip_prefix(b"{")?.strip_suffix(b"}")))
+}
+
+/// Whether `lock` holds the token for which `marker` was written.
+pub(crate) fn has_marked_token(lock: EntryRef<'_>, marker: EntryRef<'_>) -> bool {
+    let text = |entry: EntryRef<'_>| {
+        (entry.value_type() == ValueType::String).then(|| match entry.value() {
+            Value::Int(value) => value.to_string().into_bytes(),
+            Value::Bytes { bytes, .. } => bytes.to_vec(),
+            Value::Large(bytes) => bytes.to_vec(),
+        })
+    };
+    text(lock)
+        .zip(text(marker))
+        .is_some_and(|(token, value)| value.strip_prefix(LOCK_MARKER_PREFIX) == Some(&token[..]))
+}
+
 fn same_slot_key(name: &[u8], suffix: &[u8]) -> Vec<u8> {
     if hash_tag(name).len() < name.len() {
         [name, suffix].concat()
@@ -106,7 +128,7 @@ fn is_coordination_value(value: &[u8]) -> bool {
         // A holder key ends with an asterisk while other data is stored under the lock's name.
         return is_token(rest.strip_suffix(b"*").unwrap_or(rest));
     }
-    value.strip_prefix(PLAIN_LOCK_TOKEN_PREFIX).is_some_and(is_token)
+    value.starts_with(LOCK_MARKER_PREFIX) || value.strip_prefix(PLAIN_LOCK_TOKEN_PREFIX).is_some_and(is_token)
 }
 
 fn is_token(text: &[u8]) -> bool {

@@ -6,13 +6,21 @@
 //! where the previous search stopped. If the search finds nothing, only keys that are created, given a TTL or
 //! unprotected later can be evictable. Those keys are recorded, so a fruitless search is not repeated.
 
+use pycluster_resp::slot::{SlotIndex, key_slot};
+
 use super::entry::EntryRef;
 use super::protection_state::NewCandidates;
 use super::space::Keyspace;
-use crate::evict::{ProtectedPatterns, is_coordination_key, lock_holder_key, lock_marker_key};
+use super::value::{HashedKey, ValueType};
+use crate::evict::{
+    ProtectedPatterns, has_marked_token, is_coordination_key, lock_holder_key, lock_marker_key,
+    marked_lock_names,
+};
 
 /// Keys examined per scan step of a search.
 const SEARCH_BATCH_KEYS: usize = 64;
+/// How long a lock marker is renewed if the expiry of its lock is unknown or not set.
+const MARKER_RENEWAL_MS: i64 = 60_000;
 
 impl Keyspace {
     /// Sets the patterns of keys that must not be evicted.
@@ -21,6 +29,37 @@ impl Keyspace {
             self.protection.protected = protected.clone();
             self.effects.new_candidates = None;
         }
+    }
+
+    /// Sets the slots that are being migrated key by key, in ascending order.
+    pub fn set_open_slots(&mut self, slots: Vec<SlotIndex>) {
+        if self.protection.open_slots != slots {
+            self.protection.open_slots = slots;
+            self.effects.new_candidates = None;
+        }
+    }
+
+    /// Whether `key` is in an open slot, where a lock and the key that protects it can be on different nodes.
+    fn is_in_open_slot(&self, key: &[u8]) -> bool {
+        let slots = &self.protection.open_slots;
+        !slots.is_empty() && slots.binary_search(&key_slot(key)).is_ok()
+    }
+
+    /// Renews an expired lock marker if its lock may still have the same token, because another client has extended
+    /// the lock. Returns whether it has renewed the marker.
+    ///
+    /// The renewal is not replicated. A replica keeps the expired marker, and renews it after a promotion.
+    #[cold]
+    pub(super) fn renew_lock_marker(&mut self, db: usize, key: &HashedKey<'_>, now_ms: i64) -> bool {
+        let Some(marker) = self.database(db).find(key) else { return false };
+        let lock = marked_lock_names(key.bytes)
+            .filter_map(|name| self.find_unexpired(db, &self.hash_key(name), now_ms))
+            .find(|lock| has_marked_token(*lock, marker));
+        if lock.is_none() && !self.is_in_open_slot(key.bytes) {
+            return false;
+        }
+        let expiry_ms = lock.and_then(|lock| lock.expiry_ms()).unwrap_or(now_ms + MARKER_RENEWAL_MS);
+        self.database_mut(db).set_expiry(key, Some(expiry_ms.max(now_ms + 1)))
     }
 
     /// Whether any protection patterns are configured.
@@ -53,7 +92,11 @@ impl Keyspace {
         let is_held = |holder_key: Vec<u8>| self.database(db).find(&self.hash_key(&holder_key)).is_some();
         let is_marked =
             || self.database(db).may_have_lock_markers && lock_marker_key(entry).is_some_and(is_held);
-        !(self.is_protected(entry) || lock_holder_key(entry).is_some_and(is_held) || is_marked())
+        let may_be_split_lock = self.is_in_open_slot(entry.key()) && entry.value_type() == ValueType::String;
+        !(may_be_split_lock
+            || self.is_protected(entry)
+            || lock_holder_key(entry).is_some_and(is_held)
+            || is_marked())
     }
 
     /// Searches the whole keyspace for an evictable key and evicts it. Returns false if there is none. With

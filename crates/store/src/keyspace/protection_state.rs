@@ -1,5 +1,7 @@
 //! The state of eviction protection: the search for unprotected keys, and the memory of coordination keys.
 
+use pycluster_resp::slot::SlotIndex;
+
 use crate::evict::ProtectedPatterns;
 
 /// Maximum number of new candidates recorded. Beyond this, random sampling finds candidates just as well.
@@ -14,6 +16,8 @@ pub(super) struct Protection {
     /// The Unix time of the last timer tick, in microseconds. An outdated time only protects keys for longer.
     pub now_us: i64,
     pub(crate) meter: CoordinationMeter,
+    /// The slots that are being migrated key by key, in ascending order.
+    pub open_slots: Vec<SlotIndex>,
 }
 
 /// The number and the memory of the coordination keys.

@@ -19,7 +19,7 @@ use super::scheduled_flushes::ScheduledFlushes;
 use super::store::Store;
 use super::value::{HashedKey, NewValue};
 use crate::collections::{Object, ObjectMut};
-use crate::evict::AccessClock;
+use crate::evict::{AccessClock, is_lock_marker_key};
 use crate::once::OnceTable;
 use crate::search::{INDEXED_DB, Search};
 
@@ -396,8 +396,11 @@ impl Keyspace {
             + self.lazy_free_tables.iter().map(EntryTable::len).sum::<usize>()
     }
 
-    /// Removes an expired key.
+    /// Removes an expired key, unless it is the marker of a lock that is still held.
     pub(super) fn expire(&mut self, db: usize, key: &HashedKey<'_>, now_ms: i64) {
+        if is_lock_marker_key(key.bytes) && self.renew_lock_marker(db, key, now_ms) {
+            return;
+        }
         let mut database = self.database_mut(db);
         if let Some(entry) = database.unlink(key) {
             let expiry_ms = entry.get().expiry_ms().unwrap_or(now_ms);

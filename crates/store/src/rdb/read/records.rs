@@ -2,6 +2,7 @@
 
 use super::context::{BuiltValue, LoadLimits};
 use super::error::RdbErrorKind;
+use crate::evict::is_lock_marker_key;
 use crate::keyspace::{Item, Keyspace, NewExpiry};
 
 /// Options for loading a snapshot.
@@ -113,7 +114,10 @@ impl KeySink {
             }
         };
         let keyspace = target.keyspace();
-        if expiry_ms.is_some_and(|expiry_ms| expiry_ms < self.options.expired_before_ms) {
+        // An expired lock marker is renewed if its lock was extended.
+        if expiry_ms.is_some_and(|expiry_ms| expiry_ms < self.options.expired_before_ms)
+            && !is_lock_marker_key(key)
+        {
             self.counts.expired += 1;
             keyspace.dispose_value(value);
             return Ok(());
