@@ -1,6 +1,6 @@
 //! Checks and executes the commands that a script calls.
 
-use pycluster_protocol::{CommandError, Entry, Flags, for_each_key};
+use pycluster_protocol::{CommandError, Entry, Flags, KeyFlags, for_each_key};
 use pycluster_resp::slot::SlotIndex;
 use pycluster_resp::{Args, Protocol};
 use pycluster_server::access::DenialContext;
@@ -109,6 +109,10 @@ fn await_control_request(call: &mut Call<'_>, session: &mut Session) -> ControlR
     ControlRequestState::Pending(id)
 }
 
+/// The code is not TRYAGAIN, after which clients would repeat a script that may have written.
+const MIGRATING_KEY_ERROR: CommandError =
+    CommandError::from_static("ERR A key that the script has not declared is being migrated between nodes");
+
 /// The prefix of the error for a command that the client's user may not run.
 const ACL_FAILURE_PREFIX: &[u8] = b"ERR ACL failure in script: ";
 
@@ -158,14 +162,17 @@ fn check_allowed(
         call.server.check_node_state::<false>(session, protocol, entry.spec, flags)?;
     }
     let slot = if call.server.identity.cluster { slot_of(call, rules, entry, args)? } else { None };
+    if call.server.ownership.topology.has_open_slots()
+        && slot.is_some_and(|slot| may_use_key_on_source(call, session.db, slot, entry, args))
+    {
+        return Err(MIGRATING_KEY_ERROR);
+    }
     if rules.only_slot.is_none()
         && call.server.waiting.pauses.are_slots_paused()
         && call.server.is_paused_for(flags, slot)
     {
         // The script did not declare this slot, so the script was not paused before it started.
-        return Err(CommandError::from_static(
-            "TRYAGAIN A key used by the script is being migrated to another node",
-        ));
+        return Err(MIGRATING_KEY_ERROR);
     }
     if flags.contains(Flags::DENYOOM) {
         let mut keys = call.keys.in_database(session.db);
@@ -176,6 +183,28 @@ fn check_allowed(
         }
     }
     Ok(slot)
+}
+
+/// Returns whether `slot` is being imported key by key, and one of the command's keys may still be on the source.
+/// The source has checked only the declared keys, in the client's database, before it redirected the script.
+#[cold]
+fn may_use_key_on_source(call: &Call<'_>, db: usize, slot: SlotIndex, entry: Entry, args: Args<'_>) -> bool {
+    if !call.server.ownership.topology.open_slot(slot).is_some_and(|open| open.is_import) {
+        return false;
+    }
+    let is_declared = |name: &[u8]| {
+        let mut is_found = false;
+        let keys = for_each_key(call.spec, call.args, |_, index| is_found |= call.args.get(index) == name);
+        keys.is_ok() && is_found && db == call.keys.db
+    };
+    let mut is_unknown = false;
+    let keys = for_each_key(entry.spec, args, |flags, index| {
+        let key = call.keys.hash_key_in_slot(args.get(index), slot);
+        is_unknown |= !flags.contains(KeyFlags::NOT_KEY)
+            && call.keys.keyspace.find_unexpired(db, &key, call.keys.now_ms).is_none()
+            && !is_declared(key.bytes);
+    });
+    keys.is_ok() && is_unknown
 }
 
 /// Returns the slot of a command's keys in cluster mode. This node must serve the slot.

@@ -11,7 +11,7 @@ use pycluster_server::clients::SessionFlags;
 use pycluster_server::cluster::ownership::Topology;
 use pycluster_store::keyspace::KeyPosition;
 
-use super::scan::reply_page;
+use super::scan::{check_open_slots, reply_page};
 use crate::call::{Call, CommandResult};
 use crate::shared::scan_cursor::{Fingerprint, KeyCursor, SINGLE_PAGE_LEN_MAX, TableCursor};
 use crate::shared::scan_options::ScanOptions;
@@ -29,6 +29,10 @@ pub(crate) fn reply_routed_page(
     last: SlotIndex,
     format: impl FnOnce(Option<KeyCursor>) -> String,
 ) -> CommandResult {
+    // A script cannot follow the redirect to the target.
+    if call.session.is_script {
+        check_open_slots(call, options.pattern)?;
+    }
     let (topology, own) = (&call.server.ownership.topology, Fingerprint::of_process(call));
     let is_cluster = call.server.identity.cluster;
     let after = |slot: SlotIndex| {

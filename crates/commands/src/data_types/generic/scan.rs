@@ -17,6 +17,23 @@ const STALE_CURSOR_ERROR: CommandError = CommandError::from_static(
     "ERR the scan would miss keys, because the node or its slots have changed: start it again, or use CLUSTERSCAN",
 );
 
+/// The code is not TRYAGAIN, after which clients would repeat a script that may have written.
+const OPEN_SLOT_ERROR: CommandError = CommandError::from_static(
+    "ERR the pattern can match keys of a slot that is being migrated key by key, and some are on another node",
+);
+
+/// Fails if a script or transaction would list only this node's part of an open slot. A transaction whose pattern
+/// has no hash tag lists the keys of one node in any case.
+pub(super) fn check_open_slots(call: &Call<'_>, pattern: Option<&[u8]>) -> CommandResult {
+    let topology = &call.server.ownership.topology;
+    let is_partial = topology.has_open_slots()
+        && call.session.flags.contains(SessionFlags::IN_EXEC)
+        && pattern
+            .and_then(pattern_slot)
+            .map_or(call.session.is_script, |slot| topology.open_slot(slot).is_some());
+    if is_partial { Err(OPEN_SLOT_ERROR) } else { Ok(()) }
+}
+
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 fn scan(call: &mut Call<'_>) -> CommandResult {
     let bits = parse_cursor_arg(call, 1)?;
@@ -38,6 +55,7 @@ fn scan(call: &mut Call<'_>) -> CommandResult {
 /// has a fingerprint of the shard's slots. Within a slot, that fingerprint also covers the process, because a
 /// cursor has no room for two.
 fn scan_shard(call: &mut Call<'_>, options: &ScanOptions<'_>, cursor: KeyCursor) -> CommandResult {
+    check_open_slots(call, options.pattern)?;
     let (slots, process) = (shard_hash(call), process_hash(call));
     let fingerprint_at =
         |position: u16| Fingerprint::from_hash(if position == 0 { slots } else { slots ^ process });
@@ -121,6 +139,7 @@ fn keys(call: &mut Call<'_>) -> CommandResult {
         check_is_synced(call)?;
     }
     let pattern = call.args.get(1);
+    check_open_slots(call, Some(pattern))?;
     let all = pattern == b"*";
     let slot = single_slot_for_pattern(call, pattern);
     let now_ms = call.keys.expiry_now_ms();

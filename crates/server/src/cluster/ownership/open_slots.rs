@@ -80,7 +80,8 @@ impl OpenSlotRequest<'_> {
     /// EXEC.
     ///
     /// # Errors
-    /// TRYAGAIN if the command moves a key to another database, where it may already exist on either node.
+    /// TRYAGAIN if the command moves a key to another database, where it may already exist on either node,
+    /// or if it reads keys that are not among its arguments.
     fn check_keys(
         &self,
         keyspace: &Keyspace,
@@ -95,7 +96,7 @@ impl OpenSlotRequest<'_> {
         let checks_presence = !is_queued && !self.flags.contains(Flags::PUBSUB);
         let mut found = KeyPresence::default();
         let mut check_keys = |spec: &CommandSpec, args, db| {
-            if changes_database(spec, args, db) {
+            if changes_database(spec, args, db) || reads_keys_by_pattern(spec, args) {
                 return Err(CommandError::TRY_AGAIN);
             }
             // If the keys can't be extracted, the command's handler reports the error.
@@ -122,6 +123,13 @@ impl OpenSlotRequest<'_> {
         }
         Ok(found)
     }
+}
+
+/// Returns whether the command is a SORT that builds key names from a BY or GET pattern.
+fn reads_keys_by_pattern(spec: &CommandSpec, args: Args<'_>) -> bool {
+    let is_option = |arg: &[u8]| arg.eq_ignore_ascii_case(b"BY") || arg.eq_ignore_ascii_case(b"GET");
+    matches!(spec.name, "sort" | "sort_ro")
+        && (3..args.len()).any(|index| is_option(args.get(index - 1)) && args.get(index).contains(&b'*'))
 }
 
 /// Returns whether the command moves or copies a key to another database.
