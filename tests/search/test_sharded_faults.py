@@ -99,6 +99,23 @@ def test_search_waits_while_a_slot_is_migrated_key_by_key(cluster: ProxiedCluste
     waiting.disconnect()
 
 
+def test_search_at_a_proxy_is_retried_by_the_proxy_while_a_slot_is_open(cluster: ProxiedCluster) -> None:
+    """The proxy's timeout error quotes the latest reply, so the coordinator must reply with the cause."""
+    source, target = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
+    node = connect(source.port)
+    node.execute_command("CLUSTER SETSLOT", 0, "MIGRATING", target.node_id)
+    waiting = raw_client(cluster.port).connection_pool.make_connection()
+    try:
+        wait_until(lambda: b"[0->-" in run(raw_client(source.port), "CLUSTER NODES"), "the slot to open")
+        retries = cluster.stat("retries")
+        waiting.send_command("FT.SEARCH", "idx", "*", "LIMIT", 0, 0)
+        wait_until(lambda: cluster.stat("retries") > retries + 2, "the proxy's retries")
+    finally:
+        node.execute_command("CLUSTER SETSLOT", 0, "STABLE")
+    assert waiting.read_response() == [DOCUMENT_COUNT]
+    waiting.disconnect()
+
+
 @pytest.mark.extended("test_clients_without_retries_do_not_notice_a_failover")
 def test_search_fails_instead_of_omitting_a_hung_shard() -> None:
     with search_cluster(nodes=2) as cluster:

@@ -109,6 +109,8 @@ fn start(call: &mut Call<'_>, task: Task) -> CommandResult {
             tls: call.server.link_tls_config(),
         },
         deadline: Instant::now() + RETRY_PERIOD + time_limit,
+        is_retried_by_proxy: call.session.flags.contains(SessionFlags::PROXY_LINK)
+            && call.spec.flags.contains(Flags::READONLY),
     };
     let memo = [call.server.ownership.search.start(call.session.key, job)?].into();
     if let Some(blocked) = &mut call.session.blocked {

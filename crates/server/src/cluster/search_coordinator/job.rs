@@ -29,6 +29,9 @@ pub struct Job {
     pub credentials: Credentials,
     /// When the retries end.
     pub deadline: Instant,
+    /// The client is a proxy, which repeats the command until its own timeout and then reports the latest error.
+    /// An open slot can outlast that timeout, so it fails the job at once.
+    pub is_retried_by_proxy: bool,
 }
 
 /// Omits the credentials.
@@ -70,9 +73,7 @@ impl Job {
         }
         shards.begin_job(std::mem::take(&mut self.credentials), self.deadline);
         self.run_task(shards).map_err(|failure| match failure {
-            Failure::Transient(cause) => {
-                CommandError::new(format!("CLUSTERDOWN Search commands need all shards, but {cause}"))
-            }
+            Failure::Transient(cause) => unavailable_error(&cause),
             Failure::Final(error) => error,
         })
     }
@@ -117,9 +118,12 @@ impl Job {
                 return Err(Failure::Transient("the index definitions keep changing".to_owned()));
             }
             if needs_keys && replies.iter().any(|reply| reply.has_open_slots) {
-                return Err(Failure::Transient(
-                    "a slot is being migrated key by key (CLUSTER SETSLOT)".to_owned(),
-                ));
+                let cause = "a slot is being migrated key by key (CLUSTER SETSLOT)";
+                return Err(if self.is_retried_by_proxy {
+                    Failure::Final(unavailable_error(cause))
+                } else {
+                    Failure::Transient(cause.to_owned())
+                });
             }
             replies.into_iter().map(|reply| Ok(reply.result.map_err(CommandError::new)?)).collect()
         })
@@ -245,4 +249,8 @@ fn split_list(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
         bytes = rest;
         Some(item)
     })
+}
+
+fn unavailable_error(cause: &str) -> CommandError {
+    CommandError::new(format!("CLUSTERDOWN Search commands need all shards, but {cause}"))
 }
