@@ -180,6 +180,21 @@ def test_expiry_events_arrive_from_every_shard(cluster: ProxiedCluster) -> None:
         assert sorted(frame.items[2].text.decode() for frame in subscriber.frames(len(keys))) == sorted(keys)
 
 
+def test_message_published_on_a_keyspace_channel_arrives_once(cluster: ProxiedCluster) -> None:
+    channel, keys = b"__keyevent@0__:del", cluster.key_per_shard("k")
+    with Wire(cluster.port) as subscriber, connect(cluster.port) as writer:
+        subscriber.call(b"SUBSCRIBE", channel)
+        # A script publishes on its own shard, where a duplicate would precede the event of the key.
+        for key in keys:
+            writer.set(key, 1)
+            script = "redis.call('PUBLISH', ARGV[1], 'mine') redis.call('DEL', KEYS[1])"
+            writer.eval(script, 1, key, channel)
+        received = [frame.items[2].text.decode() for frame in subscriber.frames(2 * len(keys))]
+        assert sorted(received) == sorted([*keys, *["mine"] * len(keys)])
+        writer.publish(channel, "last")
+        assert subscriber.frames(1)[0].items[2].text == b"last"
+
+
 def test_messages_of_one_publisher_arrive_once_and_in_order(pair: Pair) -> None:
     published = [(b"channel:%d" % (number % 7), b"%d" % number) for number in range(1_000)]
     with pair.subject.connect() as subscriber, pair.subject.connect() as publisher:

@@ -1,4 +1,4 @@
-//! The link between a proxy and a node. A link is a RESP connection with four extensions:
+//! The link between a proxy and a node. A link is a RESP connection with five extensions:
 //!
 //! - A request that the proxy should retry is answered with `?error`, and the node closes the link without
 //!   executing the requests behind it. A retry therefore cannot be overtaken by a later command of its client.
@@ -7,6 +7,7 @@
 //! - `MEMCACHED kind arg...` runs a memcached request that the proxy has parsed, and returns the response as a
 //!   bulk string.
 //! - `SHARDSLOTS` returns the bitmap of the shard's slots, or null while a slot is being migrated key by key.
+//! - The push `published` precedes a message on a keyspace channel that is not one of the node's own events.
 //!
 //! On a link, SCAN uses a cursor that any node can continue, and a replica rejects reads, so that a demoted
 //! primary of a plain port cannot serve stale data.
@@ -27,6 +28,16 @@ pub const BINARY: &[u8] = b"binary";
 pub const OVERSIZED_BINARY: &[u8] = b"binary-oversized";
 /// Returns 1 if the text request would be a login as the first request of a connection, without running it.
 pub const IS_LOGIN: &[u8] = b"is-login";
+
+/// The only element of the push that marks the next message as published by a client.
+pub const PUBLISHED_NOTICE: &[u8] = b"published";
+/// The starts of the channels of keyspace events.
+pub const EVENT_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
+
+/// Returns whether nodes publish keyspace events on `channel`.
+pub fn is_event_channel(channel: &[u8]) -> bool {
+    EVENT_PREFIXES.iter().any(|prefix| channel.starts_with(prefix))
+}
 
 /// Returns whether a rejection with this error code may succeed later or on another node.
 pub fn is_transient(code: &[u8]) -> bool {

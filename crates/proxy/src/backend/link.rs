@@ -67,6 +67,8 @@ pub(crate) struct Link {
     pub owner: Key,
     pub node_id: u64,
     pub(crate) awaits_handshake: bool,
+    /// The latest push was the notice that marks the next message as published by a client.
+    pub(crate) has_published_notice: bool,
     /// The scripts that have been loaded through this link.
     pub scripts: HashSet<Digest>,
     /// When the timeout of the pending blocking command ends, or 0.

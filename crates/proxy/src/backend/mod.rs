@@ -185,6 +185,7 @@ impl Backend {
                 node_id: node.id,
                 awaits_handshake: true,
                 scripts: Default::default(),
+                has_published_notice: false,
                 blocked_until_us: 0,
                 active_us: self.now.monotonic_us,
                 is_queued_for_flush: true,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use indexmap::IndexSet;
+use pycluster_protocol::proxy_link::{EVENT_PREFIXES, is_event_channel};
 use pycluster_protocol::{
     CommandError, CommandSpec, SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error,
 };
@@ -22,7 +23,6 @@ use crate::routes::{Destination, Route};
 
 const KINDS: [SubscriptionKind; 3] =
     [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
-const EVENT_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
 
 /// A client's confirmed subscriptions.
 #[derive(Default)]
@@ -204,7 +204,14 @@ pub(super) fn complete_restore(client: &mut Client, operations: Range<usize>) {
 }
 
 /// Passes a push from a subscription link on to the client, if it is a message that the client should get.
-pub(crate) fn deliver_message(client: &mut Client, backend: &Backend, frame: &[u8], is_from_home: bool) {
+/// `is_published` means that the node has marked the message as not being a keyspace event.
+pub(crate) fn deliver_message(
+    client: &mut Client,
+    backend: &Backend,
+    frame: &[u8],
+    is_from_home: bool,
+    is_published: bool,
+) {
     let mut fields = elements(frame).map(|field| string(field).unwrap_or_default());
     let (Some(message_type), Some(name), Some(subscriptions)) =
         (fields.next(), fields.next(), client.subscriptions_mut())
@@ -223,7 +230,8 @@ pub(crate) fn deliver_message(client: &mut Client, backend: &Backend, frame: &[u
         _ => return,
     };
     // A published message reaches every node that has a matching subscription.
-    let is_only_copy = is_from_home || kind == SubscriptionKind::Shard || is_event_channel(channel);
+    let is_only_copy =
+        is_from_home || kind == SubscriptionKind::Shard || (is_event_channel(channel) && !is_published);
     if !is_only_copy {
         return;
     }
@@ -278,10 +286,6 @@ fn place<'a>(
     let mut placed: Vec<_> = shards.map(|route| (route, events.clone())).collect();
     placed.extend((!names.is_empty()).then_some((Route::Home, names)));
     placed
-}
-
-fn is_event_channel(channel: &[u8]) -> bool {
-    EVENT_PREFIXES.iter().any(|prefix| channel.starts_with(prefix))
 }
 
 /// Returns whether the text before a pattern's first special character is compatible with an event's channel.

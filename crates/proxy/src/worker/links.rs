@@ -4,10 +4,10 @@
 use std::os::fd::AsFd;
 use std::rc::Rc;
 
-use pycluster_protocol::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX};
+use pycluster_protocol::proxy_link::{LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX};
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
-use pycluster_resp::frames::{error_text, string};
+use pycluster_resp::frames::{elements, error_text, string};
 use pycluster_tls::Transport;
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
@@ -124,8 +124,16 @@ impl Worker {
         }
         if frame[0] == b'>' && link.lane == Lane::Subscription {
             let (owner, node_id) = (link.owner, link.node_id);
+            let is_notice = elements(frame).next().and_then(string) == Some(PUBLISHED_NOTICE);
+            let is_published = std::mem::replace(&mut link.has_published_notice, is_notice);
             if let Some(client) = self.clients.get_mut(owner) {
-                redis::deliver_message(client, &self.backend, frame, self.home == Some(node_id));
+                redis::deliver_message(
+                    client,
+                    &self.backend,
+                    frame,
+                    self.home == Some(node_id),
+                    is_published,
+                );
                 enqueue(&mut self.queued, client);
             }
             return Ok(None);

@@ -18,10 +18,10 @@ impl Server {
         let flags = self.config.notify_keyspace_events;
         if flags.contains(EventClass::KEYSPACE) {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
-            self.publish(&channel, event.as_bytes());
+            self.send_message(&channel, event.as_bytes(), None);
         }
         if flags.contains(EventClass::KEYEVENT) {
-            self.publish(format!("__keyevent@{db}__:{event}").as_bytes(), key);
+            self.send_message(format!("__keyevent@{db}__:{event}").as_bytes(), key, None);
         }
     }
 }

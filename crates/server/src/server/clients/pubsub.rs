@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pycluster_protocol::SubscriptionKind;
+use pycluster_protocol::proxy_link::{PUBLISHED_NOTICE, is_event_channel};
 use pycluster_resp::Push;
 use pycluster_resp::slot::key_slot;
 
@@ -38,6 +39,13 @@ impl Server {
     /// Sends a message to the subscribers of a channel and of matching patterns. Returns the number of
     /// receivers.
     pub fn publish(&mut self, channel: &[u8], message: &[u8]) -> usize {
+        // A proxy subscribes to keyspace events on every shard, and must recognise the copies of other messages.
+        let notice = is_event_channel(channel).then(|| Push::from_bulks(&[PUBLISHED_NOTICE]));
+        self.send_message(channel, message, notice.as_ref())
+    }
+
+    /// Like [`Server::publish`], but sends `notice` ahead of the message to the links of proxies.
+    pub(crate) fn send_message(&mut self, channel: &[u8], message: &[u8], notice: Option<&Push>) -> usize {
         if !self.pubsub.has_subscribers() {
             return 0;
         }
@@ -45,11 +53,11 @@ impl Server {
         if let Some(clients) = self.pubsub.subscribers(SubscriptionKind::Channel, channel) {
             let push = Push::from_bulks(&[b"message", channel, message]);
             let clients: Vec<ClientKey> = clients.iter().copied().collect();
-            count += self.send_to_all(&clients, &push);
+            count += self.send_to_all(&clients, notice, &push);
         }
         for (pattern, clients) in self.pubsub.matching_patterns(channel) {
             let push = Push::from_bulks(&[b"pmessage", &pattern, channel, message]);
-            count += self.send_to_all(&clients, &push);
+            count += self.send_to_all(&clients, notice, &push);
         }
         count
     }
@@ -70,11 +78,19 @@ impl Server {
         let Some(clients) = self.pubsub.subscribers(SubscriptionKind::Shard, channel) else { return 0 };
         let push = Push::from_bulks(&[b"smessage", channel, message]);
         let clients: Vec<ClientKey> = clients.iter().copied().collect();
-        self.send_to_all(&clients, &push)
+        self.send_to_all(&clients, None, &push)
     }
 
-    fn send_to_all(&mut self, clients: &[ClientKey], push: &Push) -> usize {
+    fn send_to_all(&mut self, clients: &[ClientKey], notice: Option<&Push>, push: &Push) -> usize {
         for key in clients {
+            if let Some(notice) = notice
+                && self
+                    .clients
+                    .get_mut(*key)
+                    .is_some_and(|client| client.session.flags.contains(SessionFlags::PROXY_LINK))
+            {
+                self.send_push(*key, notice);
+            }
             self.send_push(*key, push);
         }
         clients.len()
