@@ -20,6 +20,7 @@ from pycluster.client.patterns.django.key_pattern import (
     KeyPattern,
     escape_glob,
     infer_hashed_key_pattern,
+    infer_key_pattern,
 )
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
@@ -59,7 +60,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
-        urls = URL_SEPARATOR.split(location) if isinstance(location, str) else list(location)
+        urls = _split_location(location)
         settings = {
             _OPTION_ALIASES.get(name, name): value for name, value in params.get("OPTIONS", {}).items()
         }
@@ -179,11 +180,16 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             ):
                 yield name
 
+    def _start_deletion(self, pattern: str | KeyPattern) -> KeyDeletion:
+        is_incomplete = isinstance(pattern, KeyPattern) and pattern.is_incomplete
+        other_caches = _configured_key_patterns(self._config.urls) if is_incomplete else []
+        return KeyDeletion(pattern, self._values, self.make_key, other_caches)
+
     def _delete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
         driver = CLIENTS.blocking_driver(self._config)
-        deletion = KeyDeletion(pattern, self._values, self.make_key)
+        deletion = self._start_deletion(pattern)
         with self._suppress_outages():
             for key in self._scan(deletion.glob, itersize, type):
                 if deletion.add(key) and (keys := driver.run(deletion.take_batch())):
@@ -196,7 +202,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
         driver = CLIENTS.async_driver(self._config)
-        deletion = KeyDeletion(pattern, self._values, self.make_key)
+        deletion = self._start_deletion(pattern)
         with self._suppress_outages():
             async for key in self._ascan(deletion.glob, itersize, type):
                 if deletion.add(key) and (keys := await driver.run(deletion.take_batch())):
@@ -204,6 +210,22 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             if keys := await driver.run(deletion.take_batch()):
                 deletion.count(await driver.client.unlink(*keys), keys)
         return deletion.finish()
+
+
+def _split_location(location: object) -> list[str]:
+    if isinstance(location, str) or not isinstance(location, Iterable):  # other backends accept a Path
+        return URL_SEPARATOR.split(str(location))
+    return list(location)
+
+
+def _configured_key_patterns(urls: list[str]) -> list[KeyPattern]:
+    """Return the key patterns of the caches in Django's ``CACHES`` setting that use one of ``urls``."""
+    caches = (
+        BaseCache(params)
+        for params in site.CACHES.values()
+        if not set(urls).isdisjoint(_split_location(params.get("LOCATION", ())))
+    )
+    return [infer_key_pattern(cache.make_key, cache.version) for cache in caches]
 
 
 def _reject_if_hashed(key: bytes | str, hashed: KeyPattern) -> None:

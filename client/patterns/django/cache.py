@@ -152,7 +152,7 @@ class ClusterCache(Backend):
         await self._arun(next(iter(names), ""), self._values.delete(names), 0)
 
     def clear(self) -> None:
-        """Delete this cache's keys, across all versions. Other databases and data types are not affected."""
+        """Delete this cache's keys, across all versions. Locks, other databases and other types remain."""
         self._delete_matching(infer_key_pattern(self.make_key, self.version), type="string")
 
     async def aclear(self) -> None:
@@ -185,7 +185,7 @@ class ClusterCache(Backend):
                 yield _to_str(name).removeprefix(prefix).removesuffix(suffix)
 
     def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
-        """Delete all keys that match a pattern, such as ``"user:7:*"``, and return how many were deleted."""
+        """Delete the keys that match a pattern, such as ``"user:7:*"``, except locks. Return their number."""
         deleted = self._delete_matching(self._make_scan_pattern(pattern, version), itersize)
         self._check_no_hashed_keys(version)
         return deleted
@@ -254,7 +254,8 @@ class ClusterCache(Backend):
             key: The lock's name.
             version: The key version, as for cached values.
             timeout: The maximum time the lock is held. If None, it is renewed until the block exits.
-            blocking_timeout: How long to wait for the lock.
+            blocking_timeout: How long to wait for the lock. ``acquire()`` then raises LockTimeoutError,
+                unlike in django-redis. ``acquire(blocking_timeout=...)`` returns False instead.
             outage: The behaviour while the cluster is unavailable: "allow" continues without the lock,
                 "refuse" acts as if another caller held it, and "raise" raises the error.
             _: Other django-redis arguments, which are ignored.

@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.django.key_pattern import KeyPattern
-from pycluster.client.patterns.django.plain_values import PlainValues
+from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
 
 DELETE_BATCH_SIZE: Final = 1_000
 """Number of keys deleted per batch."""
+_MATCH_FENCE_KEY: Final = re.compile(rb".*\{.+\}.*:fence", re.DOTALL).fullmatch
+_FENCING_TOKEN_DIGITS: Final = 16
 
 
 class KeyDeletion:
-    """Groups the results of one scan into batches to delete.
+    """Groups the results of one scan into batches to delete. The keys of locks are never deleted.
 
     If the pattern is incomplete, the remaining keys are recognised by their values. An integer has no header,
     so it counts as the cache's only if the key function maps its key to itself.
@@ -26,14 +30,19 @@ class KeyDeletion:
         pattern: The keys to delete.
         values: Reads the values.
         make_key: Returns the full key for a key.
+        other_caches: The keys of other caches, which are not recognised by their values.
     """
 
     def __init__(
-        self, pattern: str | KeyPattern, values: PlainValues, make_key: Callable[[str], str]
+        self,
+        pattern: str | KeyPattern,
+        values: PlainValues,
+        make_key: Callable[[str], str],
+        other_caches: Sequence[KeyPattern],
     ) -> None:
         self._pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         self.glob: Final = self._pattern.glob
-        self._values, self._make_key = values, make_key
+        self._values, self._make_key, self._other_caches = values, make_key, other_caches
         self._matched: list[Any] = []
         self._unmatched: list[Any] = []
         self._ambiguous: str | None = None
@@ -43,23 +52,32 @@ class KeyDeletion:
         """Add a result of the scan, and return whether a batch is full."""
         if self._pattern.matches(key):
             self._matched.append(key)
-        elif self._pattern.is_incomplete:
+        elif self._pattern.is_incomplete and not any(other.matches(key) for other in self._other_caches):
             self._unmatched.append(key)
         return len(self._matched) + len(self._unmatched) >= DELETE_BATCH_SIZE
 
     def take_batch(self) -> Steps[list[Any]]:
         """Return the keys to delete among those added since the previous batch."""
-        keys, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
-        if not unmatched:
-            return keys
-        own, integers = yield from self._values.classify(unmatched)
-        for key in integers:
+        matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
+        keys = matched + unmatched
+        starts = (yield from self._values.read_starts(keys)) if keys else []
+        return [
+            key
+            for index, (key, start) in enumerate(zip(keys, starts, strict=True))
+            if not _may_be_lock(key, start) and (index < len(matched) or self._is_own_value(key, start))
+        ]
+
+    def _is_own_value(self, key: bytes | str, start: bytes | None) -> bool:
+        if start is None:
+            return False
+        if is_part_key(key) or is_encoded_value(start):
+            return True
+        if is_integer(start):
             name = encode(key).decode("utf-8", "surrogateescape")
             if self._make_key(name) == name:
-                own.append(key)
-            else:
-                self._ambiguous = name
-        return keys + own
+                return True
+            self._ambiguous = name
+        return False
 
     def count(self, deleted: int, keys: list[Any]) -> None:
         """Record that ``deleted`` of ``keys`` were deleted. The parts of large values do not count."""
@@ -73,3 +91,12 @@ class KeyDeletion:
                 "make KEY_FUNCTION start every key with a fixed prefix"
             )
         return self._deleted
+
+
+def _may_be_lock(key: bytes | str, start: bytes | None) -> bool:
+    """Return whether a key holds a lock's token, or is missing: a released lock may be acquired again."""
+    if start is None:
+        return False
+    if is_integer(start):
+        return len(start) == _FENCING_TOKEN_DIGITS and _MATCH_FENCE_KEY(encode(key)) is not None
+    return not start or start.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(start)

@@ -16,7 +16,7 @@ from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import Entry, fresh_until_of, is_multipart, parse_envelope
-from pycluster.client.patterns.values.parts import is_part_key, part_keys
+from pycluster.client.patterns.values.parts import part_keys
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.request import Request
 
@@ -30,6 +30,8 @@ return redis.pcall('INCRBY', KEYS[1], ARGV[1])
 )
 _FOREVER_MS: Final = 2**63
 _INTEGER_BYTES_MAX: Final = len(str(-(2**63)))
+_START_BYTES: Final = 33
+"""Longer than an integer, the header of an envelope, and a lock's token."""
 _MISSING: Final = object()
 
 
@@ -173,20 +175,13 @@ class PlainValues:
         """Delete keys and return how many existed."""
         return sum((yield from _execute_all([write_request("UNLINK", key) for key in keys])))
 
-    def classify(self, keys: Sequence[Any]) -> Steps[tuple[list[Any], list[Any]]]:
-        """Return the keys that hold a Django cache's values or their parts, and those that hold integers."""
-        own, integers = [], []
-        starts = yield SendAll([read_request("GETRANGE", key, 0, _INTEGER_BYTES_MAX) for key in keys])
-        for key, start in zip(keys, starts, strict=True):
-            if isinstance(start, WrongTypeError):
-                continue
-            if isinstance(start, Exception):
+    def read_starts(self, keys: Sequence[Any]) -> Steps[list[bytes | None]]:
+        """Return each key's first bytes, which are empty for a missing key and None for another data type."""
+        starts = yield SendAll([read_request("GETRANGE", key, 0, _START_BYTES - 1) for key in keys])
+        for start in starts:
+            if isinstance(start, Exception) and not isinstance(start, WrongTypeError):
                 raise start
-            if is_part_key(key) or fresh_until_of(start) == _FOREVER_MS:
-                own.append(key)
-            elif len(start) <= _INTEGER_BYTES_MAX and start.removeprefix(b"-").isdigit():
-                integers.append(key)
-        return own, integers
+        return [None if isinstance(start, WrongTypeError) else start for start in starts]
 
     def increment(self, key: str, delta: int) -> Steps[int]:
         """Increment an integer. Raises ValueError if the key does not exist."""
@@ -194,6 +189,16 @@ class PlainValues:
         if total is None:
             raise ValueError(f"Key {key!r} not found")
         return int(total)
+
+
+def is_encoded_value(start: bytes) -> bool:
+    """Return whether a string's first bytes are those of a Django cache's value other than an integer."""
+    return fresh_until_of(start) == _FOREVER_MS
+
+
+def is_integer(start: bytes) -> bool:
+    """Return whether a string's first bytes are a complete integer."""
+    return len(start) <= _INTEGER_BYTES_MAX and start.removeprefix(b"-").isdigit()
 
 
 def _execute_all(requests: list[Request[Any]]) -> Steps[list[Any]]:

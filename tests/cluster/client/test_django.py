@@ -182,6 +182,41 @@ def test_clear_deletes_only_the_keys_of_the_cache(
             assert other.get(cache.make_key("a")) == b"other database"
 
 
+@pytest.mark.parametrize("name", ["job", "{tagged}job"])
+@pytest.mark.parametrize("function", ["default", "suffix", "all hashed", "identity"])
+def test_clear_and_delete_pattern_keep_locks(with_plain_port: LocalCluster, function: str, name: str) -> None:
+    key_function = (KEY_FUNCTIONS | UNRECOGNIZABLE_KEY_FUNCTIONS)[function]
+    cache = ClusterCache(with_plain_port.url, {"KEY_FUNCTION": key_function})
+    deletions = [cache.clear, lambda: asyncio.run(cache.aclear())]
+    if function == "default":
+        deletions.append(lambda: cache.delete_pattern("*"))
+    with Cluster.from_url(with_plain_port.url) as client:
+        client.flushall()
+        with cache.lock(name, timeout=600), client.lock(cache.make_key("plain"), timeout=600):
+            lock_keys = set(client.keys())
+            for delete in deletions:
+                cache.set_many({"text": "lock:", "sixteen-digits": 10**15})
+                delete()
+                assert set(client.keys()) == lock_keys
+                assert not cache.lock(name).acquire(blocking=False)
+
+
+def test_clear_without_a_prefix_keeps_the_other_configured_caches(with_plain_port: LocalCluster) -> None:
+    url = with_plain_port.url
+    params: dict[str, dict[str, Any]] = {
+        "default": {"LOCATION": url, "KEY_FUNCTION": UNRECOGNIZABLE_KEY_FUNCTIONS["identity"]},
+        "sessions": {"LOCATION": [url], "KEY_PREFIX": "session"},
+        "elsewhere": {"LOCATION": Path("/var/cache"), "KEY_PREFIX": "user"},
+    }
+    raw, sessions = ClusterCache(url, params["default"]), ClusterCache(url, params["sessions"])
+    sessions.set_many({"name": "ada", "visits": 3})
+    raw.set_many({"page": "text", "user:7:visits": 1})
+    with override_settings(CACHES={alias: {"BACKEND": BACKEND, **one} for alias, one in params.items()}):
+        raw.clear()
+    assert raw.get_many(["page", "user:7:visits"]) == {}
+    assert sessions.get_many(["name", "visits"]) == {"name": "ada", "visits": 3}
+
+
 def test_clear_raises_if_an_integer_may_be_foreign(with_plain_port: LocalCluster) -> None:
     cache = ClusterCache(
         with_plain_port.url, {"KEY_FUNCTION": lambda key, prefix, version: key[::-1].upper()}
