@@ -49,6 +49,18 @@ def users_to_restore(
     ]
 
 
+def users_with_new_passwords(restored: Sequence[str], existing: Sequence[str]) -> list[str]:
+    """Return the names of the ``existing`` users whose passwords differ in the ``restored`` lines."""
+    before = {
+        user_name(line): _password_rules(line) for line in (one.removeprefix("user ") for one in existing)
+    }
+    return [
+        name
+        for line in restored
+        if (name := user_name(line)) in before and before[name] != _password_rules(line)
+    ]
+
+
 def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[str]]:
     """Remove rules for commands unknown to the target from a user's line. Return the line and the removed
     rules.
@@ -94,6 +106,10 @@ def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
         if not any(isinstance(reply, ResponseError) for reply in replies):
             return True
     return False
+
+
+def _password_rules(line: str) -> set[str]:
+    return {rule for rule in split_on_spaces(line)[1:] if rule == "nopass" or rule.startswith(("#", ">"))}
 
 
 def _normalize_user_lines(lines: Sequence[str]) -> list[str]:

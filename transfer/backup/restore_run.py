@@ -30,6 +30,7 @@ from pycluster.transfer.backup.functions_and_users import (
     load_functions,
     set_users,
     users_to_restore,
+    users_with_new_passwords,
     without_unknown_rules,
 )
 from pycluster.transfer.backup.key_restorer import TIMEOUT_S, KeyRestorer, RestoreCounts, RestoreOptions
@@ -152,7 +153,8 @@ class RestoreRun:
             targets = self._targets = [
                 self._inspect_target(clients, data, endpoint) for data, endpoint in plan.targets
             ]
-            users = [] if plan.patterns else self._users_to_restore(targets)
+            existing_users = [] if plan.patterns else fetch_users(targets[0].client)
+            users = [] if plan.patterns else self._users_to_restore(targets, existing_users)
             settings = self._settings_to_apply()
             if plan.path is not None and (settings.names or users):
                 check_settings_change(plan.path, settings)
@@ -183,6 +185,11 @@ class RestoreRun:
         if users:
             names = [user_name(line) for line in users]
             self._report(f"users {would}restored: {join_counted(names)}")
+        for name in users_with_new_passwords(users, existing_users):
+            self._report(
+                f"the password of user {name} {'would change' if plan.dry_run else 'has changed'} to the one "
+                "in the backup; clients must log in with that password"
+            )
 
     @property
     def failure_reason(self) -> str:
@@ -294,9 +301,8 @@ class RestoreRun:
         indexes = IndexCopier(plan.replace, self.warnings.append)
         return RestoreTarget(data, endpoint, client, state, names, definitions, indexes)
 
-    def _users_to_restore(self, targets: Sequence[RestoreTarget]) -> list[str]:
+    def _users_to_restore(self, targets: Sequence[RestoreTarget], existing: Sequence[str]) -> list[str]:
         is_new = not any(each.state.keys for each in targets) and not self._other_keyspace_has_data()
-        existing = fetch_users(targets[0].client)
         lines = users_to_restore(
             self._backup.manifest.users, existing, replace=self._plan.replace, is_new=is_new
         )

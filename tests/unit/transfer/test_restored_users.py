@@ -1,6 +1,6 @@
 """Which ACL users of a backup are restored."""
 
-from pycluster.transfer.backup.functions_and_users import users_to_restore
+from pycluster.transfer.backup.functions_and_users import users_to_restore, users_with_new_passwords
 
 DEFAULT_NOPASS = "user default on nopass ~* &* +@all"
 DEFAULT_WITH_PASSWORD = "user default on #1234 ~* &* +@all"
@@ -33,3 +33,9 @@ def test_default_user_is_kept_if_the_target_is_in_use():
 def test_existing_users_are_overwritten_only_with_replace():
     assert restored([ADA], [OTHER_ADA, DEFAULT_NOPASS]) == []
     assert restored([ADA], [OTHER_ADA, DEFAULT_NOPASS], replace=True) == [ADA]
+
+
+def test_password_change_is_reported_only_for_existing_users_with_other_passwords():
+    lines = [line.removeprefix("user ") for line in (DEFAULT_WITH_PASSWORD, ADA)]
+    assert users_with_new_passwords(lines, [DEFAULT_NOPASS]) == ["default"]
+    assert users_with_new_passwords(lines, [DEFAULT_WITH_PASSWORD + " -keys", OTHER_ADA]) == ["ada"]
