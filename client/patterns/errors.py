@@ -14,6 +14,7 @@
         │   └── LockLostError       the lock expired while held; another caller may have acquired it
         ├── RateLimitedError        the rate limit was exceeded; includes the retry delay
         ├── WriteBehindError        changes could not be written and remain in the journal
+        ├── PendingChangeError      a write-behind change would overwrite the value (a TimeoutError)
         └── JournalFullError        too many changes are pending; this change was rejected
 """
 
@@ -82,7 +83,7 @@ class LoadFailedError(PatternError):
 
 
 class StaleCacheError(PatternError):
-    """The database was updated but the cache was not, so it may serve stale values until they expire.
+    """The database or the write-behind journal was updated, but the cache may still serve stale values.
 
     Attributes:
         names: The affected keys and tags.
@@ -120,6 +121,21 @@ class WriteBehindError(PatternError):
     def __init__(self, pending: int, cause: Any) -> None:
         super().__init__(f"{pending} changes could not be written and remain in the journal: {cause}")
         self.pending, self.cause = pending, cause
+
+
+class PendingChangeError(PatternError, TimeoutError):
+    """A write-through value was not saved, because a write-behind change of its key is still pending.
+
+    Attributes:
+        key: The key, including the cache's prefix.
+    """
+
+    def __init__(self, key: str) -> None:
+        super().__init__(
+            f"{key} has a pending write-behind change, which would overwrite a value that is saved now; "
+            "set the value with WriteBehind, or again when the change is written"
+        )
+        self.key = key
 
 
 class JournalFullError(PatternError):

@@ -9,9 +9,8 @@ import attrs
 
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
-from pycluster.client.patterns.locks.shared_names import overwrite
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
-from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
+from pycluster.client.patterns.steps.steps import Send, Steps, read_request
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.patterns.writing import unwritten
@@ -53,12 +52,15 @@ class Store:
         ttl_ms = to_milliseconds(ttl, "ttl")
         tag_versions = yield from Tags.of(self.prefix, tags).ensure_versions(ttl_ms)
         full_key = self.prefix + key
-        encoded = self.values.encode(
-            full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=tag_versions
-        )
-        yield from self.values.store_parts(encoded, ttl_ms)
-        self.flights.forget(full_key)
-        yield from overwrite(write_request("SET", full_key, encoded.head, "PX", ttl_ms, repeatable=True))
+        until_ms = clock.unix_ms() + ttl_ms
+        for never_split in (False, True):  # a value with parts cannot replace an unwritten value
+            encoded = self.values.encode(
+                full_key, value, fresh_until_ms=until_ms, tags=tag_versions, never_split=never_split
+            )
+            yield from self.values.store_parts(encoded, ttl_ms)
+            self.flights.forget(full_key)
+            if (yield from unwritten.replace(full_key, encoded.head, ttl_ms)) is not None:
+                break
         self.flights.forget(full_key)
 
     def delete(self, keys: Sequence[str]) -> Steps[int]:

@@ -13,12 +13,14 @@ from typing import Any
 
 import attrs
 
+from pycluster.client.errors import ClusterError, is_outcome_unknown
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.errors import StaleCacheError
 from pycluster.client.patterns.steps.steps import Send, Steps
 from pycluster.client.patterns.values.envelope import FLAG_UNCONFIRMED, FLAG_UNWRITTEN
 from pycluster.client.patterns.writing.journal import ChangeState, Journal
-from pycluster.client.patterns.writing.unwritten import confirm, put, settle, withdraw
+from pycluster.client.patterns.writing.unwritten import EntryId, confirm, put, settle, withdraw
 from pycluster.runtime import clock
 
 
@@ -37,11 +39,19 @@ class ChangeIntake:
     ttl_ms: int
 
     def accept(self, key: str, value: Any, names: Iterable[str]) -> Steps[None]:
-        """Accept one change. Raises JournalFullError or SerializationError."""
-        store, full_key = self.store, self.store.prefix + key
-        tags = Tags.of(store.prefix, names)
+        """Accept one change. Raises StaleCacheError if the change was accepted but may not be cached."""
+        tag_versions = yield from Tags.of(self.store.prefix, names).ensure_versions(self.ttl_ms)
         entry_id = yield from self.journal.add(key, value)
-        tag_versions = yield from tags.ensure_versions(self.ttl_ms)
+        try:
+            yield from self._cache_value(key, value, tag_versions, entry_id)
+        except ClusterError as exc:
+            if is_outcome_unknown(exc):
+                raise
+            # The error itself would report that nothing was executed.
+            raise StaleCacheError([self.store.prefix + key], exc) from exc
+
+    def _cache_value(self, key: str, value: Any, tag_versions: bytes, entry_id: EntryId) -> Steps[None]:
+        store, full_key = self.store, self.store.prefix + key
         until_ms = clock.unix_ms() + self.ttl_ms
         encoded = store.values.encode(
             full_key,
@@ -59,6 +69,6 @@ class ChangeIntake:
             case ChangeState.PENDING:
                 yield from confirm(full_key, entry_id)
             case ChangeState.LATEST_WRITTEN:  # the writer was faster than this caller
-                yield from settle({full_key: entry_id})
+                yield from settle({full_key: entry_id}, is_retired=True)
             case ChangeState.RETIRED:
                 yield from withdraw(full_key, entry_id)

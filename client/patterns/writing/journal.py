@@ -224,13 +224,13 @@ class Journal:
     def _retire(self, entries: Sequence[Any]) -> Steps[None]:
         """Settle the cached values of the written batch, and remove its ``entries`` from the journal."""
         written = {self._prefix + change.key: change.id for change in self.batch}
-        uncached = yield from settle(written)
+        uncached = yield from settle(written, is_retired=False)
         args = [len(entries), *(entry[0] for entry in entries)]
         for change in self.batch:
             args += [change.key, format_entry_id(change.id) if self._prefix + change.key in uncached else ""]
         yield from _RETIRE_SCRIPT.call([self.key, self._receipts_key], *args)
         # Meanwhile, a caller of `set` may have cached its value and found its change still in the journal.
-        yield from settle(written)
+        yield from settle(written, is_retired=True)
 
     def _next_entries(self) -> Steps[Sequence[Any]]:
         """Return the oldest journal entries. Waits briefly for the first entry, then for the batch to

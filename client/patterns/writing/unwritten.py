@@ -6,7 +6,8 @@ Once the change is written, the value is *settled*: it loses the flag and gets i
 under its key is deleted.
 
 A value can outlive its change, if a failover loses the change or a process dies. A second key therefore holds
-the name of the journal, where readers verify a value that is unconfirmed or has passed its TTL.
+the change's ID and the name of the journal, where readers verify a value that is unconfirmed or has passed
+its TTL. That key remains until the change has left the journal, because until then it may be written again.
 """
 
 from __future__ import annotations
@@ -16,13 +17,14 @@ import struct
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-from pycluster.client.errors import ClusterError, NoPermissionError, ResponseError
+from pycluster.client.errors import ClusterError, NoPermissionError, ResponseError, WrongTypeError
 from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import (
     FLAG_JOURNALED,
+    FLAG_MULTIPART,
     FLAG_UNCONFIRMED,
     FLAG_UNWRITTEN,
     HEADER_BYTES,
@@ -41,6 +43,11 @@ EntryId: TypeAlias = tuple[int, int]
 
 _JOURNAL_NAME_PREFIX: Final = bytes((MAGIC, VERSION, FLAG_JOURNALED | FLAG_UNWRITTEN))
 """Protects the key with the journal's name from eviction, like the value."""
+_ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")
+_JOURNAL_NAME_TTL_MS: Final = 86_400_000
+"""Removes the key with the journal's name if the writer dies after it has retired the change."""
+_START_BYTES: Final = 64
+"""Longer than a lock's token."""
 
 # KEYS are the value's key and the key with the journal's name. ARGV[1] is the ID of a change.
 # `order` is positive if the stored value is from a later change, and 0 if it is from this change.
@@ -86,7 +93,7 @@ _SETTLE_SCRIPT: Final = Script(
     _READ_HEADER_LUA
     + f"""
 if order > 0 then return 1 end
-redis.call('UNLINK', KEYS[2])
+redis.call('PEXPIRE', KEYS[2], ARGV[3])
 if order < 0 then
     if is_envelope then redis.call('UNLINK', KEYS[1]) end
     return 0
@@ -109,6 +116,29 @@ _WITHDRAW_SCRIPT: Final = Script(
     + f"if order == 0 and has({FLAG_UNWRITTEN}) then redis.call('UNLINK', KEYS[1], KEYS[2]) end",
     repeatable=True,
 )
+# ARGV[1] is a load lock or a value, and ARGV[2] is its TTL. A value takes the place of an unwritten value,
+# with its ID and flags. A load lock cannot do that, nor can a value with parts, which could be evicted.
+REPLACE_SCRIPT: Final = Script(
+    f"""
+local start, new = redis.pcall('GETRANGE', KEYS[1], 0, {_START_BYTES - 1}), ARGV[1]
+if type(start) ~= 'string' then start = '' end
+local function has(envelope, flag) return envelope:byte(3) % (2 * flag) >= flag end
+if #start < {HEADER_BYTES} or start:byte(1) ~= {MAGIC} or not has(start, {FLAG_UNWRITTEN}) then
+    redis.call('SET', KEYS[1], new, 'PX', ARGV[2])
+    return start
+end
+if new:sub(4, 4) == 'l' or has(new, {FLAG_MULTIPART}) then return false end
+local function id_offset(envelope)
+    return {HEADER_BYTES} + envelope:byte({HEADER_BYTES - 1}) * 256 + envelope:byte({HEADER_BYTES})
+end
+local id, at = redis.call('GETRANGE', KEYS[1], id_offset(start), id_offset(start) + 15), id_offset(new)
+local flags = new:byte(3) + {FLAG_JOURNALED | FLAG_UNWRITTEN}
+if has(start, {FLAG_UNCONFIRMED}) then flags = flags + {FLAG_UNCONFIRMED} end
+redis.call('SET', KEYS[1], new:sub(1, 2) .. string.char(flags) .. new:sub(4, at) .. id .. new:sub(at + 1))
+return start
+""",
+    repeatable=True,
+)
 DELETE_SCRIPT: Final = Script(
     f"""
 local start = redis.pcall('GETRANGE', KEYS[1], 0, 2)
@@ -126,8 +156,49 @@ return 1
 
 def put(key: str, envelope: bytes, entry_id: EntryId, journal_key: str) -> Steps[None]:
     """Store an unwritten value, unless the key holds the value of a later change."""
-    journal_name = _JOURNAL_NAME_PREFIX + encode(journal_key)
+    journal_name = _JOURNAL_NAME_PREFIX + _ENTRY_ID_STRUCT.pack(*entry_id) + encode(journal_key)
     yield from preserve_lock(key, (yield Send(_request(_PUT_SCRIPT, key, entry_id, envelope, journal_name))))
+
+
+def replace(key: str, envelope: bytes, ttl_ms: int) -> Steps[bytes | None]:
+    """Store a value or a load lock. A value that replaces an unwritten one does not expire before the write.
+
+    Returns:
+        The first bytes of the replaced string, or empty bytes. None if nothing was stored, because the key
+        holds an unwritten value and ``envelope`` is a load lock or has parts.
+    """
+    start: bytes | None
+    try:
+        start = yield Send(REPLACE_SCRIPT.request([key], envelope, ttl_ms).replace(use_token=None))
+    except ResponseError as exc:
+        if not _is_refused_script(exc):
+            raise
+        request = write_request("SET", key, envelope, "PX", ttl_ms, repeatable=True)
+        try:
+            start = (yield Send(request.replace(args=(*request.args, "GET")))) or b""
+        except WrongTypeError:  # only a SET without GET replaces another data type
+            start = b""
+            yield Send(request)
+    yield from preserve_lock(key, start)
+    return start
+
+
+def has_pending_change(key: str) -> Steps[bool]:
+    """Return whether a journal may still write ``key``. Withdraw a value whose change is lost."""
+    try:
+        location = yield from _locate_change(key)
+    except NoPermissionError:  # `replace` still detects an unwritten value
+        return False
+    if location is None:
+        return False
+    try:
+        if (yield from _is_in_journal(*location)):
+            return True
+    except ClusterError as exc:
+        log.info("assuming that %s has a pending change, because its journal is unavailable: %s", key, exc)
+        return True
+    yield from withdraw(key, location[1])
+    return False
 
 
 def confirm(key: str, entry_id: EntryId) -> Steps[None]:
@@ -135,17 +206,18 @@ def confirm(key: str, entry_id: EntryId) -> Steps[None]:
     yield Send(_request(_CONFIRM_SCRIPT, key, entry_id))
 
 
-def settle(written: Mapping[str, EntryId]) -> Steps[set[str]]:
+def settle(written: Mapping[str, EntryId], *, is_retired: bool) -> Steps[set[str]]:
     """Settle the cached values of changes that have reached the database.
 
     Args:
         written: The ID of the written change, by full cache key.
+        is_retired: Whether the changes have left the journal.
 
     Returns:
         The keys that held neither the value of their change nor a later value.
     """
-    now_ms = clock.unix_ms()
-    requests = [_request(_SETTLE_SCRIPT, key, entry_id, now_ms) for key, entry_id in written.items()]
+    args = clock.unix_ms(), 0 if is_retired else _JOURNAL_NAME_TTL_MS
+    requests = [_request(_SETTLE_SCRIPT, key, entry_id, *args) for key, entry_id in written.items()]
     replies = _check((yield SendAll(requests, any_order=True)) if requests else [])
     return {key for key, is_cached in zip(written, replies, strict=True) if not is_cached}
 
@@ -160,13 +232,10 @@ def verify(key: str, entry: Entry, now_ms: int) -> Steps[bool]:
     is_confirmed, entry_id = not entry.flags & FLAG_UNCONFIRMED, entry.entry_id
     if entry_id is None or (is_confirmed and now_ms < entry.fresh_until_ms):
         return True
-    stream_id = format_entry_id(entry_id)
     try:
-        journal_name = yield Send(read_request("GET", _journal_name_key(key)))
-        if journal_name is not None:
-            journal_key = journal_name.removeprefix(_JOURNAL_NAME_PREFIX)
-            if (yield Send(read_request("XRANGE", journal_key, stream_id, stream_id))):
-                return True
+        location = yield from _locate_change(key)
+        if location is not None and (yield from _is_in_journal(location[0], entry_id)):
+            return True
     except ClusterError as exc:
         if not is_confirmed:
             raise
@@ -176,18 +245,32 @@ def verify(key: str, entry: Entry, now_ms: int) -> Steps[bool]:
     return False
 
 
-def delete_values(keys: Sequence[str]) -> Steps[int]:
+def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
     """Delete cached values, and return how many existed. An unwritten value is deleted once it is written."""
     # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
-    replies = yield SendAll([DELETE_SCRIPT.request([key]).replace(use_token=None) for key in keys])
+    replies = yield SendAll([DELETE_SCRIPT.request([key]).replace(use_token=None) for key in keys], cleanup)
     if any(map(_is_refused_script, replies)):
-        replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in keys])
+        replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in keys], cleanup)
     return sum(_check(replies))
 
 
 def format_entry_id(entry_id: EntryId) -> str:
     """Return an entry ID as stream commands take it."""
     return "{}-{}".format(*entry_id)
+
+
+def _locate_change(key: str) -> Steps[tuple[bytes, EntryId] | None]:
+    """Return the journal's key and the ID of the latest change that was cached under ``key``."""
+    stored = yield Send(read_request("GET", _journal_name_key(key)))
+    if stored is None:
+        return None
+    location = stored.removeprefix(_JOURNAL_NAME_PREFIX)
+    return location[_ENTRY_ID_STRUCT.size :], _ENTRY_ID_STRUCT.unpack_from(location)
+
+
+def _is_in_journal(journal_key: Any, entry_id: EntryId) -> Steps[bool]:
+    stream_id = format_entry_id(entry_id)
+    return bool((yield Send(read_request("XRANGE", journal_key, stream_id, stream_id))))
 
 
 def _is_refused_script(reply: Any) -> bool:
@@ -201,7 +284,7 @@ def _journal_name_key(key: str) -> str:
 
 
 def _request(script: Script, key: str, entry_id: EntryId, *args: bytes | int) -> Request[Any]:
-    return script.request([key, _journal_name_key(key)], struct.pack(">QQ", *entry_id), *args)
+    return script.request([key, _journal_name_key(key)], _ENTRY_ID_STRUCT.pack(*entry_id), *args)
 
 
 def _check(replies: list[Any]) -> list[Any]:

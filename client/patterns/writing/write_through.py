@@ -39,7 +39,8 @@ class WriteThrough(Generic[V]):
         cache: The cache that readers use.
         save: Takes a key and a value, and writes the value to the database.
         ttl: How long values stay in the cache.
-        save_timeout: How long readers wait for a save.
+        save_timeout: How long readers wait for a save, and how long a save waits for a pending write-behind
+            change of its key.
     """
 
     def __init__(
@@ -61,6 +62,7 @@ class WriteThrough(Generic[V]):
             Exception: any exception from ``save``. The key is then deleted from the cache, because the value
                 may or may not have been saved.
             StaleCacheError: the value was saved, but the cache could not be updated.
+            PendingChangeError: a write-behind change of the key is still pending, so nothing was saved.
             SerializationError: the value cannot be cached, and was not saved either.
         """
         steps = write_through(self._cache.store, self._cas, key, value, tags, **self._durations)

@@ -7,14 +7,14 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.cache.load_locks import wakeup_commands
+from pycluster.client.patterns.cache.load_locks import POLL_INTERVAL_MS, wakeup_commands
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.errors import StaleCacheError
-from pycluster.client.patterns.locks.shared_names import preserve_lock
+from pycluster.client.patterns.errors import PendingChangeError, StaleCacheError
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
-from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Send, SendAll, Steps, write_request
+from pycluster.client.patterns.steps.steps import CallLoader, Renewal, SendAll, Sleep, Steps
 from pycluster.client.patterns.values.envelope import LoadLock
+from pycluster.client.patterns.writing import unwritten
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -42,15 +42,16 @@ def write_through(
         False,
         b"",
     )
+    is_locked = False
     try:
         try:
             tag_versions = yield from tags.ensure_versions(ttl_ms)
-            previous = yield Send(
-                write_request("SET", full_key, load_lock.raw, "PX", timeout_ms, "GET", repeatable=True)
-            )
-            yield from preserve_lock(full_key, previous)
+            previous = yield from _lock(full_key, load_lock, timeout_ms)
+            is_locked = True
             # With two concurrent writers, neither can know whose value was saved last.
-            is_sole_writer = previous is None or not previous.startswith(LoadLock(_WRITER_TOKEN_PREFIX).raw)
+            is_sole_writer = not previous.startswith(LoadLock(_WRITER_TOKEN_PREFIX).raw)
+        except PendingChangeError:
+            raise
         except ClusterError as exc:
             log.warning("saving %s without caching it: %s", full_key, exc)
         store.flights.forget(full_key)
@@ -64,7 +65,9 @@ def write_through(
         )
     except GeneratorExit:
         raise
-    except BaseException:
+    except BaseException as error:
+        if isinstance(error, PendingChangeError) and error.key == full_key:
+            raise
         try:
             yield from _invalidate(full_key, load_lock)
         except StaleCacheError as exc:
@@ -72,6 +75,33 @@ def write_through(
         raise
     if not stored:
         yield from _invalidate(full_key, load_lock)
+    if not is_locked:
+        yield from _check_not_overwritten(full_key)
+
+
+def _lock(full_key: str, load_lock: LoadLock, timeout_ms: int) -> Steps[bytes]:
+    """Store the load lock, and return the first bytes of the replaced string. Raises PendingChangeError.
+
+    A pending write-behind change must be written first, or it would overwrite the saved value.
+    """
+    until_ms = clock.monotonic_ms() + timeout_ms
+    while True:
+        if not (yield from unwritten.has_pending_change(full_key)):
+            previous = yield from unwritten.replace(full_key, load_lock.raw, timeout_ms)
+            if previous is not None:
+                return previous
+        if clock.monotonic_ms() >= until_ms:
+            raise PendingChangeError(full_key)
+        yield Sleep(POLL_INTERVAL_MS)
+
+
+def _check_not_overwritten(full_key: str) -> Steps[None]:
+    """After a save without the lock, raise StaleCacheError if a write-behind change may be pending."""
+    try:
+        if (yield from unwritten.has_pending_change(full_key)):
+            raise PendingChangeError(full_key)
+    except ClusterError as exc:
+        raise StaleCacheError([full_key], exc) from exc
 
 
 def _store(
@@ -103,10 +133,8 @@ def _invalidate(full_key: str, load_lock: LoadLock) -> Steps[None]:
     """Delete the key so that the next reader reloads it, as the saved value is unknown. Raises
     StaleCacheError.
     """
-    commands = [write_request("UNLINK", full_key, repeatable=True), *wakeup_commands(full_key, load_lock)]
     try:
-        reply = (yield SendAll(commands, cleanup=True))[0]
-        if isinstance(reply, Exception):
-            raise reply
+        yield from unwritten.delete_values([full_key], cleanup=True)
+        yield SendAll(wakeup_commands(full_key, load_lock), cleanup=True)
     except ClusterError as exc:
         raise StaleCacheError([full_key], exc) from exc

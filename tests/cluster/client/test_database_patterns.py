@@ -16,7 +16,8 @@ import pytest
 from client_servers.valkey import StandaloneValkey
 from support.waiting import wait_until
 
-from pycluster.client import AsyncCluster, Cluster
+from pycluster.client import AsyncCluster, Cluster, TryAgainError
+from pycluster.client.errors import maybe_executed
 from pycluster.client.patterns import (
     AsyncCache,
     AsyncChanges,
@@ -26,6 +27,7 @@ from pycluster.client.patterns import (
     Change,
     Changes,
     JournalFullError,
+    PendingChangeError,
     SerializationError,
     StaleCacheError,
     WriteBehind,
@@ -35,6 +37,7 @@ from pycluster.client.patterns import (
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.writing.intake import ChangeIntake
 from pycluster.client.patterns.writing.journal import Journal
+from pycluster.client.patterns.writing.unwritten import settle
 
 
 class Database:
@@ -306,6 +309,83 @@ def test_unwritten_value_neither_expires_nor_is_deleted(
         with rows:
             pass
         assert (cluster.exists("kept:a", "{kept:a}:journal"), database.read("a")) == (0, 2)
+
+
+@pytest.mark.parametrize("size", [1, 1_100_000])
+def test_set_replaces_an_unwritten_value_and_expires_only_after_the_write(
+    scripted: tuple[str, int], size: int
+) -> None:
+    with Cluster(*scripted) as cluster:
+        cache, value = Cache(cluster, prefix=f"replaced:{size}:", compress_above=None), "x" * size
+        rows = WriteBehind(cache, "rows", len, ttl=60)
+        for key, ttl in (("brief", 0.001), ("long", 600)):
+            rows.set(key, "older", tags=["first"])
+            cache.set(key, value, ttl, tags=["second", "third"])
+            assert cluster.ttl(cache.prefix + key) == -1
+        cache.set("later", 1, 0.002)
+        wait_until(lambda: cache.get("later") is None, "the TTL to pass")
+        assert cache.get("brief") == cache.get("long") == value
+        with rows:
+            pass
+        assert (cache.get("brief"), cache.get("long")) == (None, value)
+        assert 60 < cluster.ttl(cache.prefix + "long") <= 600
+
+
+def test_write_through_saves_only_after_a_pending_change(
+    scripted: tuple[str, int], database: Database
+) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix="ordered:")
+        rows = WriteBehind(cache, "rows", database.write_all, ttl=600)
+        impatient = WriteThrough(cache, database.write, 600, save_timeout=0.01)
+        rows.set("a", 1)
+        stored = cluster.get("ordered:a")
+        with pytest.raises(PendingChangeError, match="ordered:a"):
+            impatient.set("a", 2)
+        assert (cluster.get("ordered:a"), database.read("a")) == (stored, None)
+
+        # A writer that dies at this point leaves the change in the journal, to be written again.
+        ((entry_id, _),) = cluster.xrange("ordered:journal:rows")
+        time_ms, number = map(int, entry_id.split(b"-"))
+        cache.run(settle({"ordered:a": (time_ms, number)}, is_retired=False))
+        with pytest.raises(PendingChangeError):
+            impatient.set("a", 2)
+
+        with rows:
+            WriteThrough(cache, database.write, 600, save_timeout=600).set("a", 2)
+        assert database.read("a") == cache.get_or_load("a", lambda: database.read("a"), 60) == 2
+
+        rows.set("lost", 1)
+        cluster.delete("ordered:journal:rows")
+        WriteThrough(cache, database.write, 600).set("lost", 2)
+        assert database.read("lost") == cache.get("lost") == 2
+
+
+def test_write_through_keeps_a_change_that_arrives_during_its_save(scripted: tuple[str, int]) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix="during:")
+        rows = WriteBehind(cache, "rows", len, ttl=600)
+        WriteThrough[int](cache, lambda key, _: rows.set(key, 2), 600).set("a", 1)
+        assert cache.get("a") == 2
+
+
+@pytest.mark.parametrize("failing_step", range(5))
+def test_write_behind_error_reports_whether_the_change_is_in_the_journal(
+    scripted: tuple[str, int], failing_step: int
+) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix=f"failing:{failing_step}:")
+        steps = WriteBehind(cache, "rows", len, ttl=600)._intake.accept("a", 1, ["tag"])
+
+        def fail() -> Steps[None]:
+            step = next(steps)
+            for _ in range(failing_step):
+                step = steps.send((yield step))
+            steps.throw(TryAgainError("TRYAGAIN"))
+
+        with pytest.raises((TryAgainError, StaleCacheError)) as caught:
+            cache.run(fail())
+        assert maybe_executed(caught.value) == bool(cluster.xlen(cache.prefix + "journal:rows"))
 
 
 def test_value_of_a_lost_change_is_not_served_after_its_ttl(scripted: tuple[str, int]) -> None:

@@ -99,6 +99,7 @@ EXAMPLES: list[errors.ClusterError] = [
     pattern_errors.LockLostError("name", "was lost"),
     pattern_errors.RateLimitedError("name", 1.5),
     pattern_errors.JournalFullError(3, None),
+    pattern_errors.PendingChangeError("k"),
 ]
 
 

@@ -36,7 +36,7 @@ from pycluster.client.patterns.steps.steps import (
 from pycluster.client.patterns.values.envelope import Entry, parse_envelope
 from pycluster.client.patterns.values.serializers import JSON, Codec
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.patterns.writing.unwritten import DELETE_SCRIPT
+from pycluster.client.patterns.writing.unwritten import DELETE_SCRIPT, REPLACE_SCRIPT
 from pycluster.client.patterns.writing.write_through_steps import write_through
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.client.routing.router import Router
@@ -71,6 +71,8 @@ class FakeKeyspace:
         """Execute a command and return its reply, or `PENDING` if it blocks."""
         if args[:2] == ("EVALSHA", DELETE_SCRIPT.digest):  # the simulation has no unwritten values
             args = ("UNLINK", args[3])
+        elif args[:2] == ("EVALSHA", REPLACE_SCRIPT.digest):
+            return self.execute(("SET", args[3], args[4], "PX", args[5], "GET")) or b""
         name, key, *rest = args
         current = self.get(key)
         self.commands.append(name)
