@@ -202,9 +202,15 @@ def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port
     if password is not None or not stored:
         return password
     is_current = not find_default_user_line(config.settings) or accepts_password(config.settings, stored)
+    problem = f"port {port} is a proxy port, which needs the password in REDISCLI_AUTH"
+    if not is_current:
+        raise InputError(
+            f"{problem}: only a hash of the current password is stored, as after `acl set` or "
+            "CONFIG SET requirepass; other ports need no password"
+        )
     # The supervisor holds the listening socket. Without it, another program could have bound the port.
-    if not is_current or running_supervisor(directory) is None:
-        raise InputError(f"port {port} is a proxy port, which needs the password in REDISCLI_AUTH")
+    if running_supervisor(directory) is None:
+        raise InputError(f"{problem} while the supervisor is not running")
     return stored
 
 

@@ -7,7 +7,7 @@ import click
 
 from pycluster.cli.shell.output import decode_text_reply
 from pycluster.client import Address, Cluster
-from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.errors import ClusterError, DeadlineExceededError, ResponseError, UsageError
 from pycluster.client.executors.broadcast import KEYSPACE_COMMANDS
 from pycluster.client.pipelines.transaction import Transaction
 from pycluster.client.protocol.command_table import BUILT_IN_SPECS, CommandTable, command_name
@@ -34,6 +34,10 @@ STATEFUL_ALTERNATIVES = {
     "SELECT": "pass the database with --url redis://HOST:PORT/DB",
     "CLIENT|SETNAME": "pass the name with --url redis://HOST:PORT?client_name=NAME",
 }
+MIGRATION_HINT = (
+    "cannot finish on all shards during a key-by-key slot migration, such as `redis-cli --cluster reshard`; "
+    "check for one with `pycluster doctor`, and repeat the command when it has finished"
+)
 HELP = """\
 Enter one Redis command per line, such as: SET greeting "hello world"
 COMMAND LIST lists the commands, and COMMAND DOCS NAME describes one. QUIT or Ctrl-D exits.
@@ -94,7 +98,14 @@ class Session:
                 f"support; {STATEFUL_ALTERNATIVES.get(name, 'use redis-cli')}"
             )
         else:
-            yield decode_text_reply(args, self._execute(name, args))
+            try:
+                reply = self._execute(name, args)
+            except DeadlineExceededError as exc:
+                if name not in KEYSPACE_COMMANDS:
+                    raise
+                # A proxy waits for a migration without reporting it.
+                raise ClusterError(f"{exc}; {name} {MIGRATION_HINT}") from exc
+            yield decode_text_reply(args, reply)
 
     def _execute(self, name: str, args: list[bytes]) -> object:
         client, node = self._client, self._node

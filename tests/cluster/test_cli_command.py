@@ -16,6 +16,8 @@ from support.waiting import wait_until
 from pycluster.cli.shell.command import cli as cli_command
 from pycluster.cli.shell.input import split_line
 from pycluster.cli.shell.output import decode_text_reply, format_readable
+from pycluster.cli.shell.session import Session
+from pycluster.client import Cluster, ClusterError, DeadlineExceededError
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
@@ -260,3 +262,16 @@ def test_script_kill_reaches_a_node_that_is_busy(shell):
         script.read_response()
     node.config_set("busy-reply-threshold", 5_000)
     node.close()
+
+
+@pytest.mark.parametrize("args", [[b"DBSIZE"], [b"KEYS", b"*"]])
+def test_timeout_of_a_keyspace_command_names_slot_migrations(
+    args: list[bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def time_out(*_: object) -> None:
+        raise DeadlineExceededError("the reply", None, maybe_executed=True)
+
+    monkeypatch.setattr(Session, "_execute", time_out)
+    session = Session(Cluster("127.0.0.1", 1), None, broadcasts=True)
+    with pytest.raises(ClusterError, match=r"timed out waiting for the reply; .* key-by-key slot migration"):
+        list(session.run(args))

@@ -328,7 +328,7 @@ def test_cli_and_doctor_follow_changes_at_a_proxy_port(command_line: CommandLine
     assert _node(port, password="secret").config_get("maxmemory") == {"maxmemory": str(100 * MIB)}
     # Only the hash of this password is stored.
     command_line.succeed(*proxy, "CONFIG", "SET", "requirepass", "other")
-    assert "REDISCLI_AUTH" in _expect_error(command_line, *proxy, "PING")
+    assert "REDISCLI_AUTH: only a hash" in _expect_error(command_line, *proxy, "PING")
 
 
 def test_acl_delete_removes_a_user_that_exists_on_only_one_node(up: Up, command_line: CommandLine) -> None:
