@@ -144,13 +144,17 @@ class PlainLocking:
 
     def _check_protected(self, reply: int | bytes | str) -> bool:
         """Return whether a script has succeeded. Raises LockError if it could not protect the lock."""
-        if not isinstance(reply, int):
-            raise LockError(
-                self.name,
-                f"has a custom token and cannot be protected from eviction ({reply!r}); omit the token, "
-                f"or allow the key {{NAME}}{MARKER_SUFFIX.decode()}",
-            )
-        return bool(reply)
+        if isinstance(reply, int):
+            return bool(reply)
+        problem, marker = encode(reply).decode("utf-8", "replace"), self._marker_for(b"")
+        remedy = f"allow the key {marker.decode('utf-8', 'replace')}"
+        if marker == _IMPOSSIBLE_MARKER:
+            remedy = "start the name with a hash tag, such as {jobs}"
+        raise LockError(
+            self.name,
+            f"has a custom token and cannot be protected from eviction ({problem}); omit the token, "
+            f"or {remedy}",
+        )
 
     def _release_request(self, token: bytes) -> Request[Any]:
         return script_request(_RELEASE_SCRIPT, [self.name], [token, self._marker_for(token)])
