@@ -8,7 +8,7 @@ import pickle
 import random
 import time
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -187,7 +187,7 @@ def test_clear_deletes_only_the_keys_of_the_cache(
 def test_clear_and_delete_pattern_keep_locks(with_plain_port: LocalCluster, function: str, name: str) -> None:
     key_function = (KEY_FUNCTIONS | UNRECOGNIZABLE_KEY_FUNCTIONS)[function]
     cache = ClusterCache(with_plain_port.url, {"KEY_FUNCTION": key_function})
-    deletions = [cache.clear, lambda: asyncio.run(cache.aclear())]
+    deletions: list[Callable[[], object]] = [cache.clear, lambda: asyncio.run(cache.aclear())]
     if function == "default":
         deletions.append(lambda: cache.delete_pattern("*"))
     with Cluster.from_url(with_plain_port.url) as client:
