@@ -155,6 +155,10 @@ def test_other_clients_are_served_while_migrate_waits_for_target(servers: dict[s
             # blocks.
             assert client.get("moving") == b"old"
             assert client.incr("other") == 2
+            # A running script cannot wait for a key that it has not declared.
+            assert client.eval("redis.call('INCR', 'other') return redis.call('GET', 'moving')", 0) == b"old"
+            with pytest.raises(redis.ResponseError, match="has not declared is being migrated"):
+                client.eval("return redis.call('APPEND', 'moving', 'er')", 0)
             with redis.Redis(port=_port(source_client)) as writer:
                 changed: list[object] = []
                 writing = threading.Thread(target=lambda: changed.append(writer.setnx("moving", "new")))

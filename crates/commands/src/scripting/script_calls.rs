@@ -1,6 +1,6 @@
 //! Checks and executes the commands that a script calls.
 
-use pycluster_protocol::{CommandError, Entry, Flags, KeyFlags, for_each_key};
+use pycluster_protocol::{CommandError, Entry, Flags, KeyFlags, destination_database, for_each_key};
 use pycluster_resp::slot::SlotIndex;
 use pycluster_resp::{Args, Protocol};
 use pycluster_server::access::DenialContext;
@@ -167,6 +167,12 @@ fn check_allowed(
     {
         return Err(MIGRATING_KEY_ERROR);
     }
+    if flags.contains(Flags::WRITE)
+        && call.server.ownership.migrations.may_block_writes()
+        && writes_key_in_transit(call, session.db, entry, args)
+    {
+        return Err(MIGRATING_KEY_ERROR);
+    }
     if rules.only_slot.is_none()
         && call.server.waiting.pauses.are_slots_paused()
         && call.server.is_paused_for(flags, slot)
@@ -205,6 +211,21 @@ fn may_use_key_on_source(call: &Call<'_>, db: usize, slot: SlotIndex, entry: Ent
             && !is_declared(key.bytes);
     });
     keys.is_ok() && is_unknown
+}
+
+/// Returns whether the command changes a key that MIGRATE is transferring. A script waits for its declared keys
+/// before it starts, but cannot wait once it runs.
+#[cold]
+fn writes_key_in_transit(call: &Call<'_>, db: usize, entry: Entry, args: Args<'_>) -> bool {
+    let is_locked = |db: usize, index: usize| {
+        call.server.ownership.migrations.is_key_locked(db, &call.keys.keyspace.hash_key(args.get(index)))
+    };
+    let mut is_found = destination_database(entry.spec, args, call.keys.keyspace.database_count())
+        .is_some_and(|(db, index)| is_locked(db, index));
+    let keys = for_each_key(entry.spec, args, |flags, index| {
+        is_found |= !flags.contains(KeyFlags::RO) && is_locked(db, index);
+    });
+    keys.is_ok() && is_found
 }
 
 /// Returns the slot of a command's keys in cluster mode. This node must serve the slot.
