@@ -103,6 +103,8 @@ class SlotCommands:
             phrase = "already the owner" if is_import else "not the owner"
             raise CommandError(f"ERR I'm {phrase} of hash slot {slot}")
         other = primary_by_id(self._view, rest[0], unknown_prefix="I don't know about node")
+        if not is_import:
+            self._check_single_target(slot, other)
         opened = _open_slot_change(self._me, slot, other, is_import=is_import)
         return await _run_with_timeout(
             _parse_timeout_ms(rest[1:]), partial(self._request_slot_change, open=[opened])
@@ -134,6 +136,17 @@ class SlotCommands:
         # Another node may have handled the same command concurrently.
         owner = self._view.owner_of(slot)
         return "" if owner is not None and owner.node_id == target.node_id else problem
+
+    def _check_single_target(self, slot: int, target: NodeRecord) -> None:
+        """Refuse a second target shard, which would lack the keys and token records of the first."""
+        for opened in self._me.open_slots:
+            if opened.slot == slot and not opened.is_import:
+                current = self._view.get(opened.peer_id)
+                if current is not None and current.shard_id != target.shard_id:
+                    raise CommandError(
+                        f"ERR Hash slot {slot} is already migrating to {current.node_id}; complete that "
+                        "migration, for example with redis-cli --cluster fix, or cancel it with STABLE"
+                    )
 
     def _check_empty(self, slot: int) -> None:
         if self._keys.count_keys_in_slot(slot):

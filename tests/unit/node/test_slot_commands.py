@@ -101,6 +101,14 @@ async def test_setslot_stable_or_node_closes_an_open_slot():
     assert node.slots(0) == "0-5460"
 
 
+async def test_migrating_slot_gets_another_target_only_after_stable():
+    node = FakeNode()
+    assert await node.run("SETSLOT 7 MIGRATING @1") == await node.run("SETSLOT 7 MIGRATING @1") == OK
+    with pytest.raises(CommandError, match=f"already migrating to {node_id(1)}"):
+        await node.run("SETSLOT 7 MIGRATING @2")
+    assert await node.run("SETSLOT 7 STABLE") == await node.run("SETSLOT 7 MIGRATING @2") == OK
+
+
 async def test_empty_slot_can_be_reassigned_without_opening_it():
     node = FakeNode()
     assert await node.run("SETSLOT 7 NODE @1") == OK
