@@ -16,6 +16,7 @@ from pycluster.client.errors import (
     UsageError,
     WrongTypeError,
 )
+from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER, decode_absent_error
 from pycluster.client.patterns.cache.grants import GRANTED_LOCK_TTL_MS, LockGrants, is_unsupported_error
 from pycluster.client.patterns.cache.guard_filter import GuardCheck
@@ -40,7 +41,6 @@ from pycluster.client.patterns.values.envelope import (
 from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.patterns.writing import unwritten
 from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
 

@@ -7,13 +7,13 @@ from typing import Any
 
 import attrs
 
+from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.patterns.writing import unwritten
 from pycluster.runtime import clock
 
 

@@ -16,11 +16,11 @@ import attrs
 from pycluster.client.errors import ClusterError, is_outcome_unknown
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.cache.unwritten import EntryId, confirm, put, settle, withdraw
 from pycluster.client.patterns.errors import StaleCacheError
 from pycluster.client.patterns.steps.steps import Send, Steps
 from pycluster.client.patterns.values.envelope import FLAG_UNCONFIRMED, FLAG_UNWRITTEN
 from pycluster.client.patterns.writing.journal import ChangeState, Journal
-from pycluster.client.patterns.writing.unwritten import EntryId, confirm, put, settle, withdraw
 from pycluster.runtime import clock
 
 

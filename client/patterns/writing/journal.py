@@ -12,6 +12,7 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.patterns.cache.unwritten import EntryId, format_entry_id, settle
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
@@ -29,7 +30,6 @@ from pycluster.client.patterns.steps.steps import (
     write_request,
 )
 from pycluster.client.patterns.values.serializers import Codec
-from pycluster.client.patterns.writing.unwritten import EntryId, format_entry_id, settle
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff

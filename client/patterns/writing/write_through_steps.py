@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from pycluster.client.errors import ClusterError
+from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.load_locks import POLL_INTERVAL_MS, wakeup_commands
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
@@ -14,7 +15,6 @@ from pycluster.client.patterns.errors import PendingChangeError, StaleCacheError
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, SendAll, Sleep, Steps
 from pycluster.client.patterns.values.envelope import LoadLock
-from pycluster.client.patterns.writing import unwritten
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)

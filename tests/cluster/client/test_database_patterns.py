@@ -34,10 +34,10 @@ from pycluster.client.patterns import (
     WriteBehindError,
     WriteThrough,
 )
+from pycluster.client.patterns.cache.unwritten import settle
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.writing.intake import ChangeIntake
 from pycluster.client.patterns.writing.journal import Journal
-from pycluster.client.patterns.writing.unwritten import settle
 
 
 class Database:

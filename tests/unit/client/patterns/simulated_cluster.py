@@ -23,6 +23,7 @@ from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.cache.unwritten import DELETE_SCRIPT, REPLACE_SCRIPT
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -36,7 +37,6 @@ from pycluster.client.patterns.steps.steps import (
 from pycluster.client.patterns.values.envelope import Entry, parse_envelope
 from pycluster.client.patterns.values.serializers import JSON, Codec
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.patterns.writing.unwritten import DELETE_SCRIPT, REPLACE_SCRIPT
 from pycluster.client.patterns.writing.write_through_steps import write_through
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.client.routing.router import Router
