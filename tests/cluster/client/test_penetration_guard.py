@@ -31,6 +31,8 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 FILTER = "shop:guard:users"
 RECORD = "{shop:guard:users}:record"
 STAGING = "{shop:guard:users}:staging"
+CAPACITY = 100_000
+"""Far above the number of IDs, so that a filter's random markers cause no false positives."""
 
 
 class Shop:
@@ -38,7 +40,7 @@ class Shop:
 
     def __init__(self, client: Cluster[bytes]) -> None:
         self.client, self.cache = client, Cache(client, prefix="shop:")
-        self.guard = PenetrationGuard(self.cache, "users", capacity=100, error_rate=0.0001)
+        self.guard = PenetrationGuard(self.cache, "users", capacity=CAPACITY, error_rate=0.0001)
 
     def loads(self, user_id: int) -> bool:
         check = self.guard.for_id(user_id)
@@ -308,7 +310,16 @@ def test_template_outside_a_cached_function_fails_open_and_is_reported_once(shop
     assert "literal ID '{user_id}'" in message
 
 
+def test_filter_grows_beyond_its_capacity(shop: Shop) -> None:
+    shop.guard = PenetrationGuard(shop.cache, "users", capacity=100, error_rate=0.0001)
+    assert shop.guard.rebuild(lambda: range(BATCH_IDS_MAX + 10))
+    shop.guard.add(*range(5_000, 7_000))
+    assert shop.guard.is_ready()
+    assert all(map(shop.loads, (0, BATCH_IDS_MAX + 9, 5_000, 6_999)))
+
+
 def test_filter_that_cannot_grow_is_deleted(shop: Shop) -> None:
+    shop.guard = PenetrationGuard(shop.cache, "users", capacity=100, error_rate=0.0001)
     shop.guard.rebuild(list)
     memory, policy = (shop.client.config_get(name)[name] for name in ("maxmemory", "maxmemory-policy"))
     shop.client.config_set("maxmemory-policy", "noeviction", "maxmemory", 1)
@@ -433,7 +444,7 @@ def test_async_guard(backend: str, pycluster_cluster: LocalCluster) -> None:
     async def main() -> None:
         async with AsyncCluster(*pycluster_cluster.address) as client:
             cache = AsyncCache(client, prefix=f"{backend}:")
-            guard = AsyncPenetrationGuard(cache, "users", capacity=100, error_rate=0.0001)
+            guard = AsyncPenetrationGuard(cache, "users", capacity=CAPACITY, error_rate=0.0001)
 
             @cache.cached(ttl=60, key="user:{user_id}", guard=guard.for_id("{user_id}"))
             async def echo(user_id: int) -> int | None:
