@@ -180,6 +180,7 @@ def test_replicate_no_one_creates_an_empty_shard_and_is_reversible(cluster: Loca
     before = primary()
     assert call(last, b"CLUSTER", b"REPLICATE", b"NO", b"ONE").text == b"OK"
     wait_until(lambda: primary() == b"-", "leading")
+    wait_until(lambda: not call(last, b"GET", b"k").text.startswith(b"CLUSTERDOWN"), "the node's promotion")
     assert call(last, b"SET", b"k", b"v").text.startswith(b"MOVED ")
     assert call(last, b"CLUSTER", b"REPLICATE", before).text == b"OK"
     wait_until(lambda: primary() == before, "the return to the original primary")
