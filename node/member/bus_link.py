@@ -168,6 +168,8 @@ class BusLink:
         self._received_count = 0
         self._has_left = False
         self._run_scope = trio.CancelScope()
+        self.first_connected = trio.Event()
+        """Set once the node has its first view and can send requests."""
 
     @property
     def counters(self) -> LinkCounters:
@@ -344,6 +346,7 @@ class BusLink:
             tasks.start_soon(self._send_pubsub, frames)
             tasks.start_soon(self._send_replication_state, frames)
             self._frames = frames
+            self.first_connected.set()
             try:
                 # Raise the error outside the nursery, because the nursery would wrap the error in an
                 # exception group.

@@ -22,6 +22,7 @@ from pycluster.node.commands.replication import ReplicationCommands
 from pycluster.node.commands.sentinel import SentinelCommands, client_independent_address, master_names
 from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.commands.slots import SlotCommands
+from pycluster.node.commands.startup import deferred_until
 from pycluster.node.member.bus_link import BusLink
 from pycluster.node.member.cluster_users import ClusterUsers
 from pycluster.node.member.engine_setup import create_member_engine
@@ -174,16 +175,18 @@ async def serve_member(
         cluster_state, engine.dbsize, link, partial(send_supervisor_request, spec.bus_socket.parent, removal)
     )
     background_tasks += [migrations.run, members.shut_down_on_reset]
-    cluster_table = {
-        **ClusterCommands(cluster_state, link.switch_over).table(),
+    cluster_commands = ClusterCommands(cluster_state, link.switch_over)
+    changes = {
+        "CLUSTER FAILOVER": cluster_commands.failover,
         **SlotCommands(cluster_state, engine, link.change_slots).table(),
         **migrations.table(),
         **members.table(),
+        **MeetCommand(spec.bus_socket.parent).table(),
     }
+    cluster_table = {**cluster_commands.table(), **deferred_until(link.first_connected, changes)}
     config_table = ConfigCommands(engine, overrides).table()
     acl_table, replication_table = AclFileCommands(engine).table(), ReplicationCommands(None).table()
-    meet_table = MeetCommand(spec.bus_socket.parent).table()
-    table = {**cluster_table, **meet_table, **config_table, **acl_table, **replication_table}
+    table = {**cluster_table, **config_table, **acl_table, **replication_table}
     entries = NodeEntries(engine, users.committed)
     table |= PortChangeCommands(entries, spec.bus_socket.parent, spec.node_id, spec.plain_port).table()
     if spec.plain_port:

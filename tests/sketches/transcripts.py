@@ -12,7 +12,8 @@ def check(wire: Wire, transcript: str) -> None:
     """Run each line of the form `command => reply`, and compare the replies."""
     for line in transcript.strip().splitlines():
         command, expected = line.split(" => ")
-        assert send(wire, command) == expected, command.strip()
+        reply = send(wire, command)
+        assert reply == expected, f"{command.strip()} returned {reply}"
 
 
 def _format(frame: Frame) -> str:

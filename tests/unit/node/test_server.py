@@ -129,6 +129,19 @@ async def test_member_without_a_view_returns_clusterdown_with_the_reason(specs: 
         assert await client.execute("CLUSTER", "MYID") == node_id(0).encode()
 
 
+async def test_cluster_change_waits_for_the_first_connection_to_the_bus(
+    specs: list[NodeSpec], bus_spec: BusSpec
+) -> None:
+    async with background() as nursery:
+        await nursery.start(serve_member, specs[0])
+        client, other = await Client.connect(specs[0].port), await Client.connect(specs[0].port)
+        await client.send("CLUSTER", "DELSLOTS", "0")
+        assert b"cluster_state:fail" in await info(other)
+        await nursery.start(bus.serve, bus_spec)
+        assert await client.receive() == b"OK"
+        assert b"cluster_slots_assigned:16383" in await info(client)
+
+
 async def test_members_serve_their_slots_and_redirect_other_keys(
     specs: list[NodeSpec], bus_spec: BusSpec
 ) -> None:
