@@ -11,7 +11,7 @@ replaces an invalid copy before it records the key.
 
 The sets can be evicted or lost in a restart, so each set also holds a *seal*, and a lease needs one sealed
 set. A flag on the server distinguishes lost sets from the first use of the ring. In a ring of two servers,
-that rule would stop the survivor of every failure, so it does not apply there.
+that rule would stop the survivor of every failure, so it applies there only to a strict client.
 
 A writer also retains its keys and adds a *marker* to the sets. A client that deletes the listed keys copies
 the marker to the server. If the writer later finds the sets empty and no marker on the server, it deletes its
@@ -61,6 +61,7 @@ class MissedWrites:
         copies: How many servers store each key.
         execute: Runs a command on a server.
         is_down: Returns whether a server is being skipped after a failure.
+        strict: Never use a server whose sets cannot be read.
     """
 
     def __init__(
@@ -69,12 +70,16 @@ class MissedWrites:
         copies: int,
         execute: Callable[..., Any],
         is_down: Callable[[Address], bool],
+        *,
+        strict: bool,
     ) -> None:
         self._ring, self._copies, self._execute, self._is_down = ring, copies, execute, is_down
         nodes = sorted(ring.weights)
         self._keepers = {
             node: (nodes[index + 1 :] + nodes[:index])[:KEEPERS_MAX] for index, node in enumerate(nodes)
         }
+        self._strict = strict
+        self._needs_seal = strict or len(nodes) > 2
         self._lease_end_ms: dict[Address, int] = {}
         self._markers: dict[Address, tuple[str, int]] = {}
         """A member that this client added to a server's sets, and the time by which it was added."""
@@ -126,6 +131,8 @@ class MissedWrites:
 
     def catch_up(self, node: Address) -> bool:
         """Delete keys whose writes ``node`` has missed. Return whether none remain and it can be used."""
+        if not self._keepers[node]:  # the only server has no fallback, so it misses no writes
+            return True
         for _ in range(BATCHES_PER_CALL_MAX):
             now_ms = clock.monotonic_ms()
             if now_ms < self._lease_end_ms.get(node, 0):
@@ -149,7 +156,7 @@ class MissedWrites:
 
     def _find_unsealed(self, node: Address) -> list[Address] | None:
         """Return the servers that lack their seal or flag, or None if missed writes may have been lost."""
-        if len(self._keepers[node]) < 2:
+        if not self._needs_seal:
             return []
         try:
             # The flag is written after the seals, so it is read before them.
@@ -174,7 +181,9 @@ class MissedWrites:
         return unsealed if flag == keepers else [*unsealed, node]
 
     def _warn_unchecked(self, node: Address, cause: Exception) -> None:
-        """Report that ``node`` is used although its sets cannot be read."""
+        """Report that ``node`` is used although its sets cannot be read. A strict client raises ``cause``."""
+        if self._strict:
+            raise cause
         now_ms = clock.monotonic_ms()
         if now_ms >= self._next_warning_ms.get(node, now_ms):
             self._next_warning_ms[node] = now_ms + WARNING_INTERVAL_MS
@@ -213,7 +222,7 @@ class MissedWrites:
             batches = self._on_keepers(node, "SRANDMEMBER", _set_name(node), DELETE_BATCH_KEYS)
         except (ClusterError, TimeoutError) as exc:
             is_outage = isinstance(exc, UNREACHABLE_ERRORS)
-            if node in self._behind or (is_outage and len(self._keepers[node]) > 1):
+            if node in self._behind or (is_outage and self._needs_seal):
                 raise
             self._warn_unchecked(node, exc)
             return []

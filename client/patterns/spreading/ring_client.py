@@ -10,6 +10,7 @@ from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ConnectionFailedError, NoNodeReachableError, UsageError
 from pycluster.client.options import Settings
+from pycluster.client.patterns.spreading.membership import Membership
 from pycluster.client.patterns.spreading.missed_writes import UNREACHABLE_ERRORS, MissedWrites
 from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.protocol.command_table import Access, CommandTable
@@ -30,8 +31,10 @@ class RingClient:
     meantime are deleted (see :mod:`~pycluster.client.patterns.spreading.missed_writes`).
 
     Args:
-        nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights.
+        nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights. Unless ``strict`` is
+            set, changing them can expose old values.
         copies: How many servers store each key. Reads try them in order until one has the key.
+        strict: Raise an error if another ring has used a server, and do not fail over in a ring of two.
         settings: See :class:`~pycluster.client.options.ClientOptions`.
     """
 
@@ -40,6 +43,7 @@ class RingClient:
         nodes: Iterable[tuple[str, int]] | Mapping[tuple[str, int], int],
         *,
         copies: int = 1,
+        strict: bool = False,
         **settings: Unpack[Settings],
     ) -> None:
         weights = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, 1)
@@ -55,7 +59,8 @@ class RingClient:
         self._closed = False
         self._down_until_ms: dict[Address, int] = {}
         self._commands = CommandTable()
-        self._missed = MissedWrites(self.ring, copies, self._execute_on, self._is_down)
+        self._missed = MissedWrites(self.ring, copies, self._execute_on, self._is_down, strict=strict)
+        self._membership = Membership(self.ring, copies, self._execute_unless_skipped) if strict else None
 
     def _new_clients(self) -> dict[Address, Cluster[bytes]]:
         return {node: Cluster(*node, **self._settings) for node in self.ring.weights}
@@ -157,7 +162,7 @@ class RingClient:
         reply_count, errors = 0, list[Exception]()
         for index, node in enumerate(self._servers_of(key)):
             try:
-                if not self._is_usable(node):
+                if self._is_skipped(node) or not self._missed.catch_up(node):
                     raise ConnectionFailedError(node, "it is unreachable, or may have missed writes")
                 reply = run(node, index < self._copies or self._missed.is_recorded(skipped, encode(key)))
             except UNREACHABLE_ERRORS as exc:
@@ -172,15 +177,22 @@ class RingClient:
             raise NoNodeReachableError(list(zip(skipped, errors, strict=True))) from errors[-1]
 
     def _servers_of(self, key: Argument) -> list[Address]:
+        """Return all servers in the key's order. A strict client first checks that they are its own."""
+        if self._membership is not None:
+            self._membership.check()
         return self.ring.nodes(encode(key), len(self.ring))
 
     def _is_down(self, node: Address) -> bool:
         return node in self._down_until_ms and self._down_until_ms.get(node, 0) > clock.monotonic_ms()
 
-    def _is_usable(self, node: Address) -> bool:
-        """Return whether to try a server. If all servers are marked as down, each is tried anyway."""
-        is_skipped = self._is_down(node) and not all(map(self._is_down, self._clients))
-        return not is_skipped and self._missed.catch_up(node)
+    def _is_skipped(self, node: Address) -> bool:
+        """Return whether to skip a server. If all servers are marked as down, each is tried anyway."""
+        return self._is_down(node) and not all(map(self._is_down, self._clients))
+
+    def _execute_unless_skipped(self, node: Address, *command: Argument) -> Any:
+        if self._is_skipped(node):
+            raise ConnectionFailedError(node, "it was unreachable a moment ago")
+        return self._execute_on(node, *command)
 
     def _execute_on(self, node: Address, *command: Argument) -> Any:
         """Run a command on one server, and record whether the server is reachable."""

@@ -194,6 +194,36 @@ def test_ring_of_two_warns_once_while_it_cannot_read_a_set(
     assert caplog.text.count(f"{servers[0]} may return old values") == 1
 
 
+def test_ring_of_one_does_not_warn(servers: list[Address], caplog: pytest.LogCaptureFixture) -> None:
+    with RingClient(servers[:1]) as ring:
+        assert ring.get("absent") is None
+    assert "old values" not in caplog.text
+
+
+@pytest.mark.parametrize("change", ["added", "removed", "weight", "copies"])
+def test_strict_client_refuses_the_servers_of_another_ring(servers: list[Address], change: str) -> None:
+    for server in servers:
+        send_command(server, "FLUSHALL")
+    weights: dict[tuple[str, int], int] = dict.fromkeys(
+        servers[: {"added": 3, "removed": 1}.get(change, 2)], 1
+    )
+    weights[servers[0]] += change == "weight"
+    with (
+        RingClient(servers[:2], strict=True) as first,
+        RingClient(weights, copies=2 if change == "copies" else 1, strict=True) as second,
+    ):
+        first.set("key", "old")
+        for call in (second.get, second.delete, second.client, lambda key: second.set(key, "new")):
+            with pytest.raises(UsageError, match="belongs to another ring"):
+                call("key")
+        with RingClient(servers[1::-1], strict=True) as reordered:
+            assert reordered.get("key") == b"old"
+        for server in servers:
+            send_command(server, "FLUSHALL")
+        second.set("key", "new")
+        assert second.get("key") == b"new"
+
+
 def test_executed_write_changes_every_copy() -> None:
     with (
         StandaloneValkey() as first,

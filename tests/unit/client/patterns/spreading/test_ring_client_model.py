@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from pycluster.client import Address
-from pycluster.client.errors import ClusterError, ConnectionFailedError
+from pycluster.client.errors import ClusterError, ConnectionFailedError, NoNodeReachableError, UsageError
 from pycluster.client.patterns import Ring, RingClient
 from pycluster.client.patterns.spreading import missed_writes, ring_client
+from pycluster.client.patterns.spreading.membership import RECORD_KEY
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
@@ -71,6 +72,8 @@ class Servers:
                 data.get(key, set()).difference_update(rest)
             case "SCARD":
                 return len(data.get(key, ()))
+            case "SMEMBERS":
+                return set(data.get(key, ()))
             case "SISMEMBER":
                 return rest[0] in data.get(key, ())
             case _:
@@ -122,8 +125,11 @@ class Scenario:
             case "restart":
                 servers.data[self.random.choice(self.nodes)].clear()
             case "add" if self.spare_nodes:
-                self.nodes.append(self.spare_nodes.pop())
-                self.clients = [self.new_client() for _ in self.clients]
+                self.add_server()
+
+    def add_server(self) -> None:
+        self.nodes.append(self.spare_nodes.pop())
+        self.clients = [self.new_client() for _ in self.clients]
 
     def get(self, client: RingClient, key: str, step: int) -> None:
         value = client.get(key)
@@ -147,6 +153,95 @@ class Scenario:
     def delete(self, client: RingClient, key: str, _step: int) -> None:
         client.delete(key)
         self.possible[key].clear()
+
+
+class StrictScenario(Scenario):
+    """Strict clients, which also run with different rings, with and without a flush."""
+
+    def new_client(self) -> RingClient:
+        return RingClient(self.nodes, copies=self.copies, strict=True)
+
+    def inject_fault(self) -> None:
+        everyone = [*self.nodes, *self.spare_nodes]
+        if self.random.random() < 0.8:
+            super().inject_fault()
+        elif self.random.random() < 0.5:
+            nodes = self.random.sample(everyone, self.random.randint(3, SERVERS_MAX))
+            if len({*nodes} & {*self.nodes}) > 1:
+                self.clients[0] = RingClient(nodes, copies=self.random.choice([1, 2]), strict=True)
+        else:
+            self.random.shuffle(everyone)
+            self.nodes, self.spare_nodes = everyone[: len(self.nodes)], everyone[len(self.nodes) :]
+            for node in self.nodes:
+                self.servers.data[node].clear()
+            self.clients = [self.new_client() for _ in self.clients]
+
+    def add_server(self) -> None:
+        self.servers.data[self.spare_nodes[-1]].clear()
+        for node in self.nodes:
+            self.servers.data[node].pop(RECORD_KEY.encode(), None)
+        super().add_server()
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+@pytest.mark.parametrize("server_count", [2, 3, 4])
+def test_strict_reads_are_never_stale_when_rings_differ(
+    monkeypatch: pytest.MonkeyPatch, server_count: int, copies: int
+) -> None:
+    reads = Counter[str]()
+    for seed in range(SEEDS):
+        scenario = StrictScenario(Servers(monkeypatch), seed, server_count, copies)
+        scenario.run()
+        reads += scenario.reads
+    assert reads["hit"] > reads.total() / 10
+
+
+def test_strict_ring_needs_all_servers_only_for_its_first_use(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = Servers(monkeypatch)
+    scenario = StrictScenario(servers, 0, server_count=3, copies=2)
+    servers.down = {scenario.nodes[0]}
+    with pytest.raises(ClusterError, match="needs all servers"):
+        scenario.new_client().set("key", "value")
+    servers.down = set()
+    scenario.new_client().set("key", "value")
+    servers.down = {scenario.nodes[0]}
+    assert scenario.new_client().get("key") == b"value"
+
+
+def test_strict_client_restores_the_record_of_a_restarted_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = Servers(monkeypatch)
+    scenario = StrictScenario(servers, 0, server_count=3, copies=1)
+    client, restarted = scenario.new_client(), scenario.nodes[0]
+    client.get("key")
+    servers.data[restarted].clear()
+    servers.sleep(1)
+    client.get("key")
+    with pytest.raises(UsageError, match="another ring"):
+        RingClient([restarted], strict=True).get("key")
+
+
+def test_strict_ring_of_two_does_not_use_a_server_without_its_set(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = Servers(monkeypatch)
+    writer, reader, _other = StrictScenario(servers, 0, server_count=2, copies=2).clients
+    owner, keeper = writer.ring.nodes("key", 2)
+    writer.set("key", "old")
+    servers.down = {owner}
+    writer.set("key", "new")  # within the writer's lease on the keeper
+    servers.down = {keeper}
+    with pytest.raises(NoNodeReachableError):
+        reader.get("key")
+    servers.down = set()
+    servers.data[keeper].clear()
+    servers.sleep(2)
+    assert (reader.get("key"), servers.data[owner][b"key"]) == (None, b"old")
+
+
+def test_strict_read_is_one_command_during_a_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = Servers(monkeypatch)
+    client = StrictScenario(servers, 0, server_count=3, copies=1).new_client()
+    client.set("key", "value")
+    servers.commands_until_outage = 2
+    assert (client.get("key"), servers.commands_until_outage) == (b"value", 1)
 
 
 @pytest.mark.parametrize("copies", [1, 2])
