@@ -139,7 +139,7 @@ return start
 """,
     repeatable=True,
 )
-DELETE_SCRIPT: Final = Script(
+_DELETE_SCRIPT: Final = Script(
     f"""
 local start = redis.pcall('GETRANGE', KEYS[1], 0, 2)
 if #start < 3 or start:byte(1) ~= {MAGIC} or start:byte(3) % {2 * FLAG_UNWRITTEN} < {FLAG_UNWRITTEN} then
@@ -168,10 +168,12 @@ def replace(key: str, envelope: bytes, ttl_ms: int) -> Steps[bytes | None]:
         holds an unwritten value and ``envelope`` is a load lock or has parts.
     """
     start: bytes | None
+    request = REPLACE_SCRIPT.request([key], envelope, ttl_ms)
+    request.use_token = None
     try:
-        start = yield Send(REPLACE_SCRIPT.request([key], envelope, ttl_ms).replace(use_token=None))
+        start = yield Send(request)
     except ResponseError as exc:
-        if not _is_refused_script(exc):
+        if not _is_refused(exc):
             raise
         request = write_request("SET", key, envelope, "PX", ttl_ms, repeatable=True)
         try:
@@ -247,11 +249,27 @@ def verify(key: str, entry: Entry, now_ms: int) -> Steps[bool]:
 
 def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
     """Delete cached values, and return how many existed. An unwritten value is deleted once it is written."""
+    # `PEXPIRE 0 XX` deletes only a key with an expiry: every cached value, except an unwritten value.
     # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
-    replies = yield SendAll([DELETE_SCRIPT.request([key]).replace(use_token=None) for key in keys], cleanup)
-    if any(map(_is_refused_script, replies)):
-        replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in keys], cleanup)
-    return sum(_check(replies))
+    requests: list[Request[Any]] = []
+    for key in keys:
+        requests += read_request("EXISTS", key), write_request("PEXPIRE", key, 0, "XX", repeatable=True)
+    replies = yield SendAll(requests, cleanup)
+    deleted, remaining = 0, []
+    for key, exists, is_deleted in zip(keys, replies[::2], replies[1::2], strict=True):
+        if is_deleted == 1:
+            deleted += 1
+        elif isinstance(is_deleted, Exception) and not _is_refused(is_deleted):
+            raise is_deleted
+        elif exists != 0:
+            remaining.append(key)
+    if not remaining:
+        return deleted
+    requests = [_DELETE_SCRIPT.request([key]).replace(use_token=None) for key in remaining]
+    replies = yield SendAll(requests, cleanup)
+    if any(map(_is_refused, replies)):
+        replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in remaining], cleanup)
+    return deleted + sum(_check(replies))
 
 
 def format_entry_id(entry_id: EntryId) -> str:
@@ -273,9 +291,11 @@ def _is_in_journal(journal_key: Any, entry_id: EntryId) -> Steps[bool]:
     return bool((yield Send(read_request("XRANGE", journal_key, stream_id, stream_id))))
 
 
-def _is_refused_script(reply: Any) -> bool:
+def _is_refused(reply: Any) -> bool:
+    """Return whether the user may not run a command, or the server lacks the command or its option."""
     return isinstance(reply, NoPermissionError) or (
-        isinstance(reply, ResponseError) and reply.message.startswith("ERR unknown command")
+        isinstance(reply, ResponseError)
+        and reply.message.startswith(("ERR unknown command", "ERR wrong number of arguments"))
     )
 
 

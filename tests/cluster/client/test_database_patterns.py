@@ -311,6 +311,30 @@ def test_unwritten_value_neither_expires_nor_is_deleted(
         assert (cluster.exists("kept:a", "{kept:a}:journal"), database.read("a")) == (0, 2)
 
 
+def test_delete_runs_a_script_only_for_keys_without_an_expiry(scripted: tuple[str, int]) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster, prefix="native:")
+        cache.set("cached", 1, 600)
+        cluster.set("native:foreign", 1)
+        WriteBehind(cache, "rows", len, ttl=600).set("unwritten", 2)
+        steps = cache.store.delete(["cached", "missing", "foreign", "unwritten"])
+        scripted_keys: list[object] = []
+
+        def record() -> Steps[int]:
+            replies = None
+            try:
+                while True:
+                    step: Any = steps.send(replies)
+                    scripted_keys.extend(one.key for one in step.requests if one.args[0] == "EVALSHA")
+                    replies = yield step
+            except StopIteration as stop:
+                return int(stop.value)
+
+        assert cache.run(record()) == 3
+        assert scripted_keys == ["native:foreign", "native:unwritten"]
+        assert (cluster.exists("native:cached", "native:foreign"), cache.get("unwritten")) == (0, 2)
+
+
 @pytest.mark.parametrize("size", [1, 1_100_000])
 def test_set_replaces_an_unwritten_value_and_expires_only_after_the_write(
     scripted: tuple[str, int], size: int

@@ -23,7 +23,7 @@ from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.cache.unwritten import DELETE_SCRIPT, REPLACE_SCRIPT
+from pycluster.client.patterns.cache.unwritten import REPLACE_SCRIPT
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -69,9 +69,7 @@ class FakeKeyspace:
 
     def execute(self, args: tuple[Any, ...]) -> Any:
         """Execute a command and return its reply, or `PENDING` if it blocks."""
-        if args[:2] == ("EVALSHA", DELETE_SCRIPT.digest):  # the simulation has no unwritten values
-            args = ("UNLINK", args[3])
-        elif args[:2] == ("EVALSHA", REPLACE_SCRIPT.digest):
+        if args[:2] == ("EVALSHA", REPLACE_SCRIPT.digest):  # the simulation has no unwritten values
             return self.execute(("SET", args[3], args[4], "PX", args[5], "GET")) or b""
         name, key, *rest = args
         current = self.get(key)
