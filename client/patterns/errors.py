@@ -43,7 +43,9 @@ class SerializationError(PatternError):
 
 
 class UnreadableValueError(PatternError):
-    """The cache holds data that this program cannot read. ``@cached`` reloads the value instead of raising.
+    """The cache holds data that this program cannot read.
+
+    ``@cached`` reloads the value instead of raising, unless it is an unwritten write-behind value.
 
     Attributes:
         reason: Why the data is unreadable.

@@ -103,7 +103,7 @@ class BatchLoad:
         try:
             results = yield from self.read_through.read_many(list(requests.values()))
         except ClusterError as exc:
-            self.read_through.handle_cluster_error(exc, first.key)
+            self.read_through.handle_read_error(exc, first.key)
             return {}
         seen = {name: one for name, one in zip(requests, results, strict=True) if one is not None}
         for name, one in seen.items():

@@ -19,7 +19,7 @@ from pycluster.client.patterns.cache.cached_function import (
 )
 from pycluster.client.patterns.cache.call_keys import batch_key, check_id_placeholder
 from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
-from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
@@ -111,6 +111,8 @@ class Cache:
         near: A near cache that keeps local copies of hot values in this process.
         enabled: If False, functions are always called and nothing is cached, which is useful in tests. Can be
             changed later.
+        outage: If the cache cannot be read, "allow" calls the loader, whose database may lack pending
+            write-behind changes. "raise" raises the error instead.
 
     Attributes:
         counts: Hit and miss counters for this process.
@@ -125,6 +127,7 @@ class Cache:
         compress_above: int | None = COMPRESS_ABOVE_DEFAULT_BYTES,
         near: NearCache | None = None,
         enabled: bool = True,
+        outage: CacheOutage = "allow",
     ) -> None:
         self.prefix, self.near, self.enabled = prefix, near, enabled
         serializer = resolve_serializer(serializer)
@@ -133,10 +136,10 @@ class Cache:
         values = ValueCodec(Codec(serializer), compress_above)
         self._driver = BlockingDriver(cluster)
         self._read_through = ReadThrough(
-            values, cluster.breaker, threading.Event, **wait_limits(cluster.options)
+            values, cluster.breaker, threading.Event, outage=outage, **wait_limits(cluster.options)
         )
         self.store = Store(prefix, values, self._read_through.flights)
-        self._outage = OutagePolicy.from_mode(cluster, "allow")
+        self._outage = OutagePolicy.from_mode(cluster, outage)
         self.counts, self.breaker = self._read_through.counts, cluster.breaker
 
     def cached(
@@ -250,7 +253,7 @@ class Cache:
         }
         many = BatchLoad(self._read_through, request)
         found: dict[K, R] = self._driver.run(
-            many.fetch(), lambda: loader(many.missing), self._driver.client.breaker.budget
+            many.fetch(), lambda: loader(many.missing), self._read_through.budget
         )
         return found
 
@@ -260,13 +263,11 @@ class Cache:
             return loader()
         near = self.near
         if near is None:
-            return self._driver.run(
-                self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget
-            )
+            return self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
         if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
             return local_value
-        value = self._driver.run(self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget)
+        value = self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
         if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:
             near.remember(
                 [wanted.key, *wanted.tags.keys],
@@ -292,7 +293,7 @@ class Cache:
 
         Returns:
             The value, or ``default`` if the key is missing, one of its tags was invalidated, or the cluster
-            is unavailable.
+            is unavailable and ``outage`` is "allow".
 
         Raises:
             UnreadableValueError: the key holds data that this cache cannot read.

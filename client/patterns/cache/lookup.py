@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeAlias, get_args
 
 import attrs
 
@@ -42,9 +42,11 @@ from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.resp import encode
-from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
+from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, is_outage
 
 log = logging.getLogger(__name__)
+
+CacheOutage: TypeAlias = Literal["allow", "raise"]
 
 EARLY_REFRESH_FACTOR: Final = 5
 """Nearly all early refreshes happen within this multiple of the load duration before expiry."""
@@ -109,6 +111,7 @@ class Lookup:
         breaker: The circuit breaker that tracks cluster outages.
         now_ms: Returns the Unix time.
         monotonic_ms: The monotonic clock.
+        outage: Whether a failed read bypasses the cache or raises its error.
     """
 
     def __init__(
@@ -117,10 +120,18 @@ class Lookup:
         breaker: CircuitBreaker,
         now_ms: Callable[[], int],
         monotonic_ms: Callable[[], int],
+        outage: CacheOutage,
     ) -> None:
-        self.values, self._breaker = values, breaker
+        if outage not in get_args(CacheOutage):
+            raise UsageError(f"invalid outage {outage!r}; expected one of {', '.join(get_args(CacheOutage))}")
+        self.values, self._breaker, self._may_bypass = values, breaker, outage == "allow"
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
         self.grants = LockGrants(monotonic_ms)
+
+    @property
+    def budget(self) -> RetryBudget | None:
+        """The fail-fast limits for commands, or None if the loader is no substitute for a failed read."""
+        return self._breaker.budget if self._may_bypass else None
 
     def near_cache_decoder(self, request: CacheRequest) -> Decode:
         """Return the function with which a near cache decodes the value from its key and its tag keys."""
@@ -149,12 +160,14 @@ class Lookup:
         try:
             return (yield from self._read(request, locking and self.grants.is_supported))
         except ClusterError as exc:
-            self.handle_cluster_error(exc, request.key)
+            self.handle_read_error(exc, request.key)
             return None
 
     def is_available(self, key: str) -> Steps[bool]:
-        """Return whether the circuit breaker allows a request for ``key``."""
-        return not self._breaker.is_open or (yield from is_available(self._breaker, key))
+        """Return whether to read ``key``, or to bypass the cache because the circuit breaker is open."""
+        if not self._breaker.is_open:
+            return True
+        return (yield from is_available(self._breaker, key)) or not self._may_bypass
 
     def _read(self, request: CacheRequest, locking: bool) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cache must not write to it."""
@@ -230,7 +243,11 @@ class Lookup:
         return ReadResult(raw)
 
     def decode_result(self, entry: Entry, request: CacheRequest) -> Result | None:
-        """Decode a stored entry into the caller's result. Return None if it is unreadable."""
+        """Decode a stored entry into the caller's result. Return None if it must be reloaded.
+
+        Raises:
+            UnreadableValueError: the entry is an unwritten value, which the loader cannot reproduce.
+        """
         try:
             value = self._decode_value(entry, request)
             if not entry.flags & FLAG_ERROR:
@@ -239,6 +256,11 @@ class Lookup:
                 return None
             return Result(error=decode_absent_error(value, request.policy.absent_errors))
         except UnreadableValueError as exc:
+            if entry.flags & FLAG_UNWRITTEN:
+                raise UnreadableValueError(
+                    f"{request.key} has a write-behind value that is not in the database yet, and "
+                    f"cannot be decoded: {exc.reason}"
+                ) from exc
             log.warning("reloading %s: %s", request.key, exc)
             return None
 
@@ -258,6 +280,12 @@ class Lookup:
             raise UnreadableValueError("it was converted for another serializer")
         shape = request.get_shape()
         return value if shape is None else shape.decode(value)
+
+    def handle_read_error(self, error: ClusterError, key: str) -> None:
+        """Like :meth:`handle_cluster_error`, for a read that may have missed an unwritten value."""
+        if not self._may_bypass and not isinstance(error, WrongTypeError):
+            raise error
+        self.handle_cluster_error(error, key)
 
     def handle_cluster_error(self, error: ClusterError, key: str) -> None:
         """Handle a cluster error so that the caller can bypass the cache.

@@ -20,7 +20,7 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache.counts import CacheCounters
 from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
 from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, Claim, LoadLocks, wakeup_key
-from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, ReadResult, Result
+from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, Lookup, ReadResult, Result
 from pycluster.client.patterns.cache.shared_reads import SharedReads
 from pycluster.client.patterns.cache.single_flight import (
     NEVER,
@@ -64,6 +64,7 @@ class ReadThrough(Lookup):
         values: Encodes and decodes stored values.
         breaker: The circuit breaker that tracks cluster outages.
         event: Creates the events that callers in this process wait on.
+        outage: Whether a failed read bypasses the cache or raises its error.
         wait_slice_s: How long one blocking command may wait for another process.
         blocked_max: How many callers may wait in a blocking command at once. Additional callers poll.
         now_ms: Returns the Unix time.
@@ -77,13 +78,14 @@ class ReadThrough(Lookup):
         breaker: CircuitBreaker,
         event: Callable[[], Event],
         *,
+        outage: CacheOutage = "allow",
         wait_slice_s: float = 1.0,
         blocked_max: int = BLOCKED_CONNECTIONS_MAX,
         now_ms: Callable[[], int] = clock.unix_ms,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
         random_share: Callable[[], float] = clock.random_fraction,
     ) -> None:
-        super().__init__(values, breaker, now_ms, monotonic_ms)
+        super().__init__(values, breaker, now_ms, monotonic_ms, outage)
         self.flights, self.counts = InFlightLoads(event), CacheCounters()
         self._shared_reads = SharedReads(event)
         self._random_fraction = random_share

@@ -28,6 +28,9 @@ class WriteBehind:
     dies. Every process runs a writer thread inside its ``with`` block, and one of these threads is active at
     a time. Exiting the block flushes the remaining changes.
 
+    The database lags behind the journal, so a pending change overwrites a later direct write to its row.
+    Readers that bypass the cache get the old row, as in an outage unless the cache has ``outage="raise"``.
+
     Args:
         cache: The cache that readers use.
         name: The journal's name, which must be the same in all processes.

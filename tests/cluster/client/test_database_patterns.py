@@ -14,10 +14,11 @@ from typing import Any
 import anyio
 import pytest
 from client_servers.valkey import StandaloneValkey
+from support.ports import free_port
 from support.waiting import wait_until
 
-from pycluster.client import AsyncCluster, Cluster, TryAgainError
-from pycluster.client.errors import maybe_executed
+from pycluster.client import AsyncCluster, Cluster, ClusterError, TryAgainError
+from pycluster.client.errors import UsageError, maybe_executed
 from pycluster.client.patterns import (
     AsyncCache,
     AsyncChanges,
@@ -30,6 +31,7 @@ from pycluster.client.patterns import (
     PendingChangeError,
     SerializationError,
     StaleCacheError,
+    UnreadableValueError,
     WriteBehind,
     WriteBehindError,
     WriteThrough,
@@ -309,6 +311,42 @@ def test_unwritten_value_neither_expires_nor_is_deleted(
         with rows:
             pass
         assert (cluster.exists("kept:a", "{kept:a}:journal"), database.read("a")) == (0, 2)
+
+
+def test_unreadable_unwritten_value_raises_until_it_is_written(
+    scripted: tuple[str, int], database: Database
+) -> None:
+    database.write("a", 1)
+    with Cluster(*scripted) as cluster:
+        writer, reader = (Cache(cluster, prefix="pickled:", serializer=one) for one in ("pickle", "json"))
+        rows = WriteBehind(writer, "rows", database.write_all, ttl=600)
+        rows.set("a", 2)
+        with pytest.raises(UnreadableValueError, match="pickled:a has a write-behind value"):
+            reader.get_or_load("a", lambda: database.read("a"), 60)
+        with pytest.raises(UnreadableValueError, match="pickled:a has a write-behind value"):
+            reader.get_or_load_many(["a"], lambda _: {"a": database.read("a")}, 60)
+        assert writer.get("a") == 2
+        with rows:
+            pass
+        assert reader.get_or_load("a", lambda: database.read("a"), 60) == 2
+
+
+def test_outage_raise_never_falls_back_to_the_database() -> None:
+    with Cluster("127.0.0.1", free_port(), retries_max=0) as cluster:
+        strict = Cache(cluster, outage="raise")
+        reads: list[Callable[[], object]] = [
+            lambda: strict.get("a"),
+            lambda: strict.get_or_load("a", lambda: "old", 60),
+            lambda: strict.get_or_load_many(["a"], lambda _: {"a": "old"}, 60),
+        ]
+        for is_breaker_open in (False, True):
+            assert cluster.breaker.is_open == is_breaker_open
+            for read in reads:
+                with pytest.raises(ClusterError):
+                    read()
+            assert Cache(cluster).get_or_load("a", lambda: "old", 60) == "old"
+        with pytest.raises(UsageError, match="allow, raise"):
+            Cache(cluster, outage="refuse")  # type: ignore[arg-type]
 
 
 def test_delete_runs_a_script_only_for_keys_without_an_expiry(scripted: tuple[str, int]) -> None:
