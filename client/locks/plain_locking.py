@@ -26,6 +26,8 @@ MARKER_SUFFIX: Final = b":pyc-lock"
 """The suffix of the marker key, which protects a lock with a custom token from eviction. The marker
 contains the token, and a node renews it for as long as the lock has that token.
 """
+MARKER_PREFIX: Final = TOKEN_PREFIX * 2
+"""The start of a marker key's value. The lock's token follows."""
 _IMPOSSIBLE_MARKER: Final = b"-"
 """Replaces the name of a marker key that would be in another slot than its lock."""
 _OWN_TOKEN: Final = re.compile(TOKEN_PREFIX.encode() + rb"[0-9a-f]{16}")
@@ -39,7 +41,7 @@ local function protect(marker, ttl)
   if marker == '' then return end
   local problem = 'the name needs a hash tag'
   if marker ~= '{_IMPOSSIBLE_MARKER.decode()}' then
-    local reply = redis.pcall('SET', marker, '{TOKEN_PREFIX * 2}' .. ARGV[1], unpack(ttl))
+    local reply = redis.pcall('SET', marker, '{MARKER_PREFIX}' .. ARGV[1], unpack(ttl))
     if not reply.err then return end
     if reply.err:find('^OOM') then return reply end
     problem = reply.err
@@ -81,6 +83,12 @@ if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 if #ARGV[2] > 1 then redis.pcall('DEL', ARGV[2]) end
 return redis.call('DEL', KEYS[1])
 """
+
+
+def marker_key(name: bytes) -> bytes | None:
+    """Return the marker key of the lock ``name``, or None if that key would be in another slot."""
+    marker = (name if _HASH_TAG.match(name) else b"{%b}" % name) + MARKER_SUFFIX
+    return marker if key_slot(marker) == key_slot(name) else None
 
 
 class RequestRunner(Protocol):
@@ -138,9 +146,7 @@ class PlainLocking:
         """Return the name of the lock's marker key, or an empty name if no marker is needed."""
         if _OWN_TOKEN.fullmatch(encode(token)):
             return b""
-        name = encode(self.name)
-        marker = (name if _HASH_TAG.match(name) else b"{%b}" % name) + MARKER_SUFFIX
-        return marker if key_slot(marker) == key_slot(name) else _IMPOSSIBLE_MARKER
+        return marker_key(encode(self.name)) or _IMPOSSIBLE_MARKER
 
     def _check_protected(self, reply: int | bytes | str) -> bool:
         """Return whether a script has succeeded. Raises LockError if it could not protect the lock."""

@@ -6,11 +6,12 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pycluster.client.errors import UsageError
+from pycluster.client.errors import NoPermissionError, UsageError
+from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
 from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
-from pycluster.client.patterns.steps.steps import Steps
+from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
 
@@ -18,6 +19,7 @@ DELETE_BATCH_SIZE: Final = 1_000
 """Number of keys deleted per batch."""
 _MATCH_FENCE_KEY: Final = re.compile(rb".*\{.+\}.*:fence", re.DOTALL).fullmatch
 _FENCING_TOKEN_DIGITS: Final = 16
+_MARKER_PREFIX: Final = MARKER_PREFIX.encode()
 
 
 class KeyDeletion:
@@ -61,11 +63,15 @@ class KeyDeletion:
         matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
         keys = matched + unmatched
         starts = (yield from self._values.read_starts(keys)) if keys else []
-        return [
-            key
+        selected = {
+            key: start
             for index, (key, start) in enumerate(zip(keys, starts, strict=True))
             if not _may_be_lock(key, start) and (index < len(matched) or self._is_own_value(key, start))
-        ]
+        }
+        locks = yield from _find_custom_locks(
+            [key for key, start in selected.items() if start and not is_encoded_value(start)]
+        )
+        return [key for key in selected if key not in locks]
 
     def _is_own_value(self, key: bytes | str, start: bytes | None) -> bool:
         if start is None:
@@ -99,4 +105,33 @@ def _may_be_lock(key: bytes | str, start: bytes | None) -> bool:
         return False
     if is_integer(start):
         return len(start) == _FENCING_TOKEN_DIGITS and _MATCH_FENCE_KEY(encode(key)) is not None
-    return not start or start.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(start)
+    return (
+        not start
+        or start.startswith((LOCK_OWNER_PREFIX.encode(), _MARKER_PREFIX))
+        or is_redis_py_lock_token(start)
+    )
+
+
+def _find_custom_locks(keys: Sequence[Any]) -> Steps[set[Any]]:
+    """Return the keys that hold the custom token of a ``cluster.lock()``, or that are missing by now.
+
+    Each command reads a key and its marker atomically, because a lock may be released and acquired again.
+    EXISTS comes first, so that other strings are not transferred.
+    """
+    pairs = [(key, marker) for key in keys if (marker := marker_key(encode(key))) is not None]
+    counts = yield from _read_pairs("EXISTS", pairs)
+    marked = [pair for pair, count in counts.items() if count == len(pair)]
+    return {key for (key, _), count in counts.items() if not count} | {
+        key
+        for (key, _), (token, marker) in (yield from _read_pairs("MGET", marked)).items()
+        if token is None or marker == _MARKER_PREFIX + token
+    }
+
+
+def _read_pairs(command: str, pairs: Sequence[tuple[Any, bytes]]) -> Steps[dict[tuple[Any, bytes], Any]]:
+    """Run ``command`` for each key and its marker. Omit the markers that an ACL denies."""
+    replies = (yield SendAll([read_request(command, *pair) for pair in pairs])) if pairs else []
+    for reply in replies:
+        if isinstance(reply, Exception) and not isinstance(reply, NoPermissionError):
+            raise reply
+    return {pair: one for pair, one in zip(pairs, replies, strict=True) if not isinstance(one, Exception)}

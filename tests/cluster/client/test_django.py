@@ -201,6 +201,27 @@ def test_clear_and_delete_pattern_keep_locks(with_plain_port: LocalCluster, func
                 assert not cache.lock(name).acquire(blocking=False)
 
 
+@pytest.mark.parametrize("name", ["job", "{tagged}job"])
+@pytest.mark.parametrize("token", ["worker-7", "7"])
+def test_clear_and_delete_pattern_keep_locks_with_a_custom_token(
+    with_plain_port: LocalCluster, name: str, token: str
+) -> None:
+    cache = ClusterCache(with_plain_port.url, {})
+    with Cluster.from_url(with_plain_port.url) as client:
+        client.flushall()
+        lock = client.lock(cache.make_key(name), timeout=600)
+        assert lock.acquire(token=token)
+        lock_keys = set(client.keys())
+        for delete in (cache.clear, lambda: asyncio.run(cache.adelete_pattern("*"))):
+            cache.set("count", 7)
+            client.set(cache.make_key("foreign"), token)
+            delete()
+            assert set(client.keys()) == lock_keys
+        cache.set(name, 8)
+        cache.clear()
+        assert cache.get(name) is None
+
+
 def test_clear_without_a_prefix_keeps_the_other_configured_caches(with_plain_port: LocalCluster) -> None:
     url = with_plain_port.url
     params: dict[str, dict[str, Any]] = {
