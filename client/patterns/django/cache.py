@@ -246,6 +246,8 @@ class ClusterCache(Backend):
         timeout: float | None = None,
         blocking_timeout: float | None = None,
         outage: InOutage = "raise",
+        *,
+        blocking: bool = True,
         **_: Any,
     ) -> CacheLock:
         """Return a lock, for use in a ``with`` block or with ``acquire`` and ``release``.
@@ -258,10 +260,12 @@ class ClusterCache(Backend):
                 unlike in django-redis. ``acquire(blocking_timeout=...)`` returns False instead.
             outage: The behaviour while the cluster is unavailable: "allow" continues without the lock,
                 "refuse" acts as if another caller held it, and "raise" raises the error.
+            blocking: If False and the lock is held, ``acquire()`` returns False and a ``with`` block raises
+                LockTimeoutError, both immediately.
             _: Other django-redis arguments, which are ignored.
         """
         name = self.make_and_validate_key(key, version=version)
-        return CacheLock(self._client, name, **lock_settings(timeout, blocking_timeout, outage))
+        return CacheLock(self._client, name, **lock_settings(timeout, blocking, blocking_timeout, outage))
 
     def alock(
         self,
@@ -270,11 +274,15 @@ class ClusterCache(Backend):
         timeout: float | None = None,
         blocking_timeout: float | None = None,
         outage: InOutage = "raise",
+        *,
+        blocking: bool = True,
         **_: Any,
     ) -> AsyncCacheLock:
         """Like :meth:`lock`, but for an ``async with`` block."""
         name = self.make_and_validate_key(key, version=version)
-        return AsyncCacheLock(self._aclient, name, **lock_settings(timeout, blocking_timeout, outage))
+        return AsyncCacheLock(
+            self._aclient, name, **lock_settings(timeout, blocking, blocking_timeout, outage)
+        )
 
 
 def _to_str(name: bytes | str) -> str:

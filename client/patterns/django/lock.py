@@ -16,9 +16,12 @@ from pycluster.runtime import clock
 LOCK_TTL_DEFAULT_S: Final = 10.0
 
 
-def lock_settings(timeout: float | None, blocking_timeout: float | None, outage: InOutage) -> dict[str, Any]:
-    """Translate django-redis lock arguments to `Lock` arguments."""
+def lock_settings(
+    timeout: float | None, blocking: bool, blocking_timeout: float | None, outage: InOutage
+) -> dict[str, Any]:
+    """Translate django-redis lock arguments to `CacheLock` arguments."""
     return {
+        "blocking": blocking,
         "ttl": LOCK_TTL_DEFAULT_S if timeout is None else timeout,
         "renew": timeout is None,
         "wait": ACQUIRE_TIMEOUT_DEFAULT_S if blocking_timeout is None else blocking_timeout,
@@ -53,6 +56,12 @@ def _wait_ms(blocking: bool, blocking_timeout: float | None) -> int | None:
     return None if blocking_timeout is None else round(1_000 * blocking_timeout)
 
 
+def _require(held: Held | bool, name: str) -> Held:
+    if not isinstance(held, Held):
+        raise LockTimeoutError(name, "cannot be acquired without blocking")
+    return held
+
+
 def _extended_ttl_ms(held: Held, seconds: float, replace_ttl: bool) -> int:
     remaining_ms = 0 if replace_ttl else max(0, held.until_ms - clock.monotonic_ms())
     return remaining_ms + round(1_000 * seconds)
@@ -61,18 +70,19 @@ def _extended_ttl_ms(held: Held, seconds: float, replace_ttl: bool) -> int:
 class CacheLock(Lock):
     """A :class:`~pycluster.client.patterns.Lock` for a ``with`` block, or for ``acquire`` and ``release``."""
 
-    def __init__(self, cluster: Cluster[Any], name: str, **settings: Any) -> None:
+    def __init__(self, cluster: Cluster[Any], name: str, blocking: bool = True, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
-        self._local = _ThreadLocalLockState()
+        self._local, self._blocking = _ThreadLocalLockState(), blocking
 
-    def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
+    def acquire(self, blocking: bool | None = None, blocking_timeout: float | None = None) -> Any:
         """Acquire the lock. Return a truthy value on success.
 
         Args:
             blocking: If True, wait for the lock and raise LockTimeoutError on timeout. If False, return False
-                immediately when the lock is held.
+                immediately when the lock is held. Defaults to the lock's ``blocking``.
             blocking_timeout: Wait at most this many seconds, and return False on timeout.
         """
+        blocking = self._blocking if blocking is None else blocking
         try:
             steps = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
             self._local.held = self._driver.run(steps)
@@ -81,6 +91,9 @@ class CacheLock(Lock):
                 raise
             return False
         return self._local.held
+
+    def _acquire_for_block(self) -> Held:
+        return _require(self.acquire(), self._steps.name)
 
     def release(self, held: Held | None = None) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
@@ -113,12 +126,13 @@ class CacheLock(Lock):
 class AsyncCacheLock(AsyncLock):
     """Async version of :class:`CacheLock`, for an ``async with`` block or for use by a single task."""
 
-    def __init__(self, cluster: AsyncCluster[Any], name: str, **settings: Any) -> None:
+    def __init__(self, cluster: AsyncCluster[Any], name: str, blocking: bool = True, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
-        self._local = _ThreadLocalLockState()
+        self._local, self._blocking = _ThreadLocalLockState(), blocking
 
-    async def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
+    async def acquire(self, blocking: bool | None = None, blocking_timeout: float | None = None) -> Any:
         """Acquire the lock. See :meth:`CacheLock.acquire`."""
+        blocking = self._blocking if blocking is None else blocking
         try:
             steps = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
             self._local.held = await self._driver.run(steps)
@@ -127,6 +141,9 @@ class AsyncCacheLock(AsyncLock):
                 raise
             return False
         return self._local.held
+
+    async def _acquire_for_block(self) -> Held:
+        return _require(await self.acquire(), self._steps.name)
 
     async def release(self, held: Held | None = None) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""

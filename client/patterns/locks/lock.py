@@ -87,9 +87,12 @@ class Lock:
     def __exit__(self, *exc_info: Any) -> None:
         self._blocks.pop(threading.get_ident()).__exit__(*exc_info)
 
+    def _acquire_for_block(self) -> Held:
+        return self.acquire()
+
     @contextmanager
     def _hold(self) -> Iterator[Held]:
-        held, stop = self.acquire(), threading.Event()
+        held, stop = self._acquire_for_block(), threading.Event()
         renewer = threading.Thread(
             target=self._renew_loop, args=(held, stop), name="pycluster-lock", daemon=True
         )
@@ -168,9 +171,12 @@ class AsyncLock:
     async def __aexit__(self, *exc_info: Any) -> None:
         await self._blocks.pop(anyio.get_current_task().id).__aexit__(*exc_info)
 
+    async def _acquire_for_block(self) -> Held:
+        return await self.acquire()
+
     @asynccontextmanager
     async def _hold(self) -> AsyncIterator[Held]:
-        held = await self.acquire()
+        held = await self._acquire_for_block()
         error: BaseException | None = None
         try:
             async with anyio.create_task_group() as group:

@@ -301,6 +301,15 @@ def test_cache_lock_is_exclusive(cache: ClusterCache) -> None:
         cache.lock("job", blocking_timeout=0).acquire()
 
 
+def test_nonblocking_cache_lock_does_not_wait(cache: ClusterCache) -> None:
+    with cache.lock("busy", timeout=600):
+        assert cache.lock("busy", blocking=False).acquire() is False
+        with pytest.raises(LockTimeoutError, match="without blocking"), cache.lock("busy", blocking=False):
+            pytest.fail("acquired a held lock")
+        with pytest.raises(LockTimeoutError, match=r"after 0\.01 s"):
+            cache.lock("busy", blocking=False, blocking_timeout=0.01).acquire(blocking=True)
+
+
 def test_cache_lock_survives_the_deletion_of_a_value_that_replaced_it(cache: ClusterCache) -> None:
     for write in (
         lambda: cache.set("shared", 1),
@@ -329,7 +338,8 @@ def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
         assert [await cache.adelete("n"), await cache.adelete("n")] == [True, False]
         assert await cache.aget_or_set("new", 3) == 3
         async with cache.alock("job"):
-            pass
+            with pytest.raises(LockTimeoutError, match="without blocking"):
+                await cache.alock("job", blocking=False).__aenter__()
         assert await cache.adelete_pattern("*") == 3
         await cache.adelete_many(["a"])
         await cache.aclear()
