@@ -29,7 +29,7 @@ from pycluster.client.patterns.values.envelope import (
     FLAG_UNWRITTEN,
     HEADER_BYTES,
     MAGIC,
-    VERSION,
+    PROTECTED_PREFIX,
     Entry,
 )
 from pycluster.client.protocol.request import Request
@@ -41,8 +41,6 @@ log = logging.getLogger(__name__)
 EntryId: TypeAlias = tuple[int, int]
 """A change's ID in the journal, which is its stream entry ID. IDs increase over time."""
 
-_JOURNAL_NAME_PREFIX: Final = bytes((MAGIC, VERSION, FLAG_JOURNALED | FLAG_UNWRITTEN))
-"""Protects the key with the journal's name from eviction, like the value."""
 _ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")
 _JOURNAL_NAME_TTL_MS: Final = 86_400_000
 """Removes the key with the journal's name if the writer dies after it has retired the change."""
@@ -156,7 +154,7 @@ return 1
 
 def put(key: str, envelope: bytes, entry_id: EntryId, journal_key: str) -> Steps[None]:
     """Store an unwritten value, unless the key holds the value of a later change."""
-    journal_name = _JOURNAL_NAME_PREFIX + _ENTRY_ID_STRUCT.pack(*entry_id) + encode(journal_key)
+    journal_name = PROTECTED_PREFIX + _ENTRY_ID_STRUCT.pack(*entry_id) + encode(journal_key)
     yield from preserve_lock(key, (yield Send(_request(_PUT_SCRIPT, key, entry_id, envelope, journal_name))))
 
 
@@ -282,7 +280,7 @@ def _locate_change(key: str) -> Steps[tuple[bytes, EntryId] | None]:
     stored = yield Send(read_request("GET", _journal_name_key(key)))
     if stored is None:
         return None
-    location = stored.removeprefix(_JOURNAL_NAME_PREFIX)
+    location = stored.removeprefix(PROTECTED_PREFIX)
     return location[_ENTRY_ID_STRUCT.size :], _ENTRY_ID_STRUCT.unpack_from(location)
 
 

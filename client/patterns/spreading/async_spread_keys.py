@@ -2,12 +2,17 @@
 
 Copy 0 is the *source*. Every change reaches the source first. A caller that has written other copies reads
 the source again. If the source has changed, the caller deletes the copies, which may hide a later change.
+
+Clients may use different numbers of copies, so a writer also deletes the copies beyond its own number. It
+always covers ``COPIES_DEFAULT`` copies. A writer with more copies stores an *overflow marker* next to the
+source for each doubling of that number, which makes other writers cover its copies too.
 """
 
 from __future__ import annotations
 
 import hashlib
 import logging
+from collections.abc import Sequence
 from typing import Any, Final
 
 from pycluster.client.async_cluster import AsyncCluster
@@ -17,6 +22,7 @@ from pycluster.client.patterns.spreading.counts import SpreadCounts
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
+from pycluster.client.patterns.values.envelope import PROTECTED_PREFIX
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
@@ -29,6 +35,8 @@ COPY_TTL_MS: Final = 5_000
 """TTL of an on-demand copy of a hot key. It is short because a reader may die before it has verified the
 copy.
 """
+MARKER_TTL_MARGIN_MS: Final = 60_000
+"""How long an overflow marker outlives the copies, which expire by the clocks of other servers."""
 HOT_KEYS_QUERY_INTERVAL_MS: Final = 1_000
 HOT_KEYS_QUERY_BACKOFF_MS: Final = 60_000
 """Delay before retrying a server that does not report hot keys. The server may have been replaced by then."""
@@ -41,6 +49,11 @@ class _SpreadSteps:
         if copies < 1 or hot_reads < 0:
             raise UsageError("copies must be at least 1, and hot_reads at least 0")
         self._copies = copies
+        self._exceeded: list[int] = []
+        self._covered = COPIES_DEFAULT
+        while self._covered < copies:
+            self._exceeded.append(self._covered)
+            self._covered *= 2
         self._hot = HotKeys(hot_reads)
         self._last_query_ms = -HOT_KEYS_QUERY_INTERVAL_MS
         self._failed_queries = 0
@@ -69,37 +82,61 @@ class _SpreadSteps:
 
     def set(self, key: str, value: Argument, ttl: Duration) -> Steps[None]:
         ttl_ms = to_milliseconds(ttl, "ttl")
-        source_key, *names = self._copy_keys(key)
+        source_key, *names = self._copy_keys(key, 0, 1 if self._hot.reads else self._copies)
         source, *copies = (
             write_request("SET", name, value, "PX", ttl_ms, repeatable=True) for name in (source_key, *names)
         )
-        yield from self._write_all(source, _unlink_requests(names) if self._hot.reads else copies)
-        if names and not self._hot.reads:
-            yield from self._verify_copies(source_key, names, encode(value))
+        marker_ttl_ms = ttl_ms + MARKER_TTL_MARGIN_MS
+        markers = [
+            write_request(
+                "SET", _marker_key(source_key, count), PROTECTED_PREFIX, "PX", marker_ttl_ms, repeatable=True
+            )
+            for count in (self._exceeded if names else ())
+        ]
+        yield from self._write_all(key, source, copies, markers)
+        if names:
+            yield from self._verify_copies(source_key, names, encode(value), markers)
 
     def delete(self, key: str) -> Steps[None]:
-        source, *copies = _unlink_requests(self._copy_keys(key))
-        yield from self._write_all(source, copies)
+        yield from self._write_all(key, write_request("UNLINK", self.copy_key(key, 0), repeatable=True))
 
-    def _copy_keys(self, key: str) -> list[str]:
-        return [self.copy_key(key, copy) for copy in range(self._copies)]
+    def _copy_keys(self, key: str, start: int, end: int) -> list[str]:
+        return [self.copy_key(key, copy) for copy in range(start, end)]
 
-    def _write_all(self, source: Request[Any], copies: list[Request[Any]]) -> Steps[None]:
-        replies = [*(yield SendAll([source])), *((yield SendAll(copies)) if copies else ())]
+    def _write_all(
+        self,
+        key: str,
+        source: Request[Any],
+        copies: Sequence[Request[Any]] = (),
+        markers: Sequence[Request[Any]] = (),
+    ) -> Steps[None]:
+        """Change the source, then write ``copies`` and delete every further copy that may exist."""
+        source_key, covered = self.copy_key(key, 0), self._covered
+        source_reply, *marked, overflow = yield SendAll(
+            [source, *markers, read_request("GET", _marker_key(source_key, covered))]
+        )
+        while isinstance(overflow, bytes):
+            covered *= 2
+            (overflow,) = yield SendAll([read_request("GET", _marker_key(source_key, covered))])
+        further = _unlink_requests(self._copy_keys(key, 1 + len(copies), covered))
+        replies = [source_reply, *(yield SendAll([*copies, *further]))]
         failed = [reply for reply in replies if isinstance(reply, Exception)]
         if failed:
             failed[0].add_note(
                 f"{len(failed)} of {len(replies)} copies could not be updated and may be stale"
             )
-            raise failed[0]
+        _raise_first([*failed, *marked, overflow])
 
-    def _verify_copies(self, source_key: str, names: list[str], value: bytes) -> Steps[None]:
-        """Delete the copies unless the source is known to still have ``value``."""
-        (current,) = yield SendAll([read_request("GET", source_key)])
-        if current != value:
-            for reply in (yield SendAll(_unlink_requests(names))):
-                if isinstance(reply, Exception):
-                    raise reply
+    def _verify_copies(
+        self, source_key: str, names: list[str], value: bytes, markers: Sequence[Request[Any]] = ()
+    ) -> Steps[None]:
+        """Delete the copies unless the source is known to still have ``value``.
+
+        The markers are stored again, because a concurrent writer may have shortened their TTL.
+        """
+        *marked, current = yield SendAll([*markers, read_request("GET", source_key)])
+        if current != value or any(isinstance(reply, Exception) for reply in marked):
+            _raise_first((yield SendAll(_unlink_requests(names))))
 
     # On-demand copies, for hot keys only.
 
@@ -130,9 +167,7 @@ class _SpreadSteps:
         value, remaining_ms = yield SendAll(
             [read_request("GET", source_key), read_request("PTTL", source_key)]
         )
-        for reply in (value, remaining_ms):
-            if isinstance(reply, Exception):
-                raise reply
+        _raise_first([value, remaining_ms])
         if value is not None and remaining_ms > 0:
             yield Send(
                 write_request("SET", name, value, "PX", min(remaining_ms, COPY_TTL_MS), repeatable=True)
@@ -140,6 +175,17 @@ class _SpreadSteps:
             yield from self._verify_copies(source_key, [name], value)
         found: bytes | None = value
         return found
+
+
+def _marker_key(source_key: str, count: int) -> str:
+    """Return the key that exists while a value may have more than ``count`` copies."""
+    return f"{source_key}:copies>{count}"
+
+
+def _raise_first(replies: list[Any]) -> None:
+    for reply in replies:
+        if isinstance(reply, Exception):
+            raise reply
 
 
 def _unlink_requests(names: list[str]) -> list[Request[Any]]:
@@ -153,7 +199,7 @@ class AsyncSpreadKeys:
 
     Args:
         cluster: The client to use.
-        copies: The number of copies of each value. All clients of a key must use the same number.
+        copies: The number of copies of each value.
         hot_reads: If nonzero, only keys with more reads per second than this, from this process or from all
             clients combined, are copied. Such a copy may be stale for up to five seconds.
     """

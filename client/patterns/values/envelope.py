@@ -41,6 +41,9 @@ FLAG_UNWRITTEN: Final = 32
 FLAG_UNCONFIRMED: Final = 64
 """An unwritten value whose change may have left the journal before the value was stored."""
 
+PROTECTED_PREFIX: Final = bytes((MAGIC, VERSION, FLAG_JOURNALED | FLAG_UNWRITTEN))
+"""A pycluster node does not evict a string with this start (``crates/store/src/evict/coordination.rs``)."""
+
 _HEADER: Final = struct.Struct(">BBBBQLH")
 _FRESH_UNTIL_STRUCT: Final = struct.Struct(">Q")
 _ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")

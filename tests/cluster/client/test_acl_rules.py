@@ -155,7 +155,10 @@ def test_documented_acl_allows_spread_keys(shop: RestrictedUser) -> None:
     spread = SpreadKeys(shop.client())
     spread.set("shop:a", "1", 60)
     assert spread.get("shop:a") == b"1"
+    wide = SpreadKeys(shop.client(), copies=20)
+    wide.set("shop:a", "2", 60)
     spread.delete("shop:a")
+    assert {wide.get("shop:a") for _ in range(20)} == {None}
 
 
 @with_acl_for("NearCache")

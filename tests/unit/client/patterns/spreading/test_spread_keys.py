@@ -1,6 +1,7 @@
 """`SpreadKeys` copies hot keys on read, and deletes the copies when the value changes."""
 
 import contextlib
+import itertools
 import random
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -104,6 +105,38 @@ def test_all_copies_agree_after_concurrent_calls(set_time: Callable[[int], None]
         source = servers.values.get(spread.copy_key("k", 0))
         assert source != b"0"
         assert {servers.run(spread.get("k")) for _ in range(20)} == {source}
+
+
+@pytest.mark.parametrize(("first", "second"), [(4, 1), (8, 4), (9, 8), (16, 9), (40, 2), (40, 16), (2, 40)])
+@pytest.mark.parametrize("hot_reads", [0, 1_000])
+def test_writer_leaves_no_old_copy_of_a_client_with_another_count(
+    first: int, second: int, hot_reads: int
+) -> None:
+    servers, one, other = FakeServers(), _SpreadSteps(first, 0), _SpreadSteps(second, hot_reads)
+    for change, expected in ((other.set("k", b"new", 60), {b"new"}), (other.delete("k"), set())):
+        servers.run(one.set("k", b"old", 60))
+        servers.run(change)
+        assert stored_copies(servers, one) == expected
+
+
+def test_copies_agree_after_concurrent_writers_with_different_counts() -> None:
+    for seed in range(200):
+        rng, servers = random.Random(seed), FakeServers()
+        writers = [_SpreadSteps(copies, 0) for copies in (2, 9, 20)]
+        running = [
+            one_command_at_a_time(servers, writer.set("k", b"%d" % number, 60))
+            for number, writer in enumerate(writers)
+        ]
+        while running:
+            call = rng.choice(running)
+            if not list(itertools.islice(call, rng.choice((1, 1, 20)))):
+                running.remove(call)
+        assert stored_copies(servers, writers[0]) == {servers.values[writers[0].copy_key("k", 0)]}
+
+
+def stored_copies(servers: FakeServers, spread: _SpreadSteps) -> set[bytes]:
+    names = (spread.copy_key("k", copy) for copy in range(64))
+    return {servers.values[name] for name in names if name in servers.values}
 
 
 def one_command_at_a_time(servers: FakeServers, steps: Steps[Any]) -> Iterator[None]:
