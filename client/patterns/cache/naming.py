@@ -15,6 +15,7 @@ import re
 import types
 import uuid
 from collections.abc import Callable, Iterator
+from pathlib import PurePath
 from typing import Any, Final
 
 import attrs
@@ -33,6 +34,8 @@ _STABLE_REPR_TYPES: Final = (
     enum.Enum,
 )
 _PRIMITIVE_BASE_TYPES: Final = (str, bytes, bool, int, float)
+_SCRIPT_MODULES: Final = ("__main__", "__mp_main__")
+"""The module names that all scripts share. The second is that of a ``multiprocessing`` child."""
 
 
 def stable_repr(value: Any) -> str | None:
@@ -140,7 +143,7 @@ class FunctionName:
             script is rerun, which redefines all its functions.
         inner: The underlying function, without its ``functools.wraps`` wrappers.
         wrappers: The names of those wrappers, outermost first.
-        type_marks: The :func:`type_marks` of the values in the name.
+        type_marks: The :func:`type_marks` of the values in the name, and the :func:`_script_mark`.
     """
 
     text: str
@@ -186,6 +189,7 @@ class FunctionName:
                 defined = name.inner
             if isinstance(defined, types.FunctionType):
                 name.source = defined.__code__.co_filename, defined.__code__.co_firstlineno
+                name.type_marks += _script_mark(defined)
         elif hasattr(function, "__wrapped__"):  # another cached function, or functools.cache
             return cls.of(function.__wrapped__)
         elif not isinstance(
@@ -235,6 +239,17 @@ class FunctionName:
             self.unrepresentable.append(variable)
         else:
             self.text += f"[{variable}={text}]"
+
+
+def _script_mark(function: types.FunctionType) -> str:
+    """Distinguish functions of the same name in different scripts. Return "" for a function in a module.
+
+    The script's directory is omitted, because it may differ between the hosts that run one program.
+    """
+    if function.__module__ not in _SCRIPT_MODULES:
+        return ""
+    script = PurePath(function.__globals__.get("__file__") or "").name
+    return f"[{script}:{_code_digest(function.__code__)}]"
 
 
 def _bound_defaults(function: Any) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from django.utils.safestring import SafeString
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Cache
+from pycluster.client.patterns.cache.call_keys import CallKeys
 
 cache = Cache(Cluster())
 
@@ -224,3 +225,18 @@ def test_edited_main_script_can_be_run_again() -> None:
         names: dict[str, Any] = {"__name__": "__main__"}
         exec(compile(source, "script.py", "exec"), names)
         cache.cached(ttl=1)(names["view"])
+
+
+def test_functions_of_different_scripts_share_keys_but_not_results() -> None:
+    """The key stays the same as in earlier releases, whose clients must be able to invalidate it."""
+
+    def identify(path: str, result: str) -> tuple[str, bytes]:
+        names: dict[str, Any] = {"__name__": "__main__", "__file__": path}
+        exec(compile(f"def load(number):\n    return {result}\n", path, "exec"), names)
+        return CallKeys(names["load"], None, ()).identify((1,), {})
+
+    users = identify("/srv/users.py", "TABLE[number]")
+    assert users == identify("/opt/users.py", "TABLE[number]")
+    for other in (identify("/srv/orders.py", "TABLE[number]"), identify("/opt/users.py", "-number")):
+        assert other[0] == users[0] == "__main__.load:1"
+        assert other[1] != users[1]
