@@ -4,7 +4,7 @@ import random
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 from differential.examples import scaled
@@ -222,3 +222,25 @@ def test_stats_conns_format_matches_memcached(new_wires: Wires) -> None:
 
     ours, theirs = map(normalized_conns, new_wires)
     assert ours == theirs
+
+
+@pytest.mark.parametrize(
+    "request_line",
+    ["touch k 99", "gat 99 k", "get k", "mg k", "mg k u", "incr k 1", "ma k", "md k I"],
+)
+def test_fetched_flag_matches_memcached(wires: Wires, request_line: str) -> None:
+    for wire in wires:
+        wire.exchange(f"set k 0 0 2\r\n10\r\n{request_line}\r\n".encode())
+    ours, theirs = (wire.exchange(b"mg k h u\r\n") for wire in wires)
+    assert ours == theirs
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lrm", "allkeys-lfu", "allkeys-s3fifo"])
+def test_last_access_is_reported_only_if_the_eviction_policy_tracks_it(policy: str) -> None:
+    settings = {"maxmemory-policy": policy}
+    with engine_ports(None, **settings) as (port, _), closing(MemcachedWire(port)) as wire:
+        wire.exchange(b"set k 0 0 1\r\nv\r\n")
+        for request in (b"mg k l s", b"me k", b"lru_crawler metadump all"):
+            reply = wire.exchange(request + b"\r\n")
+            assert re.search(rb" s1| size=", reply)
+            assert bool(re.search(rb" l(a=)?\d", reply)) == (policy == "allkeys-lru"), reply

@@ -12,6 +12,7 @@ use pycluster_store::keyspace::EntryRef;
 
 use super::BAD_FORMAT_ERROR;
 use super::fetch::is_string;
+use super::meta::idle_s;
 use crate::call::{Call, CommandResult};
 use crate::shared::scan_cursor::KeyCursor;
 use crate::shared::string_value::length_of;
@@ -136,12 +137,13 @@ fn write_metadata(out: &mut Vec<u8>, entry: &EntryRef<'_>, call: &Call<'_>) {
     out.extend_from_slice(b"key=");
     write_url_encoded(out, entry.key());
     let expiry_s = entry.expiry_ms().map_or(-1, |expiry_ms| expiry_ms / 1_000);
-    let clock = &call.keys.keyspace.access_clock;
-    let idle_s = if clock.tracks_frequency() { 0 } else { clock.idle_ms(entry.access_bits()) as i64 / 1_000 };
+    let _ = write!(out, " exp={expiry_s}");
+    if let Some(idle_s) = idle_s(&call.keys.keyspace.access_clock, entry) {
+        let _ = write!(out, " la={}", call.now.unix_ms() / 1_000 - idle_s as i64);
+    }
     let _ = writeln!(
         out,
-        " exp={expiry_s} la={} cas={} fetch={} cls={REPORTED_SLAB_CLASS} size={}",
-        call.now.unix_ms() / 1_000 - idle_s,
+        " cas={} fetch={} cls={REPORTED_SLAB_CLASS} size={}",
         entry.memcached_item().cas,
         if entry.is_fetched() { "yes" } else { "no" },
         entry.memory_bytes(),

@@ -141,7 +141,7 @@ pub(super) fn touch(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult 
 /// The key holds another type.
 pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<Option<Item>, CommandError> {
     call.suppress_verbatim_replication();
-    let found = call.keys.read_for_write(key);
+    let found = call.keys.read_for_touch(key);
     found.as_ref().map(string_value).transpose()?;
     let item = found.map(|entry| entry.memcached_item());
     call.server.monitoring.stats.memcached.touches.count(item.is_some());

@@ -34,6 +34,8 @@ enum LookupKind {
     /// A read by a memcached client, which also marks the value as fetched.
     Fetch,
     Write,
+    /// memcached's `touch`: a write that also marks the value as fetched.
+    Touch,
     Peek,
 }
 
@@ -89,6 +91,11 @@ impl<'a> Keys<'a> {
     #[inline]
     pub fn read_for_write(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.lookup(key, LookupKind::Write)
+    }
+
+    /// Like `read_for_write`, but also marks the value as fetched.
+    pub fn read_for_touch(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
+        self.lookup(key, LookupKind::Touch)
     }
 
     /// Looks up a key without updating stats or access bits. An expired key is still removed.
@@ -202,7 +209,7 @@ impl<'a> Keys<'a> {
             let access = self.keyspace.access_clock.touch(entry.get().access_bits());
             entry.set_access_bits(access);
         }
-        if lookup_kind == LookupKind::Fetch {
+        if matches!(lookup_kind, LookupKind::Fetch | LookupKind::Touch) {
             entry.set_fetched();
         }
         Some(entry.into_ref())

@@ -19,7 +19,7 @@ use crate::shared::string_value::{length_of, string_value};
 #[derive(Clone, Copy, Default)]
 struct PriorAccess {
     is_fetched: bool,
-    idle_s: u64,
+    idle_s: Option<u64>,
     /// The key did not exist, and this request created it.
     is_new: bool,
 }
@@ -40,7 +40,7 @@ pub(in crate::memcached) fn get(call: &mut Call<'_>, extra_args: Args<'_>) -> Co
         call.server.monitoring.stats.memcached.sets_without_value += 1;
         if call.keys.find_unexpired(&key).is_none() {
             create_placeholder(call, &key, &options);
-            prior.is_new = true;
+            prior = PriorAccess { is_fetched: false, idle_s: Some(0), is_new: true };
         }
     }
     if options.wants_cas && call.keys.find_unexpired(&key).as_ref().is_some_and(is_string) {
@@ -134,7 +134,11 @@ impl ResponseWriter<'_> {
                 Some(b't') => append_flag(reply, b't', seconds_left(expiry_ms, self.now)),
                 Some(b's') => append_flag(reply, b's', length_of(value)),
                 Some(b'f') => append_flag(reply, b'f', item.flags),
-                Some(b'l') => append_flag(reply, b'l', self.prior.idle_s),
+                Some(b'l') => {
+                    if let Some(idle_s) = self.prior.idle_s {
+                        append_flag(reply, b'l', idle_s);
+                    }
+                }
                 Some(b'h') => append_flag(reply, b'h', u8::from(self.prior.is_fetched)),
                 Some(b'c') => append_flag(reply, b'c', item.cas),
                 _ => echo_flag(reply, self.extra_args, options, flag)?,

@@ -16,10 +16,11 @@ pub(in crate::memcached) fn inspect(call: &mut Call<'_>, extra_args: Args<'_>) -
     let key = checked_key(call, 1)?;
     call.server.monitoring.stats.memcached.meta_debugs += 1;
     let Some(entry) = call.keys.find_unexpired(&key) else { return reply_line(call, b"EN") };
+    let last_access = idle_s(&call.keys.keyspace.access_clock, &entry).map(|idle_s| format!(" la={idle_s}"));
     let line = format!(
-        " exp={} la={} cas={} fetch={} cls=1 size={}",
+        " exp={}{} cas={} fetch={} cls=1 size={}",
         seconds_left(entry.expiry_ms(), call.now),
-        idle_s(&call.keys.keyspace.access_clock, &entry),
+        last_access.unwrap_or_default(),
         call.keys.keyspace.memcached_item(&entry).cas,
         if entry.is_fetched() { "yes" } else { "no" },
         entry.memory_bytes(),

@@ -35,9 +35,10 @@ fn seconds_left(expiry_ms: Option<i64>, now: Now) -> i64 {
     expiry_ms.map_or(-1, |expiry_ms| (expiry_ms - now.unix_ms()).max(0).saturating_add(999) / 1_000)
 }
 
-/// Returns the seconds since the last access, or 0 if the eviction policy does not track that.
-fn idle_s(clock: &AccessClock, entry: &EntryRef<'_>) -> u64 {
-    if clock.tracks_frequency() { 0 } else { clock.idle_ms(entry.access_bits()) / 1_000 }
+/// Returns the seconds since the last access, or `None` if the eviction policy does not track that.
+pub(super) fn idle_s(clock: &AccessClock, entry: &EntryRef<'_>) -> Option<u64> {
+    let is_tracked = !clock.tracks_frequency() && !clock.tracks_modifications();
+    is_tracked.then(|| clock.idle_ms(entry.access_bits()) / 1_000)
 }
 
 /// Appends a flag letter and its numeric value to the response line.
