@@ -178,6 +178,21 @@ def test_token_runs_once_wherever_its_attempts_fall_among_the_migration_steps(
         assert migration.run("GET", "{b}n") == b"1"
 
 
+def test_rerouted_token_from_a_fast_clock_does_not_run_again(migration: Migration) -> None:
+    ahead_ms = int(time.time() * 1_000) + 50_000
+    session, target = uuid.UUID(int=ahead_ms << 80 | 7 << 76).bytes, migration.nodes[TARGET]
+    assert migration.run("ONCE", session, 0, 0, "INCR", "{b}n") == 1
+    migration.set_state("open")
+    migration.move("{b}n")
+    migration.set_state("moved")
+    target.execute_command("ONCE", "REROUTED")
+    with pytest.raises(redis.ResponseError, match="TOKENEXPIRED"):
+        target.execute_command("ONCE", session, 0, 0, "INCR", "{b}n")
+    assert target.execute_command("ONCE", session, 1, 1, "INCR", "{b}n") == 2
+    migration.nodes[SOURCE].execute_command("ONCE", "REROUTED")
+    assert migration.run("ONCE", session, 2, 2, "INCR", "in a slot that has not moved") == 1
+
+
 def test_source_replays_a_transaction_whose_keys_are_split(migration: Migration) -> None:
     source, request = migration.nodes[SOURCE], migration.token()
 

@@ -316,3 +316,25 @@ def test_publish_that_no_replica_acknowledges_is_delivered_once(cluster: Proxied
         client.publish("news", "last")
         messages = [subscriber.get_message(timeout=WAIT_TIMEOUT_S)["data"] for _ in range(2)]
     assert messages == [b"first", b"last"]
+
+
+def test_retry_on_another_shard_is_announced_to_the_node(cluster: ProxiedCluster) -> None:
+    old, new = cluster.primary_of("jobs"), cluster.other_primary("jobs")
+    with Wire(cluster.port) as consumer, connect(old.port) as source, connect(new.port) as target:
+
+        def blocked_ids() -> set[str]:
+            return {
+                each["id"] for each in source.client_list() if each["cmd"] == "blpop" and "b" in each["flags"]
+            }
+
+        consumer.send_raw(encode([b"BLPOP", b"jobs", b"0"]))
+        wait_until(blocked_ids, "the first attempt")
+        (first,) = blocked_ids()
+        source.client_kill_filter(_id=first)
+        wait_until(lambda: blocked_ids() - {first}, "the second attempt")
+        target.config_resetstat()
+        move_slot(cluster, "jobs")
+        wait_until(lambda: "cmdstat_once" in target.info("commandstats"), "ONCE REROUTED")
+        with connect(cluster.port) as producer:
+            producer.rpush("jobs", "job")
+        assert consumer.frames(1)[0].items[1].text == b"job"

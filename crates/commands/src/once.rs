@@ -5,7 +5,7 @@
 //! writes are paused.
 
 use pycluster_protocol::{CommandError, Flags, Group};
-use pycluster_server::clients::{TokenRequest, WaitReason};
+use pycluster_server::clients::{SessionFlags, TokenRequest, WaitReason};
 use pycluster_store::once::{StoredReply, TokenState, message};
 
 use super::Command;
@@ -101,9 +101,16 @@ pub(super) fn apply_message(call: &mut Call<'_>, message: &[u8]) -> bool {
 
 /// ONCE without arguments: replies with the time for new session IDs and the lifetime of a session, both in
 /// milliseconds.
+///
+/// ONCE REROUTED: declares that the connection's next token may have been executed on another shard.
 fn once(call: &mut Call<'_>) -> CommandResult {
     if call.is_unauthenticated() {
         return Err(CommandError::NO_AUTH);
+    }
+    if call.args.len() == 2 && call.is_keyword(1, "REROUTED") {
+        call.session.flags.insert(SessionFlags::REROUTED_TOKEN);
+        call.reply.ok();
+        return Ok(());
     }
     if call.args.len() > 1 {
         return Err(CommandError::wrong_arity(call.spec.name));

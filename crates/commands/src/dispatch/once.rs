@@ -39,6 +39,21 @@ pub(super) fn run_with_token(
     wrapped: Args<'_>,
     prepared: &PreparedRequest,
 ) -> Outcome {
+    let outcome = run_attempt(core, session, reply, wrapped, prepared);
+    if outcome != Outcome::Postponed {
+        session.flags.remove(SessionFlags::REROUTED_TOKEN);
+    }
+    outcome
+}
+
+#[inline]
+fn run_attempt(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    wrapped: Args<'_>,
+    prepared: &PreparedRequest,
+) -> Outcome {
     let (args, inner) = prepared.unwrap_token(wrapped);
     let entry = match resolve(core, session, args, inner.entry) {
         Ok(entry) if inner.is_truncated => {
@@ -198,7 +213,7 @@ fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result
     let (table, now_ms) = (&core.keyspace.once, core.server.now.unix_ms());
     let is_waiting = || core.server.waiting.blocking.is_waiting(request.token, session.id);
     let cause = match table.state_of(request.token, now_ms, core.server.config.once_limits()) {
-        TokenState::New if may_lack_records(core, request) && !is_waiting() => {
+        TokenState::New if may_lack_records(core, session, request) && !is_waiting() => {
             "the slot was migrated key by key during the session"
         }
         TokenState::New => return Ok(false),
@@ -218,7 +233,7 @@ fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result
 
 /// Returns whether the token may have been executed on the other node of a key-by-key migration.
 #[inline]
-fn may_lack_records(core: &Core, request: &TokenRequest) -> bool {
+fn may_lack_records(core: &Core, session: &Session, request: &TokenRequest) -> bool {
     let (horizons, topology) = (&core.keyspace.once.slot_horizons, &core.server.ownership.topology);
     // A slot that arrives while writes are paused gets its horizon shortly after the pause.
     let awaits_horizon = |slot: &SlotIndex| {
@@ -228,8 +243,10 @@ fn may_lack_records(core: &Core, request: &TokenRequest) -> bool {
     };
     // A former source redirects the request, because the new owner may have the record.
     let is_local = |slot: SlotIndex| topology.is_owned_by_shard(slot) || topology.open_slot(slot).is_some();
-    (horizons.may_lack_records(request.slot, request.token.session.created_ms())
-        && request.slot.is_none_or(is_local))
+    // A session from a fast clock is dated after the horizon, so a rerouted token counts as older than any horizon.
+    let is_rerouted = session.flags.contains(SessionFlags::REROUTED_TOKEN);
+    let created_ms = if is_rerouted { 1 } else { request.token.session.created_ms() };
+    (horizons.may_lack_records(request.slot, created_ms) && request.slot.is_none_or(is_local))
         || horizons.importing().iter().any(awaits_horizon)
 }
 

@@ -102,6 +102,8 @@ pub(crate) struct Details {
     pub scripts: Vec<Digest>,
     /// The destination of an ASK redirect, which applies to one attempt.
     pub(crate) ask: Option<Route>,
+    /// An attempt has gone to another shard than the token's first attempt.
+    pub(crate) is_rerouted: bool,
     /// The reason why the latest attempt failed.
     pub failure: String,
 }
@@ -129,6 +131,8 @@ pub(crate) struct Operation {
     pub state: State,
     pub reply: StoredReply,
     pub token: Option<Token>,
+    /// The shard that received the token's first attempt.
+    pub(crate) token_shard_id: u64,
     /// When the retries end. The first failure sets it.
     pub deadline_us: Option<u64>,
     /// An attempt has failed at or after the deadline.
@@ -158,6 +162,7 @@ impl Operation {
             state: State::Waiting,
             reply: StoredReply::Buffered(0..0),
             token: None,
+            token_shard_id: 0,
             deadline_us: None,
             is_expired: false,
             may_have_run: false,

@@ -243,7 +243,7 @@ impl Client {
             self.assign_token(backend, index, node);
         }
         if has_details {
-            self.write_detailed(backend, index, key);
+            self.write_detailed(backend, index, node, key);
         } else {
             self.write_operation(backend, index, key, 0, |_| false);
         }
@@ -263,7 +263,8 @@ impl Client {
         } else {
             backend.issue_token(node)
         };
-        self.batch.operations[index].token = Some(token);
+        let operation = &mut self.batch.operations[index];
+        (operation.token, operation.token_shard_id) = (Some(token), backend.routes.nodes[node].shard_id);
         self.first_write_epoch.get_or_insert(backend.routes.epoch);
     }
 
@@ -288,12 +289,13 @@ impl Client {
 
     /// Writes an operation that needs preparatory commands, or whose main command depends on the attempt.
     #[cold]
-    fn write_detailed(&mut self, backend: &mut Backend, index: usize, key: Key) {
+    fn write_detailed(&mut self, backend: &mut Backend, index: usize, node: usize, key: Key) {
         let (now_us, (_, ttl_ms)) = (backend.now_us(), backend.token_times_ms());
         let shared = Arc::clone(&backend.shared);
         let drain_limit_us = backend.draining_since_us.map(|_| DRAIN_BLOCK_US);
         let operation = &mut self.batch.operations[index];
         let (has_token, may_have_run) = (operation.token.is_some(), operation.may_have_run);
+        let is_other_shard = has_token && operation.token_shard_id != backend.routes.nodes[node].shard_id;
         let (Some(link), Some(details)) = (backend.link_for_writing(key), &mut operation.details) else {
             return;
         };
@@ -308,6 +310,10 @@ impl Client {
                 link.scripts.insert(*digest);
                 link.write_unanswered(&[b"SCRIPT", b"LOAD", &script], now_us);
             }
+        }
+        details.is_rerouted |= is_other_shard;
+        if details.is_rerouted && may_have_run {
+            link.write_unanswered(&[b"ONCE", b"REROUTED"], now_us);
         }
         if details.ask.take().is_some() {
             link.output.raw(b"*1\r\n$6\r\nASKING\r\n");

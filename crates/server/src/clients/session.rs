@@ -93,6 +93,10 @@ bitflags! {
         const SHARED_LINK = 1 << 33;
         /// The running search command is one shard's part of a command that another node coordinates.
         const SEARCH_SHARD = 1 << 34;
+        /// The session runs the commands of a script that a proxy has sent.
+        const PROXY_SCRIPT = 1 << 50;
+        /// ONCE REROUTED: the next token may have been executed on another shard.
+        const REROUTED_TOKEN = 1 << 51;
 
         /// CLIENT TRACKING: the client uses client-side caching.
         const TRACKING = 1 << 26;
