@@ -157,8 +157,23 @@ def test_message_published_in_a_transaction_arrives_from_any_shard(
     lines = ["a: SUBSCRIBE x"]
     for key in cluster.key_per_shard("k"):
         lines += ["b: MULTI", f"b: SET {key} 1", f"b: PUBLISH x {key}", "b: EXEC", "a< 1"]
-    # PUBLISH counts only the subscribers on the transaction's shard.
-    check_conversation(pair, lines, ignored={"EXEC"})
+    check_conversation(pair, lines)
+
+
+@pytest.mark.parametrize("subscription", ["SUBSCRIBE counted", "PSUBSCRIBE count*", "PSUBSCRIBE *counted"])
+def test_script_counts_the_receiver_of_its_message_on_any_shard(
+    cluster: ProxiedCluster, subscription: str
+) -> None:
+    script = "return redis.call('PUBLISH', 'counted', 'hello')"
+    keys = cluster.key_per_shard("k")
+    with Wire(cluster.port) as subscriber, connect(cluster.port) as client:
+
+        def counts() -> set[int]:
+            return {client.eval(script, 1, key) for key in keys}
+
+        wait_until(lambda: counts() == {0}, "the nodes to forget earlier subscriptions")
+        subscriber.exchange(commands(subscription))
+        wait_until(lambda: counts() == {1}, "every shard to count the subscriber")
 
 
 @pytest.mark.parametrize("resp", [2, 3])

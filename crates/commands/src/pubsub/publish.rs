@@ -1,6 +1,7 @@
 //! PUBLISH and SPUBLISH.
 
 use pycluster_protocol::{CommandError, Flags, KeyFlags, KeySpec, SubscriptionKind};
+use pycluster_server::clients::SessionFlags;
 use pycluster_server::cluster::links::FRAME_BYTES_MAX;
 
 use super::{FLAGS, row};
@@ -11,7 +12,15 @@ use crate::call::{Call, CommandResult};
 fn publish(call: &mut Call<'_>) -> CommandResult {
     let (channel, message) = (call.args.get(1), call.args.get(2));
     check_size(call, SubscriptionKind::Channel)?;
-    let count = call.server.publish(channel, message);
+    let mut count = call.server.publish(channel, message);
+    // A proxy sends scripts and transactions to the shard of their keys, but its subscribers are on the home shard.
+    // A subscription to keyspace events is on every shard, so a sum could count it twice.
+    let flags = call.session.flags;
+    if flags.contains(SessionFlags::PROXY_SCRIPT)
+        || flags.contains(SessionFlags::PROXY_LINK | SessionFlags::IN_EXEC)
+    {
+        count = count.max(call.server.peers.receivers_min(channel));
+    }
     call.server.peers.publish(SubscriptionKind::Channel, channel, message);
     call.replicate_message();
     call.reply.integer(count as i64);

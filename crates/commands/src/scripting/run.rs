@@ -150,6 +150,7 @@ fn script_session(call: &mut Call<'_>) -> Box<Session> {
     session.name.clone_from(&client.name);
     (session.id, session.key, session.db) = (client.id, client.key, client.db);
     session.flags = (client.flags & INHERITED_FLAGS) | SessionFlags::IN_EXEC;
+    session.flags.set(SessionFlags::PROXY_SCRIPT, client.flags.contains(SessionFlags::PROXY_LINK));
     session.set_user(&client.user);
     session
 }

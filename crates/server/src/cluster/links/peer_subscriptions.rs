@@ -38,6 +38,12 @@ impl PeerSubscriptions {
         }
     }
 
+    /// Returns the number of channel names and patterns that match a channel.
+    pub(super) fn count_matches(&self, hash: u64, channel: &[u8]) -> usize {
+        let patterns = self.patterns.keys().filter(|pattern| glob::matches(pattern, channel, false));
+        usize::from(self.channels.get(hash, channel).is_some()) + patterns.count()
+    }
+
     /// Adds a subscription.
     pub fn add(&mut self, topic: SubscriptionKind, hash: u64, name: &[u8]) {
         let generation = self.generation;

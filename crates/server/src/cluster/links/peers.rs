@@ -163,6 +163,14 @@ impl Peers {
             .any(|peer| peer.subscriptions.matches(topic, hash, channel))
     }
 
+    /// Returns a lower bound for the receivers of a channel's message on the peers, which announce the names of
+    /// their subscriptions but not the number of subscribers.
+    pub fn receivers_min(&self, channel: &[u8]) -> usize {
+        let hash = self.hasher.hash(channel);
+        let peers = self.links.iter().flat_map(|link| &link.peers);
+        peers.map(|peer| peer.subscriptions.count_matches(hash, channel)).max().unwrap_or(0)
+    }
+
     /// Queues a message for the peers that subscribe to it.
     #[inline]
     pub fn publish(&mut self, topic: SubscriptionKind, channel: &[u8], message: &[u8]) {
