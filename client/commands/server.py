@@ -52,7 +52,7 @@ class ServerCommands(CommandSet[V]):
     @command
     def flush_all(self, *, lazily: bool = False) -> BroadcastRequest[None]:
         """Delete all keys on all primaries. With ``lazily``, their memory is freed in the background."""
-        return BroadcastRequest(("FLUSHALL", "ASYNC" if lazily else "SYNC"), Access.IDEMPOTENT, _discard)
+        return BroadcastRequest(("FLUSHALL", "ASYNC" if lazily else "SYNC"), Access.WRITE, _discard)
 
     @command
     def flushall(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
@@ -60,13 +60,13 @@ class ServerCommands(CommandSet[V]):
         :meth:`flush_all`.
         """
         command_args = ("FLUSHALL", "ASYNC" if asynchronous else "SYNC")
-        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded)
+        return BroadcastRequest(command_args, Access.WRITE, replies.all_succeeded)
 
     @command
     def flushdb(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
         """Delete all keys in the selected database and return True."""
         command_args = ("FLUSHDB", "ASYNC" if asynchronous else "SYNC")
-        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded)
+        return BroadcastRequest(command_args, Access.WRITE, replies.all_succeeded)
 
     @command
     def publish(self, channel: Argument, message: Argument) -> Request[int]:
@@ -107,7 +107,7 @@ class ServerCommands(CommandSet[V]):
     def config_set(self, name: Argument, value: Argument, *args: Argument) -> BroadcastRequest[bool]:
         """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
         command_args = ("CONFIG", "SET", name, value, *args)
-        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded, replicas=True)
+        return BroadcastRequest(command_args, Access.WRITE, replies.all_succeeded, replicas=True)
 
     @command
     def pubsub_channels(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:

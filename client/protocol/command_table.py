@@ -101,7 +101,7 @@ _ACCESS_OVERRIDES: Final = {
         MEMORY|DOCTOR MEMORY|MALLOC-STATS MEMORY|STATS MODULE|LIST
         PUBSUB|CHANNELS PUBSUB|NUMPAT PUBSUB|NUMSUB PUBSUB|SHARDCHANNELS PUBSUB|SHARDNUMSUB
         SCRIPT|EXISTS SLOWLOG|GET SLOWLOG|LEN""",
-    Access.IDEMPOTENT: f"{_IDEMPOTENT_KEY_WRITES} FLUSHALL FLUSHDB FT.ALIASUPDATE",
+    Access.IDEMPOTENT: f"{_IDEMPOTENT_KEY_WRITES} FT.ALIASUPDATE",
     # Reading advances the cursor.
     Access.WRITE: "FT.CURSOR",
 }
@@ -125,6 +125,9 @@ OVERWRITING_COMMANDS: Final = frozenset(
     {*_IDEMPOTENT_KEY_WRITES.split(), "SET", "GETEX", "EXPIRE", "PEXPIRE", "JSON.SET"}
 )
 """The writes that can be idempotent. A retry still undoes another client's write between the attempts."""
+
+FLUSH_COMMANDS: Final = ("FLUSHALL", "FLUSHDB")
+"""The writes without keys that get a token. A second execution would delete the keys written in between."""
 
 CACHED_SPECS_MAX: Final = 1_000
 """The maximum number of cached COMMAND INFO results, so that bogus command names cannot exhaust memory."""

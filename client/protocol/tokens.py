@@ -16,6 +16,8 @@ from pycluster.client.protocol import accelerator
 
 SUPPORT_QUERY: Final = ("ONCE",)
 """A server that supports tokens replies with its clock and the lifetime of a session."""
+REROUTED_NOTICE: Final = ("ONCE", "REROUTED")
+"""Precedes a retry that goes to another shard than an attempt that may have been executed."""
 CONSISTENCY_QUERY: Final = ("CONFIG", "GET", "consistency")
 CONSISTENCY_QUERY_INTERVAL_S: Final = 60
 UNSUPPORTED_PAUSE_S: Final = 60
@@ -78,12 +80,13 @@ class TokenSource:
         block_ms_max: How long a command with a token may block, so that its session outlives any retry.
         covers_overwrites: Whether idempotent writes are retried only with a token. They are unless the
             servers are known to use eventual consistency.
+        has_consistency_modes: Whether the servers are pycluster's, whose mode can change at runtime.
     """
 
     def __init__(self) -> None:
         self.block_ms_max = 0
         self.covers_overwrites = True
-        self._has_consistency_modes = False
+        self.has_consistency_modes = False
         self._consistency_due_s = 0.0
         self._idle: list[TokenSession] = []
         self._usable_from_s = float("inf")
@@ -98,18 +101,18 @@ class TokenSource:
                 self._set_clock(now_ms)
                 self._reuse_s, self.block_ms_max = ttl_ms / 10_000, ttl_ms // 2
                 self._usable_from_s = self._paused_until_s
-                self._has_consistency_modes = True
+                self.has_consistency_modes = True
             case ResponseError() if _PROXY_REFUSAL in reply.message:
                 self._pause()
-                self._has_consistency_modes = True
+                self.has_consistency_modes = True
             case _:
                 self._pause()
-                self._has_consistency_modes = self.covers_overwrites = False
+                self.has_consistency_modes = self.covers_overwrites = False
                 self._consistency_due_s = 0.0
 
     def is_consistency_query_due(self) -> bool:
         """Return whether a new connection should send :data:`CONSISTENCY_QUERY`."""
-        return self._has_consistency_modes and time.time() >= self._consistency_due_s
+        return self.has_consistency_modes and time.time() >= self._consistency_due_s
 
     def handle_consistency_reply(self, reply: Any) -> None:
         """Record a node's reply to :data:`CONSISTENCY_QUERY`."""
@@ -169,6 +172,11 @@ def is_unknown_to_server(reply: Any) -> bool:
     return isinstance(reply, ResponseError) and reply.message.startswith(
         ("ERR unknown command 'ONCE'", "ERR unknown command `ONCE`")
     )
+
+
+def is_notice_rejection(reply: ResponseError) -> bool:
+    """Return whether an error is the reply to :data:`REROUTED_NOTICE` from a release that lacks it."""
+    return reply.message.startswith("ERR wrong number of arguments for 'once'")
 
 
 def is_token_rejection(reply: Any) -> bool:

@@ -30,12 +30,24 @@ from pycluster.client.errors import (
 from pycluster.client.events import Redirected, Retried
 from pycluster.client.options import ReadFrom
 from pycluster.client.protocol.blocking_commands import FOREVER_MS, with_block_timeout
-from pycluster.client.protocol.command_table import READ, WRITE
+from pycluster.client.protocol.command_table import FLUSH_COMMANDS, READ, WRITE, command_name
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request, SplitParts
 from pycluster.client.protocol.resp import pack
-from pycluster.client.protocol.tokens import TOKENS_PER_CALL_MAX, TokenSession, is_token_rejection
-from pycluster.client.routing.batch_items import Attempt, BatchItem, FanOutNodeBatch, NodeBatch
+from pycluster.client.protocol.tokens import (
+    REROUTED_NOTICE,
+    TOKENS_PER_CALL_MAX,
+    TokenSession,
+    is_notice_rejection,
+    is_token_rejection,
+)
+from pycluster.client.routing.batch_items import (
+    Attempt,
+    BatchItem,
+    ConsistencyQuery,
+    FanOutNodeBatch,
+    NodeBatch,
+)
 from pycluster.client.routing.batch_tokens import token_positions
 from pycluster.client.routing.overtaking import find_overtaking, is_retried_rejection
 from pycluster.client.routing.redirects import (
@@ -52,6 +64,7 @@ from pycluster.client.routing.retry_order import RetryOrder
 from pycluster.client.routing.router import Router
 
 ASKING: Final = pack(("ASKING",))
+REROUTED: Final = pack(REROUTED_NOTICE)
 
 RENEWALS_MAX: Final = 2
 """A command whose token is rejected more often than this is sent without one."""
@@ -83,6 +96,7 @@ class Batch:
     _session: TokenSession | None = attrs.field(default=None, init=False)
     _renewed_sessions: list[TokenSession] = attrs.field(factory=list, init=False)
     _block_until_ms: int | None = attrs.field(default=None, init=False)
+    _is_mode_outdated: bool = attrs.field(default=False, init=False)
     _order: RetryOrder = attrs.field(factory=RetryOrder, init=False)
 
     def add_attempted(self, attempt: Attempt, *, timeout_ms: int, now_ms: int) -> BatchItem:
@@ -199,7 +213,7 @@ class Batch:
         node_batches: dict[Address, NodeBatch] = {}
         address_for = self.router.address_for_slot
         for item in self.pending:
-            if item.due_ms > now_ms:
+            if item.due_ms > now_ms or (item.record_nodes is not None and self._fail_if_unsafe(item)):
                 continue
             address = item.target or item.node
             if address is None:
@@ -215,6 +229,9 @@ class Batch:
             node_batch = node_batches.get(address)
             if node_batch is None:
                 node_batch = node_batches[address] = NodeBatch(address)
+            if item.record_nodes is not None and address not in item.record_nodes and item.session:
+                node_batch.items.append(None)
+                node_batch.payloads.append(REROUTED)
             if item.asking:
                 node_batch.items.append(None)
                 node_batch.payloads.append(ASKING)
@@ -224,7 +241,29 @@ class Batch:
             node_batch.items.append(item)
             node_batch.payloads.append(self._payload_of(item, now_ms))
         self._drop_finished()
-        return [node_batches[address] for address in sorted(node_batches)]
+        shares = [node_batches[address] for address in sorted(node_batches)]
+        return list(map(self._query_mode_first, shares)) if self._is_mode_outdated else shares
+
+    def _query_mode_first(self, node_batch: NodeBatch) -> NodeBatch:
+        """Postpone a retry that is safe only in eventual mode, because the mode can change at runtime."""
+        options = self.router.options
+        if not options.tokens.has_consistency_modes or options.retry_lost_writes:
+            return node_batch
+        needs_eventual_mode = any(
+            item.record_nodes is not None and item.session is None and item.request.is_overwrite()
+            for item in node_batch.items
+            if item is not None
+        )
+        return ConsistencyQuery.instead_of(node_batch) if needs_eventual_mode else node_batch
+
+    def _fail_if_unsafe(self, item: BatchItem) -> bool:
+        """Fail a command that may have run, and whose retry has become unsafe. Return whether it failed."""
+        ambiguous = None if item.retry_state is None else item.retry_state.ambiguous_error
+        if ambiguous is None or item.session is not None or self._is_repeatable(item.request):
+            return False
+        add_note(ambiguous, "it was not retried, because it has no token and the mode may be acknowledged")
+        self._fail(item, ambiguous)
+        return True
 
     def round_deadline_ms(self, node_batches: Sequence[NodeBatch], now_ms: int) -> int:
         """Return the deadline for one round, which is earlier than the batch's if tokens allow a retry."""
@@ -256,7 +295,9 @@ class Batch:
             requests, slots = [item.request for item in self.pending], [item.slot for item in self.pending]
             if sum([request.block_ms for request in requests]) > options.tokens.block_ms_max:
                 return  # the session could expire before the last command runs
-            positions = find_positions(requests, slots)
+            positions = find_positions(requests, slots) or [
+                position for position, item in enumerate(self.pending) if _is_flush_of_one_shard(item)
+            ]
         elif fan_out.token_count == count:
             positions = range(count)
         else:
@@ -308,6 +349,9 @@ class Batch:
             error: The reason why some replies are missing, or None.
             now_ms: The current time.
         """
+        if isinstance(node_batch, ConsistencyQuery):
+            self._handle_mode(node_batch, replies, error, now_ms)
+            return
         if isinstance(node_batch, FanOutNodeBatch):
             positions, errors = node_batch.fan_out.store_replies(node_batch.positions, replies)
             if not positions:
@@ -324,7 +368,7 @@ class Batch:
         overtaking = None
         for item, reply in zip(node_batch.items, replies, strict=False):
             if item is None:
-                if rejection is None and isinstance(reply, ResponseError):
+                if rejection is None and isinstance(reply, ResponseError) and not is_notice_rejection(reply):
                     rejection = reply
                 continue
             if isinstance(reply, ResponseError):
@@ -349,6 +393,19 @@ class Batch:
                 if item is not None:
                     self._retry_or_fail(item, error, source=node_batch.address, now_ms=now_ms)
         self._drop_finished(node_batch.address)
+
+    def _handle_mode(
+        self, query: ConsistencyQuery, replies: Sequence[Any], error: ClusterError | None, now_ms: int
+    ) -> None:
+        if replies:
+            self.router.options.tokens.handle_consistency_reply(replies[0])
+            self._is_mode_outdated = False
+        elif error is not None:
+            if isinstance(error, ConnectionLostError):
+                error = ConnectionFailedError(error.address, error.reason)  # the commands were not sent
+            for item in query.postponed:
+                self._retry_or_fail(item, error, source=query.address, now_ms=now_ms)
+            self._drop_finished(query.address)
 
     def handle_error(self, item: BatchItem, error: Exception, *, source: Address | None, now_ms: int) -> None:
         """Process one command's error, which is an error reply from ``source`` or a failure to reach it."""
@@ -403,6 +460,10 @@ class Batch:
         item.retry_state.awaits_confirmation = item.session is not None or item.request.access is READ
         decision = item.retry_state.decide(error, source=source, now_ms=now_ms, rng=self.router.rng)
         item.last_error = error
+        if error is item.retry_state.ambiguous_error:
+            nodes = frozenset() if source is None else self.router.slots.shard_nodes(source)
+            item.record_nodes = nodes if item.record_nodes is None else item.record_nodes & nodes
+            self._is_mode_outdated = True
         if isinstance(decision, GiveUp):
             self._fail(item, decision.error)
             is_unsafe = isinstance(error, ConnectionLostError) and not item.retry_state.retryable
@@ -470,6 +531,11 @@ class Batch:
 
     def _drop_finished(self, node: Address | None = None) -> None:
         self.pending = self._order.without_finished(self.pending, node)
+
+
+def _is_flush_of_one_shard(item: BatchItem) -> bool:
+    """Return whether a command is a flush whose retries reach the same shard, so that a token covers it."""
+    return item.node is not None and command_name(item.request.args) in FLUSH_COMMANDS
 
 
 def _was_sent_to_target(ambiguous: Exception, ask: AskError, source: Address | None) -> bool:

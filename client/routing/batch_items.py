@@ -12,7 +12,7 @@ from pycluster.client.protocol.command_table import WRITE
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import UNANSWERED, pack
-from pycluster.client.protocol.tokens import TokenSession
+from pycluster.client.protocol.tokens import CONSISTENCY_QUERY, TokenSession
 from pycluster.client.routing.redirects import (
     RetryState,
 )
@@ -34,6 +34,8 @@ class BatchItem:
         reply: The reply, the final error, or :data:`UNANSWERED`.
         last_error: The error of its last attempt.
         retry_state: Its retry state, created on the first error.
+        record_nodes: The nodes whose shard has received every attempt that may have been executed, or None
+            if there is no such attempt.
         target: The node for the next attempt, after a redirect.
         asking: Whether ASKING is sent before it.
         due_ms: The earliest time at which it may be sent.
@@ -48,6 +50,7 @@ class BatchItem:
     noscript_fallback: bytes | None = None
     reply: Any = UNANSWERED
     retry_state: RetryState | None = None
+    record_nodes: frozenset[Address] | None = None
     target: Address | None = None
     current_primary: Callable[[Address], Address] | None = None
     asking: bool = False
@@ -104,6 +107,23 @@ class NodeBatch:
         return all(
             item.session or item.request.access is not WRITE for item in self.items if item is not None
         )
+
+
+@attrs.define(eq=False)
+class ConsistencyQuery(NodeBatch):
+    """A query for a node's consistency mode, which is sent instead of the commands that depend on it.
+
+    Attributes:
+        postponed: The node's commands, which remain pending.
+    """
+
+    postponed: list[BatchItem] = attrs.field(kw_only=True)
+
+    @classmethod
+    def instead_of(cls, node_batch: NodeBatch) -> ConsistencyQuery:
+        """Return the query that postpones ``node_batch`` by one round."""
+        postponed = [item for item in node_batch.items if item is not None]
+        return cls(node_batch.address, [None], [pack(CONSISTENCY_QUERY)], postponed=postponed)
 
 
 @attrs.define(eq=False)

@@ -127,6 +127,11 @@ class SlotCache:
         shard = self._shards[slot]
         return None if shard is None else shard.primary
 
+    def shard_nodes(self, node: Address) -> frozenset[Address]:
+        """Return ``node`` and the other known nodes of its shard."""
+        shards = (frozenset((shard.primary, *shard.replicas)) for shard in self._by_primary.values())
+        return next((nodes for nodes in shards if node in nodes), frozenset((node,)))
+
     def any_slot_of(self, primary: Address) -> int | None:
         """Return one slot that ``primary`` serves, or None if it serves none."""
         return next(

@@ -3,6 +3,7 @@
 import itertools
 import os
 import time
+from contextlib import nullcontext
 
 import pytest
 import redis
@@ -292,6 +293,52 @@ def test_retried_set_keeps_a_later_write_unless_consistency_is_eventual(proxy, a
     login = {"username": "app", "password": "secret"}
     run(shell, scenario, proxy.address, unix_sockets=False, on_event=write_in_between, **login)
     assert (seen[0], admin.get("k")) == (b"first", b"second")
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+@pytest.mark.parametrize("method", ["flushall", "flushdb", "flush_all"])
+def test_retried_flush_keeps_a_later_write(proxy, admin, shell, method):
+    def write_in_between(event):
+        if isinstance(event, Retried):
+            admin.set("later", 1)
+
+    async def scenario(client):
+        await client.ping()
+        await getattr(client, method)()  # opens the connection that is cut
+        admin.set("earlier", 1)
+        proxy.cut("reply", 0)
+        await getattr(client, method)()
+
+    run(shell, scenario, proxy.address, unix_sockets=False, on_event=write_in_between)
+    assert admin.keys() == [b"later"]
+
+
+@pytest.mark.parametrize("shell", SHELLS[:2])
+@pytest.mark.parametrize("operation", [single_set, multi_key_set, pipelined_set])
+@pytest.mark.parametrize("mode", ["eventual", "acknowledged"])
+def test_set_without_a_token_is_retried_only_if_the_mode_is_still_eventual(
+    proxy, admin, shell, operation, mode
+):
+    def write_in_between(event):
+        if isinstance(event, Retried):
+            admin.set("k", "second")
+
+    async def scenario(client):
+        await client.ping()
+        await operation(client)  # opens the connection that is cut
+        admin.config_set("consistency", mode)
+        # The request is cut, because this server has no replica that could confirm a write.
+        proxy.cut("request", 0)
+        failure = pytest.raises((ConnectionLostError, PipelineError), match=r"closed by the server|reset")
+        with nullcontext() if mode == "eventual" else failure:
+            await operation(client)
+        assert (proxy.has_cut, admin.get("k")) == (True, b"first" if mode == "eventual" else b"second")
+
+    admin.execute_command("CLIENT CONSISTENCY EVENTUAL")
+    try:
+        run(shell, scenario, proxy.address, unix_sockets=False, on_event=write_in_between)
+    finally:
+        admin.config_set("consistency", "eventual")
 
 
 @pytest.fixture(scope="module")
