@@ -328,10 +328,10 @@ def test_retry_on_another_shard_is_announced_to_the_node(cluster: ProxiedCluster
             }
 
         consumer.send_raw(encode([b"BLPOP", b"jobs", b"0"]))
-        wait_until(blocked_ids, "the first attempt")
+        wait_until(lambda: bool(blocked_ids()), "the first attempt")
         (first,) = blocked_ids()
         source.client_kill_filter(_id=first)
-        wait_until(lambda: blocked_ids() - {first}, "the second attempt")
+        wait_until(lambda: bool(blocked_ids() - {first}), "the second attempt")
         target.config_resetstat()
         move_slot(cluster, "jobs")
         wait_until(lambda: "cmdstat_once" in target.info("commandstats"), "ONCE REROUTED")
