@@ -15,6 +15,7 @@ from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER
+from pycluster.runtime.files import sync_directory
 from pycluster.runtime.parsing.text import split_lines
 
 log = logging.getLogger(__name__)
@@ -52,6 +53,7 @@ class FailoverRecord:
             primary was known to have failed, such as for its lease to expire.
         before_id, after_id: The node ids of the old and new primary, if the cluster has several hosts.
         before_at, after_at: Their addresses as `HOST:PORT`, if the cluster has several hosts.
+        is_unconfirmed: The change was proposed, but it is unknown whether it was committed.
     """
 
     unix_ms: int
@@ -70,6 +72,7 @@ class FailoverRecord:
     after_id: NodeId = attrs.field(default="", metadata={LATER: True})
     before_at: str = attrs.field(default="", metadata={LATER: True})
     after_at: str = attrs.field(default="", metadata={LATER: True})
+    is_unconfirmed: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 def failover_record(
@@ -120,10 +123,24 @@ class HistoryFile:
         try:
             if self.path.exists() and self.path.stat().st_size > HISTORY_BYTES_MAX:
                 self.path.replace(_rotated_path(self.path))
-            with self.path.open("a", encoding="utf-8") as file:
-                file.write(text)
+            with self.path.open("a+b") as file:
+                # A power failure or a full disk may have left an incomplete line.
+                is_torn = (size := file.tell()) > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n"
+                file.write((f"\n{text}" if is_torn else text).encode())
         except OSError as exc:
             log.error("cannot write %s: %s", self.path, exc)
+
+    def sync(self) -> bool:
+        """Make the appended lines durable, and return whether that succeeded. Blocks. A failure is logged."""
+        try:
+            for path in (_rotated_path(self.path), self.path):
+                with suppress(FileNotFoundError), path.open("rb") as file:
+                    os.fdatasync(file.fileno())
+            sync_directory(self.path.parent)
+        except OSError as exc:
+            log.error("cannot fsync %s: %s", self.path, exc)
+            return False
+        return True
 
 
 def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[FailoverRecord]:
@@ -177,7 +194,7 @@ def parse_failover_records(lines: Iterable[str]) -> list[FailoverRecord]:
 
 
 def _should_serialize(field: "attrs.Attribute[Any]", value: object) -> bool:
-    """Whether to serialize a field. The multi-host fields are omitted at their defaults."""
+    """Whether to serialize a field. The optional fields are omitted at their defaults."""
     return LATER not in field.metadata or value != field.default
 
 

@@ -13,6 +13,8 @@ def describe_failover(failover: FailoverRecord) -> str:
         outcome += f", {failover.lost_bytes} B lost"
     elif is_loss_unknown(failover):
         outcome += ", loss unknown"
+    if failover.is_unconfirmed:
+        outcome += ", commit unconfirmed"
     steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
     if failover.first_write_ms is not None:
         steps.append(f"first write after {failover.first_write_ms} ms")

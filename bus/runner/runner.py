@@ -24,6 +24,7 @@ from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR, SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
+from pycluster.cluster.messages.peers import Accept, AcceptDelta
 from pycluster.cluster.messages.published_view import (
     PublishedView,
     changed_nodes,
@@ -96,6 +97,11 @@ class HostRunner:
         self._history.recover()
         self._proposals = ProposedHistory(history)
         self._proposals.recover()
+        self._synced_proposals_count = 0
+        self._held_accepts: list[Envelope] = []
+        self._history_file = history
+        self._checkpointed_count = -1
+        self._checkpoint_requested = trio.Event()
         self._pending_records: set[trio.Event] = set()
         self._hangs = HangLog(history.path.parent)
         self._processes: dict[Incarnation, WatchedProcess] = {}
@@ -125,6 +131,7 @@ class HostRunner:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._run_timer)
             tasks.start_soon(self._save_loop)
+            tasks.start_soon(self._checkpoint_history)
             tasks.start_soon(self._check_liveness)
             tasks.start_soon(self.failover_priority.run)
             self._tasks = tasks
@@ -142,8 +149,9 @@ class HostRunner:
         self.host.handle_time(now_ms=clock.boottime_ms())
         if self.lease is not None:
             self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+        added_count = self._proposals.added_count
         self._record_proposals()
-        self._execute_steps()
+        self._execute_steps(holds_accepts=self._proposals.added_count > added_count)
         self._publish_view()
         self._record_commits()
         self._timer_wakeup.set()
@@ -302,6 +310,34 @@ class HostRunner:
         for record in records:
             level = logging.WARNING if may_have_lost_writes(record) else logging.INFO
             log.log(level, "new primary of %s", describe_failover(record))
+        self._request_checkpoint()
+
+    def _request_checkpoint(self) -> None:
+        is_due = self._checkpointed_count != self._proposals.added_count
+        if is_due and self._proposals.is_file_obsolete and not self._pending_records:
+            self._checkpoint_requested.set()
+
+    async def _checkpoint_history(self) -> None:
+        """Fsync the history whenever it has the records of all proposals, and then remove the proposals."""
+        while True:
+            await self._checkpoint_requested.wait()
+            self._checkpoint_requested, added_count = trio.Event(), self._proposals.added_count
+            if not self._proposals.is_file_obsolete or self._pending_records:
+                continue
+            # After a failure the proposals are kept until the next change of primary.
+            self._checkpointed_count = added_count
+            is_durable = await trio.to_thread.run_sync(self._history_file.sync)
+            if is_durable and self._proposals.added_count == added_count:
+                self._proposals.remove_file()
+
+    async def _sync_proposals(self) -> None:
+        """Make the records of proposed changes durable, and then send the proposals to the other voters."""
+        held, self._held_accepts = self._held_accepts, []
+        if self._synced_proposals_count != (added_count := self._proposals.added_count):
+            await trio.to_thread.run_sync(self._proposals.sync)
+            self._synced_proposals_count = added_count
+        for envelope in held:
+            self.send(envelope)
 
     def _build_record(self, change: PrimaryChange, cluster_map: ClusterMap) -> FailoverRecord:
         committed_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
@@ -342,6 +378,7 @@ class HostRunner:
             self._history.finish(record)
             self._pending_records.remove(recorded)
             recorded.set()
+            self._request_checkpoint()
 
     async def _first_write_ms(self, change: PrimaryChange) -> int | None:
         """Return the time from the start of a change to the new primary's first write, or None if there is no
@@ -357,10 +394,15 @@ class HostRunner:
             await trio.sleep(COLD_START_POLL_S if change.is_cold_start else FIRST_WRITE_POLL_S)
         return None
 
-    def _execute_steps(self) -> None:
+    def _execute_steps(self, *, holds_accepts: bool) -> None:
         while (step := self.host.poll_step()) is not None:
             for envelope in step.send:
-                self.send(envelope)
+                # The other voters could commit a proposal before its record is durable. Retransmissions are
+                # not held, so a hung disk on this host does not block a failover.
+                if holds_accepts and isinstance(envelope.message, Accept | AcceptDelta):
+                    self._held_accepts.append(envelope)
+                else:
+                    self.send(envelope)
             for directive in step.directives:
                 self._send_directive(directive)
             for incarnation in step.kill:
@@ -407,6 +449,7 @@ class HostRunner:
             persistent_state = self._unsaved
             if persistent_state is None:
                 continue
+            await self._sync_proposals()
             try:
                 await trio.to_thread.run_sync(self._state_file.save, persistent_state)
             except OSError as exc:

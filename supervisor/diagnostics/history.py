@@ -17,6 +17,7 @@ from pycluster.shared_state.history import (
 )
 from pycluster.shared_state.history_loss import is_loss_unknown, may_have_lost_writes
 from pycluster.shared_state.pending_history import PendingHistory
+from pycluster.shared_state.proposed_history import ProposedHistory
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -59,7 +60,7 @@ def collect_history(
         _wait_for_local_records(directory)
     path = directory.path / HISTORY_FILE_NAME
     # The next bus adds these records to the history, and may do so before the history is read.
-    unfinished = [] if running_bus(directory) else PendingHistory(HistoryFile(path)).unfinished()
+    unfinished = [] if running_bus(directory) else _unfinished_records(HistoryFile(path))
     own = read_history(path, bytes_max=bytes_max)
     own += [each for each in unfinished if each not in own]
     if not has_other_hosts(directory):
@@ -81,7 +82,30 @@ def collect_history(
         if answer.problem
     ]
     failovers = sorted([*own, *others], key=lambda each: each.unix_ms)
-    return FailoverHistory(failovers=tuple(failovers), missing=tuple(missing))
+    return FailoverHistory(failovers=tuple(without_refuted(failovers)), missing=tuple(missing))
+
+
+def without_refuted(failovers: Sequence[FailoverRecord]) -> list[FailoverRecord]:
+    """Drop each unconfirmed change whose old primary was still the primary at the shard's next change.
+
+    Another coordinator has then made and recorded the change. `failovers` must be ordered oldest first.
+    """
+
+    def is_refuted(index: int, change: FailoverRecord) -> bool:
+        if not (change.is_unconfirmed and change.before_id) or change.before_id == change.after_id:
+            return False
+        later = (each.before_id for each in failovers[index + 1 :] if not each.is_unconfirmed)
+        replaced = next((each for each in later if each in (change.before_id, change.after_id)), None)
+        return replaced == change.before_id
+
+    return [each for index, each in enumerate(failovers) if not is_refuted(index, each)]
+
+
+def _unfinished_records(history: HistoryFile) -> list[FailoverRecord]:
+    """Return the records that the last bus has not added to the history."""
+    pending, proposals = PendingHistory(history).unfinished(), ProposedHistory(history)
+    proposals.recover(pending)
+    return [*pending, *proposals.undecided()]
 
 
 def _wait_for_local_records(directory: ClusterDirectory) -> None:
