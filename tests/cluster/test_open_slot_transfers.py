@@ -125,7 +125,7 @@ def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
         restorer = KeyRestorer(backup, RestoreOptions(existing="replaced"), lambda _done: None)
         restorer.restore(backup.manifest.data[0], cluster_endpoint(target.directory))
         assert client.mget(KEYS) == [b"value"] * len(KEYS)
-        assert restorer.counts.processed_count == len(KEYS)
+        assert restorer.counts.processed_count == backup.manifest.data[0].keys == len(KEYS)
 
 
 def around_first_snapshot(
@@ -166,7 +166,24 @@ def test_backup_includes_keys_migrated_between_two_shard_snapshots(
     around_first_snapshot(monkeypatch, pair, partial(pair.move, KEYS[:3]), partial(pair.move, KEYS[3:6]))
     back_up(pair, tmp_path)
     assert_all_are_restored(tmp_path, target)
-    assert Manifest.from_bytes((tmp_path / "backup" / "backup.json").read_bytes()).data[0].keys == len(KEYS)
+
+
+def test_key_that_migrates_between_the_two_snapshots_is_counted_and_restored_once(
+    pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    snapshot_importing_node = snapshotter.Snapshotter._snapshot_importing_node
+
+    def move_first(*args: Any) -> Any:
+        pair.old.set(KEYS[3], "written after the owner's snapshot")
+        pair.move(KEYS[3:6])
+        monkeypatch.setattr(snapshotter.Snapshotter, "_snapshot_importing_node", snapshot_importing_node)
+        return snapshot_importing_node(*args)
+
+    pair.open()
+    pair.move(KEYS[:3])
+    monkeypatch.setattr(snapshotter.Snapshotter, "_snapshot_importing_node", move_first)
+    back_up(pair, tmp_path)
+    assert_all_are_restored(tmp_path, target)
 
 
 @pytest.mark.parametrize("is_closed", [False, True])

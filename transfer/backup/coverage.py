@@ -12,6 +12,7 @@ import attrs
 
 from pycluster.client import Address
 from pycluster.transfer.backup.manifest import Part
+from pycluster.transfer.backup.open_slot_keys import KeysBySlot
 from pycluster.transfer.slot_ownership import Peer, SlotOwnership, format_slot_bitmap
 
 
@@ -65,6 +66,7 @@ class Snapshot:
         keys_total: the shard's total key count.
         slots: a bitmap of the requested slots that the snapshot fully covers.
         migrations: migrating slots, which are covered once the importing node's keys are copied too.
+        open_slot_keys: the file's keys in migrating slots; empty if they are unknown.
     """
 
     part: Part
@@ -72,6 +74,14 @@ class Snapshot:
     keys_total: int
     slots: int
     migrations: Sequence[MigratingSlots] = ()
+    open_slot_keys: KeysBySlot = attrs.field(factory=dict)
+
+    def without_keys_of(self, owners: Sequence["Snapshot"]) -> Self:
+        """Stop counting the keys of an importing node that their owners' snapshots also contain."""
+        counts = dict(self.slot_key_counts)
+        for slot, keys in self.open_slot_keys.items():
+            counts[slot] = len(keys.difference(*(each.open_slot_keys.get(slot, ()) for each in owners)))
+        return attrs.evolve(self, slot_key_counts=counts)
 
     def manifest_part(self, slots: int, open_slots: int = 0) -> Part:
         """Return the manifest entry for covering `slots`. Another file holds more keys for `open_slots`."""

@@ -208,9 +208,6 @@ class _PartWorker:
         open_slots = self._part.migrating_slots
         for record in self._backup.records(self._part):
             database, key, expiry_ms, _value = record
-            if matches is not None and not matches(key):
-                self.counts.unmatched += 1
-                continue
             if slots is not None:
                 if (slot := key_slot(key)) not in slots:
                     # The key was migrating to or from another shard. Another RDB file covers its slot.
@@ -219,6 +216,9 @@ class _PartWorker:
                     self._owner_keys.add((database, key))
                 elif self._part.is_supplement and (database, key) in self._owner_keys:
                     continue
+            if matches is not None and not matches(key):
+                self.counts.unmatched += 1
+                continue
             if expiry_ms is not None and expiry_ms <= now_ms:
                 self.counts.expired += 1
                 continue

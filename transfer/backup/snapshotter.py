@@ -15,6 +15,7 @@ from pycluster.runtime.parsing.info import keys_by_database
 from pycluster.transfer.backup.coverage import MigratingSlots, Snapshot, covered_slots, open_slots
 from pycluster.transfer.backup.key_count import keys_min
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
+from pycluster.transfer.backup.open_slot_keys import OpenSlotKeys
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.backup.sources import (
     ALL_SLOTS,
@@ -151,7 +152,9 @@ class Snapshotter:
             )
             copied |= snapshot.slots | shared
         parts += [
-            attrs.evolve(snapshot.manifest_part(snapshot.slots), is_supplement=True)
+            attrs.evolve(
+                snapshot.without_keys_of(snapshots).manifest_part(snapshot.slots), is_supplement=True
+            )
             for snapshot in supplements
         ]
         return parts, copied
@@ -224,10 +227,11 @@ class Snapshotter:
                 for migration in migrations
                 if (both := migration.slots & still_open.get(migration.peer, 0))
             ]
-            if not (wanted := covered | sum(migration.slots for migration in migrations)):
+            migrating = sum(migration.slots for migration in migrations)
+            if not (wanted := covered | migrating):
                 raise moved_error
             return attrs.evolve(
-                self._write(origin, primary, link, wanted, slot_key_counts),
+                self._write(origin, primary, link, wanted, slot_key_counts, migrating=migrating),
                 slots=covered,
                 migrations=migrations,
             )
@@ -256,7 +260,15 @@ class Snapshotter:
                     self._last_error = _open_slots_error(
                         migration.slots & ~slots, migration.peer, "that node is not importing them"
                     )
-                return self._write(origin, migration.address, link, slots, slot_key_counts, suffix="-arrived")
+                return self._write(
+                    origin,
+                    migration.address,
+                    link,
+                    slots,
+                    slot_key_counts,
+                    migrating=slots,
+                    suffix="-arrived",
+                )
         except (SourceError, ClusterError) as exc:
             raise _open_slots_error(migration.slots, migration.peer, str(exc)) from exc
 
@@ -267,10 +279,12 @@ class Snapshotter:
         link: SnapshotLink,
         slots: int,
         slot_key_counts: Mapping[int, int],
+        *,
+        migrating: int,
         suffix: str = "",
     ) -> Snapshot:
-        """Write a started snapshot of `source`'s data to the file for `slots`. Raises SourceError or
-        ClusterError.
+        """Write a started snapshot of `source`'s data to the file for `slots`, of which `migrating` are
+        open. Raises SourceError or ClusterError.
         """
         unix_ms = clock.unix_ms()
         expected_keys = keys_min(link.position, info(origin.client, source, "default"))
@@ -283,9 +297,15 @@ class Snapshotter:
             # An earlier round wrote a file with this name, but did not cover all of its slots.
             stem += "-again"
         name = f"{stem}.rdb"
+        found = OpenSlotKeys(migrating)
+
+        def write(chunk: memoryview) -> None:
+            file.write(chunk)
+            found.feed(chunk)
+
         try:
             with self._writer.create_file(name) as file:
-                self._check_key_count(source, link.copy_to(file.write), expected_keys)
+                self._check_key_count(source, link.copy_to(write), expected_keys)
         except SourceError as exc:
             if self._writer.is_sequential:
                 raise BackupError(
@@ -302,8 +322,18 @@ class Snapshotter:
             size_bytes=file.bytes_count,
             unix_ms=unix_ms,
         )
+        if found.keys is not None:
+            # Keys keep moving, so only the file has the right counts for open slots.
+            slot_key_counts = {
+                slot: len(found.keys.get(slot, ())) if migrating >> slot & 1 else count
+                for slot, count in slot_key_counts.items()
+            }
         return Snapshot(
-            part=part, slot_key_counts=slot_key_counts, keys_total=sum(databases.values()), slots=slots
+            part=part,
+            slot_key_counts=slot_key_counts,
+            keys_total=sum(databases.values()),
+            slots=slots,
+            open_slot_keys=found.keys or {},
         )
 
     def _check_key_count(self, source: Address, copied: int | None, expected: int) -> None:
