@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     Show = Callable[[Overview, tuple[ClusterEvent, ...]], None]
 
 INTERVAL_S_DEFAULT = 1.0
-NODE_TIMEOUT_S = 0.5
+NODE_TIMEOUT_S = 2.0
 EVENTS_MAX = 20
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 # A node that does not reply within this time is busy or suspended.
-PROBE_TIMEOUT_S = 0.5
+PROBE_TIMEOUT_S = 2.0
 CONCURRENT_PROBES_MAX = 32
 COMMAND_REPLIES_BYTES_MAX = 512 * 1024 * 1024
 """The limit for `execute`, whose replies may contain key names."""

@@ -13,7 +13,7 @@ from pycluster.supervisor.errors import NoAnswerError, StartError
 
 CONFIGURE_TIMEOUT_S = 10.0
 """Exceeds the time that the proxy may wait for the bus and then drain a port."""
-STATS_TIMEOUT_S = 1.0
+STATS_TIMEOUT_S = 2.0
 
 
 def configure_proxy(directory: ClusterDirectory, config: ProxyConfig, descriptors: Sequence[int]) -> None:

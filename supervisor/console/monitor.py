@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 POLL_INTERVAL_S = 2.0
 VIEWER_TIMEOUT_S = 10.0
 """The page counts as closed after this long without a request."""
-NODE_TIMEOUT_S = 1.0
+NODE_TIMEOUT_S = 2.0
 EVENTS_MAX = 50
 
 

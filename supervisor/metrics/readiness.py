@@ -14,7 +14,7 @@ from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
 
-BUS_TIMEOUT_S = 1.0
+BUS_TIMEOUT_S = 2.0
 CACHE_TTL_MS = 200
 """How long a result is cached. The endpoint is unauthenticated, so this limits the load on the bus."""
 

@@ -25,7 +25,7 @@ EXIT_STATUSES_MAX = 4_096
 # Give up after this many consecutive fork servers exit before becoming ready.
 FORK_SERVER_FAILURES_MAX = 5
 # The fork server's exit report may arrive this long after the child's pidfd has signalled the exit.
-EXIT_STATUS_TIMEOUT_S = 0.2
+EXIT_STATUS_TIMEOUT_S = 2.0
 
 
 class ForkServerProcess:

@@ -2,13 +2,14 @@
 
 import resource
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS, PER_HOST_SETTINGS, SECRET_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
-from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
+from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target, execute, reply_to_dict
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -153,11 +154,14 @@ def check_nodes(
     `only` restricts the check to these nodes.
     """
     alive = adoption.running_nodes(directory, after)
-    found = (
-        (plan.name, _node_problem(after, plan, alive[plan.node_id].identity.pid, names))
-        for plan in (after.active_nodes if only is None else only)
-        if plan.node_id in alive
-    )
+    plans = [plan for plan in (after.active_nodes if only is None else only) if plan.node_id in alive]
+
+    def check(plan: NodePlan) -> tuple[str, str]:
+        return plan.name, _node_problem(after, plan, alive[plan.node_id].identity.pid, names)
+
+    # Concurrent, so that the timeouts of several hung nodes do not add up to the requester's timeout.
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        found = list(pool.map(check, plans))
     problems = group_by_problem([each for each in found if each[1]], ": ")
     if problems:
         raise InputError("; ".join(problems))

@@ -30,7 +30,7 @@ from pycluster.supervisor.state.sample import NodeState, Sample, all_nodes, loca
 
 R = TypeVar("R")
 
-BUS_TIMEOUT_S = 0.5
+BUS_TIMEOUT_S = 2.0
 
 
 def query_nodes(

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import HostRecord
     from pycluster.cluster.messages.versions import Versions
 
-VERSIONS_TIMEOUT_S = 1.0
+VERSIONS_TIMEOUT_S = 2.0
 
 
 @attrs.frozen

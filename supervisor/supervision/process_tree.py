@@ -39,7 +39,7 @@ log = logging.getLogger(__name__)
 BUS_NAME = "bus"
 BUS_RESTART_TIMEOUT_S = 30
 # The longest wait for the supervising tasks to notice processes that are known to have exited.
-EXIT_NOTICE_TIMEOUT_S = 1.0
+EXIT_NOTICE_TIMEOUT_S = 3.0
 
 
 class ProcessTree:

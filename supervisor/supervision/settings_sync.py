@@ -32,9 +32,9 @@ log = logging.getLogger(__name__)
 RECONNECT_DELAY_S = 0.1
 RETRY_DELAY_S = 5.0
 """Delay before retrying a change that failed, for example on a full disk."""
-APPLY_TIMEOUT_S = 3.0
+APPLY_TIMEOUT_S = 4.5
 """How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
-PROXY_TIMEOUT_S = 1.0
+PROXY_TIMEOUT_S = 2.0
 """Timeout for the proxy to apply a setting; it may still apply it later."""
 
 
