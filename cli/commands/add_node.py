@@ -80,6 +80,8 @@ def add_node(
       pycluster add-node && pycluster rebalance
       pycluster add-node --replica-of 7000
     """
+    from pycluster.supervisor.state.convergence import wait_for_view
+
     ignore_hangup()
     directory, config = open_cluster(path)
     with control.require_supervisor(path, "nodes cannot be added"):
@@ -106,6 +108,7 @@ def add_node(
             err=True,
         )
         raise
+    wait_for_view(directory, directory.load_config() or config)
     joined = reply["joined"]
     if as_json:
         click.echo(json.dumps({"joined": joined}))

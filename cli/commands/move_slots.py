@@ -39,15 +39,19 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
       pycluster move-slots 0-100 --to 7002
       pycluster move-slots 7,9 --to 7001
     """
+    from pycluster.supervisor.state.convergence import wait_for_view
+
     ignore_hangup()
     wanted = parse_slots(slots)
-    change, _config = open_resharding(path)
+    change, config = open_resharding(path)
     target = shard_of(node, change.shards)
     transfers = plan_transfers(wanted, target, change.shards)
     slot_args = " ".join(slots)
     moved = change.execute(
         transfers, resume_command=format_command(f"move-slots {slot_args} --to {node}", path)
     )
+    if moved:
+        wait_for_view(change.directory, config)
     if as_json:
         click.echo(change.format_plan_json(transfers, moved=moved))
     elif moved:

@@ -50,6 +50,8 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
       pycluster rebalance --by keys --dry-run
       pycluster rebalance --weight 7000=2
     """
+    from pycluster.supervisor.state.convergence import wait_for_view
+
     ignore_hangup()
     change, config = open_resharding(path)
     transfers = _plan(change, by, weights)
@@ -58,11 +60,14 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
         options = "".join(f" --weight {each}" for each in weights)
         resume_command = format_command(f"rebalance{'' if by == 'slots' else f' --by {by}'}{options}", path)
         moved = change.execute(transfers, resume_command=resume_command)
+    if moved:
+        wait_for_view(change.directory, config)
     # A failover may have happened during the migration.
     switchovers = _choose_switchovers(query_shards(config) if moved else change.shards)
-    if not dry_run:
+    if switchovers and not dry_run:
         for node, _before in switchovers:
             query_node(node, [("CLUSTER", "FAILOVER")])
+        wait_for_view(change.directory, config)
     if as_json:
         promotions = {before.name: node.name for node, before in switchovers}
         click.echo(change.format_plan_json(transfers, moved=moved, takeovers=promotions))

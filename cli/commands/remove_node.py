@@ -38,6 +38,8 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
     Examples:
       pycluster remove-node 7006
     """
+    from pycluster.supervisor.state.convergence import wait_for_view
+
     ignore_hangup()
     directory, config = open_cluster(path)
     plan = config.find_node(node)
@@ -67,6 +69,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
                 f"moved {moved_count} slots, but could not remove {plan.name}: {exc}; retry with "
                 f"`{resume_command}`, or give it slots again with `{format_command('rebalance', path)}`"
             ) from exc
+    wait_for_view(directory, config)
     if as_json:
         click.echo(json.dumps({"left": reply["left"], "moved": reply["moved"]}))
         return

@@ -52,6 +52,8 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
       pycluster restart 7001
       pycluster restart --rolling --all-hosts
     """
+    from pycluster.supervisor.state.convergence import wait_for_view
+
     ignore_hangup()
     if all_hosts and not rolling:
         raise InputError("--all-hosts requires --rolling")
@@ -80,12 +82,14 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
         with control.require_supervisor(path, f"{plan.name} cannot be restarted"):
             request = {"t": "Restart", "node": plan.node_id, "force": force}
             reply = control.request(directory.control_socket, request)
+        wait_for_view(directory, config)
         click.echo(f"{plan.name} restarted")
         if problem := reply.get("problem"):
             raise SupervisorError(problem)
         return
     with control.require_supervisor(path, "this cluster cannot be restarted"):
         _rolling_restart(directory, config, all_hosts=all_hosts)
+    wait_for_view(directory, config)
 
 
 def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:

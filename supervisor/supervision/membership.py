@@ -36,6 +36,7 @@ from pycluster.supervisor.provisioning.node_removal import node_names, plan_remo
 from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.shutdown.nodes import shutdown_nosave
+from pycluster.supervisor.state.convergence import wait_for_first_sync
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated, join_with_and
 
@@ -77,6 +78,7 @@ class Membership:
             check_maxmemory_shares, self._directory, config, config.with_nodes(plans)
         )
         await self.add(plans)
+        await wait_for_first_sync(self._directory, self._tree.config, {plan.node_id for plan in plans})
         primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
         replicated = None if primary is None else member_display_name(primary, config)
         return {"t": "Done", "joined": node_names(plans), "replicated": replicated}

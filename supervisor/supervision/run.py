@@ -214,6 +214,8 @@ class SupervisorRun:
         unwritten = describe_write_failures(self._directory, files)
         for line in unwritten:
             log.error("%s", line)
+        if not (self._keep_on_failure or problem or self._startup.awaited_hosts):
+            await self._startup.wait_for_replicas(self._stop_requested)
         await self._password.check_at_bus(self._config)
         report = await self.report()
         self._display.show_ready(
@@ -467,6 +469,7 @@ class SupervisorRun:
             await self._tree.wait_serving(without_pids=without_pids)
         if scope.cancelled_caught:
             raise self._startup.startup_error()
+        await self._startup.wait_for_replicas(self._stop_requested)
         return {"t": "Done"}
 
     async def report(self) -> ClusterReport:

@@ -1,6 +1,8 @@
 """Monitors cluster startup: waits until the cluster serves, or diagnoses why it does not."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from math import inf
 from pathlib import Path
 
 import trio
@@ -12,6 +14,7 @@ from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
 from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.shutdown.nodes import disk_problem
+from pycluster.supervisor.state.convergence import wait_for_first_sync
 from pycluster.supervisor.supervision.children import Child, ChildEvent, State
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated
@@ -101,6 +104,15 @@ class StartupMonitor:
             await _wait_any(START_TIMEOUT_S, stop_requested.wait, proxy.wait_applied)
         if proxy.problems and not stop_requested.is_set():
             raise StartError(proxy.problems[0])
+
+    async def wait_for_replicas(self, stop_requested: trio.Event) -> None:
+        """Wait for a limited time until this host's replicas can be promoted, or a stop is requested."""
+        node_ids = {plan.node_id for plan in self._tree.config.active_nodes}
+        await _wait_any(
+            inf,
+            stop_requested.wait,
+            partial(wait_for_first_sync, self._directory, self._tree.config, node_ids),
+        )
 
     async def _wait_blocked_on_hosts(self) -> None:
         """Return once all local processes are running and only other hosts are missing."""

@@ -170,7 +170,7 @@ class LocalCluster:
         return "tls-cert-file" in self._settings
 
     def start(self) -> Self:
-        """Start the cluster and wait until all nodes are serving. Does nothing if it is already running."""
+        """Start the cluster and wait for its nodes and their first sync. Does nothing if it is running."""
         if self._report is not None:
             return self
         if self._directory is None:

@@ -1,0 +1,62 @@
+"""The waits after a change end when it is complete, and skip nodes that cannot complete it."""
+
+import attrs
+import pytest
+from unit.cluster.one_host import HostHarness
+
+from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.messages.local import BusStatus, NodeReport
+from pycluster.cluster.view import Health, Role
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.state import convergence
+
+CONFIG = UpOptions(nodes=1, replicas=0, port=7000).new_config()
+
+
+@pytest.fixture
+def shard():
+    """A primary, and a replica before its first sync."""
+    host = HostHarness().host
+    nodes = build_view(host.cluster_map, {}, version=1).nodes
+    primary = next(each for each in nodes if each.role is Role.PRIMARY)
+    replica = next(each for each in nodes if each.shard_id == primary.shard_id and each is not primary)
+    return [attrs.evolve(each, health=Health.ONLINE) for each in (primary, replica)]
+
+
+@pytest.mark.parametrize(
+    ("primary_fields", "replica_fields", "ack_replicas", "is_awaited"),
+    [
+        ({}, {}, 0, True),
+        ({}, {}, 1, True),
+        ({}, {}, 2, False),
+        ({}, {"is_in_sync": True}, 0, False),
+        ({}, {"health": Health.FAIL}, 0, False),
+        ({"health": Health.PFAIL}, {}, 0, False),
+    ],
+)
+def test_only_a_replica_that_can_sync_is_awaited(
+    shard, primary_fields, replica_fields, ack_replicas, is_awaited
+):
+    primary, replica = attrs.evolve(shard[0], **primary_fields), attrs.evolve(shard[1], **replica_fields)
+    syncing = convergence.syncing_replicas([primary, replica], {replica.node_id}, ack_replicas)
+    assert syncing == [replica] * is_awaited
+
+
+@pytest.mark.parametrize(
+    ("versions", "timeout_s", "warns"), [([4, 4, 5], 600, False), ([4, None], 600, False), ([4], 0, True)]
+)
+def test_view_wait_polls_a_lagging_node_until_it_catches_up_or_stops_responding(
+    shard, tmp_path, monkeypatch, capsys, versions, timeout_s, warns
+):
+    nodes = (NodeReport(record=shard[0]),)
+    status = BusStatus(cluster_id="a" * 40, pid=1, view_version=1, current_epoch=5, nodes=nodes)
+    remaining = [*versions]
+    monkeypatch.setattr(convergence, "VIEW_TIMEOUT_S", timeout_s)
+    monkeypatch.setattr(convergence, "try_query_bus", lambda *_args, **_options: status)
+    monkeypatch.setattr(
+        convergence, "query_nodes", lambda nodes, _query: [attrs.evolve(nodes[0], reply=remaining.pop(0))]
+    )
+    convergence.wait_for_view(ClusterDirectory(tmp_path), CONFIG)
+    assert remaining == []
+    assert ("not yet applied" in capsys.readouterr().err) is warns
