@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from pycluster.supervisor.directory.layout import ClusterDirectory
 
 TLS_URL_EXAMPLE = "rediss://HOST:PORT?ssl_ca_certs=FILE"
+CONNECT_TIMEOUT_S = 4.0
+"""Commands do not retry their first connection, whose attempt gets half of this time."""
 
 Endpoint = tuple[list[tuple[str, int]], dict[str, Any]]
 """Seed addresses and client settings."""
@@ -173,7 +175,7 @@ def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> It
     from pycluster.client.errors import NoNodeReachableError
 
     ((host, port), *others), settings = endpoint
-    settings = {**settings, **extra_settings}
+    settings = {"connect_timeout_s": CONNECT_TIMEOUT_S, **settings, **extra_settings}
     with translate_tls_file_errors(side):
         client = Cluster(host, port, seeds=others, **settings)
     # Use `closing`: the client's own context manager would connect before the error can be translated.

@@ -79,7 +79,9 @@ class Server:
         """Yield a client whose replies are bytes. Its errors are raised as `TransferError`."""
         user, password = self._credentials
         try:
-            with closing(Cluster(self.host, self.port, username=user, password=password)) as client:
+            with closing(
+                Cluster(self.host, self.port, username=user, password=password, connect_timeout_s=TIMEOUT_S)
+            ) as client:
                 yield client
         except ClusterError as exc:
             raise TransferError(f"{self.host}:{self.port}: {exc}") from exc

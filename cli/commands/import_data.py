@@ -17,6 +17,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.endpoints import (
+    CONNECT_TIMEOUT_S,
     Endpoint,
     cluster_endpoint,
     endpoint_from_url,
@@ -238,7 +239,14 @@ async def _connect(side: str, seeds: list[tuple[str, int]], settings: dict[str, 
 
     (host, port), *others = seeds
     with translate_tls_file_errors(side):
-        client = AsyncCluster(host, port, seeds=others, client_name="pycluster-import", **settings)
+        client = AsyncCluster(
+            host,
+            port,
+            seeds=others,
+            client_name="pycluster-import",
+            connect_timeout_s=CONNECT_TIMEOUT_S,
+            **settings,
+        )
     try:
         await client.connect()
     except NoNodeReachableError as exc:

@@ -16,7 +16,7 @@ from support.programs import require_program
 from support.real_server import server
 from support.waiting import wait_until
 
-from pycluster.client import Address, Cluster
+from pycluster.client import Address
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup import snapshotter
 from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions
@@ -24,7 +24,7 @@ from pycluster.transfer.backup.manifest import Manifest
 from pycluster.transfer.backup.reader import open_backup
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.backup.writer import DirectoryWriter
-from pycluster.transfer.endpoints import cluster_endpoint
+from pycluster.transfer.endpoints import cluster_endpoint, connect_endpoint
 from pycluster.transfer.errors import SourceError
 
 SLOT = 3300
@@ -109,8 +109,8 @@ def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def back_up(pair: Pair, folder: Path) -> None:
-    with Cluster("127.0.0.1", port_of(pair.old)) as client, DirectoryWriter(folder / "backup") as writer:
-        client.connect()
+    source = connect_endpoint("source", ([("127.0.0.1", port_of(pair.old))], {}))
+    with source as client, DirectoryWriter(folder / "backup") as writer:
         data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take_snapshots(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
 

@@ -138,8 +138,14 @@ def test_returning_bus_records_a_proposal_unless_the_map_refutes_it(
 
     def promoted(index, epoch):
         new = incarnation_of(index)
-        fields = {"primary_id": new.node_id, "primary_run_id": new.run_id, "in_sync_set": ()}
-        return attrs.evolve(old, config_epoch=epoch, entry_version=version + later_versions, **fields)
+        return attrs.evolve(
+            old,
+            config_epoch=epoch,
+            entry_version=version + later_versions,
+            primary_id=new.node_id,
+            primary_run_id=new.run_id,
+            in_sync_set=(),
+        )
 
     history = HistoryFile(tmp_path / HISTORY_FILE_NAME)
     ProposedHistory(history).add(version, promoted(3, version), RECORD)
