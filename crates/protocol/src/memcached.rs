@@ -163,12 +163,6 @@ pub fn parse_credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
     Some((&value[..space], &value[space + 1..]))
 }
 
-/// Returns the response to a successful text login. A client that needed no login may have meant to store the
-/// value, so it must not get `STORED`.
-pub fn login_confirmation(was_required: bool) -> &'static [u8] {
-    if was_required { b"STORED\r\n" } else { b"NOT_STORED\r\n" }
-}
-
 /// Returns the user name and password of a binary SASL request.
 ///
 /// # Errors

@@ -1,6 +1,6 @@
 //! Logins in memcached's text protocol: `set KEY FLAGS EXPTIME BYTES` with `USER PASSWORD` as its value.
 
-use pycluster_protocol::memcached::{is_noreply, login_confirmation, parse_credentials};
+use pycluster_protocol::memcached::{is_noreply, parse_credentials};
 use pycluster_protocol::{CommandError, DEFAULT_USER};
 use pycluster_resp::{Arg, Args, Reply};
 use pycluster_server::Core;
@@ -50,8 +50,7 @@ pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, 
         reply.error("CLIENT_ERROR bad authentication token format");
         return Outcome::Done;
     };
-    let confirmation = login_confirmation(core.server.access.is_unauthenticated(session));
-    authenticate(core, session, reply, credentials, |reply| reply.raw(confirmation))
+    authenticate(core, session, reply, credentials, |reply| reply.raw(b"STORED\r\n"))
 }
 
 /// Runs AUTH with a user name and a password. `confirm` writes the reply if the login succeeds.

@@ -5,8 +5,8 @@ mod stats;
 use std::ops::Range;
 
 use pycluster_protocol::memcached::{
-    self as verbs, is_allowed_before_login, is_noreply, login_confirmation, parse_credentials,
-    parse_sasl_plain, rejection_status, request_key,
+    self as verbs, is_allowed_before_login, is_noreply, parse_credentials, parse_sasl_plain,
+    rejection_status, request_key,
 };
 use pycluster_protocol::proxy_link::{
     BINARY, IS_LOGIN, MEMCACHED_COMMAND, OVERSIZED_BINARY, OVERSIZED_TEXT, TEXT,
@@ -114,9 +114,7 @@ pub(crate) fn complete(
                 out.request = request;
                 match error {
                     Some(error) => out.error_bytes(error),
-                    None if out.protocol == Protocol::Memcached => {
-                        out.raw(login_confirmation(client.access != Access::Granted))
-                    }
+                    None if out.protocol == Protocol::Memcached => out.raw(b"STORED\r\n"),
                     None => Response::with_value(b"Authenticated").write(out),
                 }
             }

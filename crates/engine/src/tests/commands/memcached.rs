@@ -354,11 +354,7 @@ fn write_only_user_cannot_read_a_value() {
         let mut redis = host.connect();
         host.run(&mut redis, &format!("SET k hidden\nSET n 41\nACL SETUSER app on >secret {rules}"));
         let mut wire = host.connect_memcached(0);
-        expect(
-            &mut host,
-            &mut wire,
-            &[("set x 0 0 10\napp secret", "NOT_STORED\n"), ("ms new 1\nx", "HD\n")],
-        );
+        expect(&mut host, &mut wire, &[("set x 0 0 10\napp secret", "STORED\n"), ("ms new 1\nx", "HD\n")]);
         let reads = "mg k v N30,mg k N30 T30 v,mg aw== b v N30,mg k v T30,mg k v,get k,gets k,gat 0 k,me k,ma n v,incr n 0";
         for request in reads.split(',') {
             assert!(host.run(&mut wire, request).starts_with("CLIENT_ERROR "), "{rules}: {request}");
@@ -372,10 +368,10 @@ fn login_request_is_not_stored_as_a_key_when_auth_is_disabled() {
     let mut redis = host.connect();
     host.run(&mut redis, "ACL SETUSER app on >secret ~* +@all");
     for (key, seconds, value, answer, is_stored) in [
-        ("login", 0, "default secret", "NOT_STORED\n", false),
-        ("auth", 0, "default two words", "NOT_STORED\n", false),
+        ("login", 0, "default secret", "STORED\n", false),
+        ("auth", 0, "default two words", "STORED\n", false),
         ("login", 0, "unknown secret", "CLIENT_ERROR authentication failure\n", false),
-        ("any", 0, "app secret", "NOT_STORED\n", false),
+        ("any", 0, "app secret", "STORED\n", false),
         ("auth", 0, "Bearer abc123", "STORED\n", true),
         ("theme", 0, "default dark", "STORED\n", true),
         ("login", 60, "hello world", "STORED\n", true),
