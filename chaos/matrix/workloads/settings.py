@@ -1,5 +1,7 @@
 """Settings and users that a client changes at a plain port or a proxy port, which must survive all events."""
 
+import threading
+
 from pycluster.chaos.matrix.invariants import Register, ViolationError
 from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, Workload
@@ -11,6 +13,9 @@ _SETTINGS = {
     Port.PLAIN_PROXY: "slowlog-log-slower-than",
     Port.PROXY: "slowlog-max-len",
 }
+# The cluster commits one change at a time. On a slow machine, concurrent changes would time out in its queue,
+# and their retries would keep that queue full.
+_CHANGE_LOCK = threading.Lock()
 
 
 class Settings(Workload):
@@ -19,6 +24,10 @@ class Settings(Workload):
     ports = frozenset(_SETTINGS)
 
     def prepare(self) -> None:
+        with _CHANGE_LOCK:
+            self._make_changes()
+
+    def _make_changes(self) -> None:
         self._client, self._name = self.connect(protocol=2), _SETTINGS[self.port]
         self._setting = Register(self._name)
         value = str(self.rng.randrange(100_000, 1_000_000))
