@@ -10,6 +10,7 @@ import random
 import signal
 import subprocess
 import sys
+import threading
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -56,13 +57,21 @@ def _own_cgroup() -> Path:
     return roots[0] / own[0]
 
 
+def _distribute_until_exit(process: subprocess.Popen[bytes], groups: list[Group]) -> None:
+    """Move each new process out of its parent's group. A move can block for long, so this needs a thread."""
+    known: set[int] = set()
+    while process.returncode is None:
+        present = set[int]().union(*(group.pids() for group in groups))
+        for pid in present - known:
+            random.choice(groups).add(pid)
+        known = present
+        time.sleep(5 * TICK_S)
+
+
 def _pause_until_exit(
     process: subprocess.Popen[bytes], groups: list[Group], pause_max_s: float, share: float
 ) -> None:
-    rng = random.Random()
     pause_mean_s = (pause_max_s - PAUSE_MIN_S) / math.log(pause_max_s / PAUSE_MIN_S)
-    known: set[int] = set()
-    scan_at_s = 0.0
     while process.poll() is None:
         now_s = time.monotonic()
         for group in groups:
@@ -70,15 +79,9 @@ def _pause_until_exit(
                 continue
             group.set_paused(not group.is_paused)
             if group.is_paused:
-                group.change_at_s = now_s + PAUSE_MIN_S * (pause_max_s / PAUSE_MIN_S) ** rng.random()
+                group.change_at_s = now_s + PAUSE_MIN_S * (pause_max_s / PAUSE_MIN_S) ** random.random()
             else:
-                group.change_at_s = now_s + rng.expovariate(share / (1 - share) / pause_mean_s)
-        if now_s >= scan_at_s:
-            # A new process starts in its parent's group, and would only be paused together with its parent.
-            present = set[int]().union(*(group.pids() for group in groups))
-            for pid in present - known:
-                rng.choice(groups).add(pid)
-            known, scan_at_s = present, now_s + 10 * TICK_S
+                group.change_at_s = now_s + random.expovariate(share / (1 - share) / pause_mean_s)
         time.sleep(TICK_S)
 
 
@@ -112,6 +115,8 @@ def main(pause_ms: int, share: float, command: tuple[str, ...]) -> None:
     parent.mkdir()
     groups = [Group(parent / str(number)) for number in range(GROUP_COUNT)]
     process = subprocess.Popen(command, preexec_fn=lambda: groups[0].add(os.getpid()))
+    distributor = threading.Thread(target=_distribute_until_exit, args=(process, groups))
+    distributor.start()
     try:
         _pause_until_exit(process, groups, pause_ms / 1_000, share)
     finally:
@@ -119,6 +124,7 @@ def main(pause_ms: int, share: float, command: tuple[str, ...]) -> None:
             group.set_paused(False)
         process.send_signal(signal.SIGINT)
         process.wait()
+        distributor.join()
         _remove(parent, groups)
     sys.exit(process.returncode)
 
