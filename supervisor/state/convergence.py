@@ -65,13 +65,14 @@ def syncing_replicas(
 ) -> list[NodeRecord]:
     """Return the replicas among `node_ids` that are expected to join their in-sync sets."""
     primaries = {each.shard_id: each for each in records if each.role is Role.PRIMARY}
-    running = [each for each in records if each.role is Role.REPLICA and each.health not in _FAILED]
+    replicas = [each for each in records if each.role is Role.REPLICA and each.shard_id in primaries]
+    running = [each for each in replicas if each.health not in _FAILED]
     # An in-sync set is formed only by enough replicas to acknowledge writes.
     counts = Counter(each.shard_id for each in running)
     # In acknowledged mode, replicas on other hosts keep the replicas on the primary's host out of the set.
     replicated_elsewhere = {
         each.shard_id
-        for each in records
+        for each in replicas
         if ack_replicas and each.is_in_sync and not _is_same_host(each, primaries[each.shard_id])
     }
     return [

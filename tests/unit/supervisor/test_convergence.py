@@ -43,6 +43,10 @@ def test_only_a_replica_that_can_sync_is_awaited(
     assert syncing == [replica] * is_awaited
 
 
+def test_replica_of_a_shard_without_a_primary_is_not_awaited(shard):
+    assert convergence.syncing_replicas(shard[1:], {shard[1].node_id}, 1) == []
+
+
 @pytest.mark.parametrize(
     ("versions", "timeout_s", "warns"), [([4, 4, 5], 600, False), ([4, None], 600, False), ([4], 0, True)]
 )
