@@ -107,7 +107,7 @@ class ServerCommands(CommandSet[V]):
     def config_set(self, name: Argument, value: Argument, *args: Argument) -> BroadcastRequest[bool]:
         """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
         command_args = ("CONFIG", "SET", name, value, *args)
-        return BroadcastRequest(command_args, Access.WRITE, replies.all_succeeded, replicas=True)
+        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded, replicas=True)
 
     @command
     def pubsub_channels(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:

@@ -295,6 +295,14 @@ def test_retried_set_keeps_a_later_write_unless_consistency_is_eventual(proxy, a
     assert (seen[0], admin.get("k")) == (b"first", b"second")
 
 
+def test_config_set_is_retried_after_a_lost_reply(proxy, admin):
+    with Cluster(*proxy.address, unix_sockets=False) as client:
+        assert client.config_set("once-ttl", 301)
+        proxy.cut("reply", 0)
+        assert client.config_set("once-ttl", 302)
+    assert (proxy.has_cut, admin.config_get("once-ttl")) == (True, {"once-ttl": "302"})
+
+
 @pytest.mark.parametrize("shell", SHELLS[:2])
 @pytest.mark.parametrize("method", ["flushall", "flushdb", "flush_all"])
 def test_retried_flush_keeps_a_later_write(proxy, admin, shell, method):
