@@ -107,6 +107,11 @@ def _lists_replica(server: Server) -> bool:
     return any(len(row) > 3 for row in send_command(server.address, "CLUSTER", "SLOTS"))
 
 
+def _is_serving(server: Server) -> bool:
+    """Return whether the server accepts keys. A primary replies CLUSTERDOWN for seconds after its start."""
+    return b"cluster_state:ok" in send_command(server.address, "CLUSTER", "INFO")
+
+
 class ValkeyCluster:
     """Three primaries with a third of the slots each, and one replica of the first."""
 
@@ -155,7 +160,7 @@ class ValkeyCluster:
         self.wait_until_converged()
 
     def wait_until_converged(self) -> None:
-        """Wait until all servers have the same view of the cluster, including epochs and the replica.
+        """Wait until all servers serve and have the same view of the cluster, with epochs and the replica.
 
         A slot transfer derives its config epoch from one server's view. If it starts before the previous
         transfer has propagated, it may get the same epoch and permanently lose the conflict.
@@ -170,7 +175,7 @@ class ValkeyCluster:
             and len(views[0]) == len(self.servers)
             and len({member.epoch for member in views[0].values() if member.slots}) == 3
             and sum(end - start + 1 for start, end in slots) == SLOT_COUNT
-            and all(_lists_replica(server) for server in self.servers)
+            and all(_lists_replica(server) and _is_serving(server) for server in self.servers)
         )
 
     @property

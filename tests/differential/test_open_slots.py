@@ -5,7 +5,6 @@ Two slots are being migrated between two primaries, one in each direction. The f
 
 import re
 from collections.abc import Iterator, Sequence
-from functools import partial
 
 import pytest
 from client_servers.valkey import ValkeyCluster, send_command
@@ -118,19 +117,12 @@ def store(port: int, *keys: str) -> None:
             assert results[1].text == b"OK"
 
 
-def is_cluster_ok(address: tuple[str, int]) -> bool:
-    """Return whether a Valkey server reports ``cluster_state:ok``."""
-    return b"cluster_state:ok" in send_command(address, "CLUSTER", "INFO")
-
-
 @pytest.fixture
 def valkey_ports() -> Iterator[list[int]]:
     """Start a Valkey cluster with both migrations in progress and yield its ports."""
     cluster = ValkeyCluster(databases=2)
     try:
         first, second, _, replica = cluster.servers
-        for server in cluster.servers:
-            wait_until(partial(is_cluster_ok, server.address), "serving")
         store(first.address.port, "{b}here")
         store(second.address.port, "{c}there")
         cluster.begin_migration(SLOTS[MIGRATING_TAG], first, second)
