@@ -118,13 +118,12 @@ def test_rq_loses_no_job_during_failovers_if_its_worker_is_restarted(server, url
 
     def abandoned_jobs():
         """Return the jobs in progress when a worker lost its connection. RQ recovers them after a few
-        minutes.
+        minutes. If the lost reply was for the start of a job, RQ marks the job as failed without running it.
         """
+        fetched = client.lrange("rq:queue:default:intermediate", 0, -1)
         started = client.zrange("rq:wip:default", 0, -1)
-        return {
-            int(name.split(":")[0])
-            for name in started + client.lrange("rq:queue:default:intermediate", 0, -1)
-        }
+        failed = client.zrange("rq:failed:default", 0, -1)
+        return {int(name.split(":")[0]) for name in fetched + started + failed}
 
     worker = threading.Thread(target=work, daemon=True)
     worker.start()
