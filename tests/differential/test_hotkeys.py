@@ -1,9 +1,10 @@
 """HOTKEYS replies match Redis 8.8, except for timings."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
-from differential.server import Server, start_redis
+from differential.server import Server, start_redis, start_subject
 from differential.wire import Argv, Frame, Wire
 from support.redis88 import redis_88_program
 
@@ -111,12 +112,20 @@ def without_times(reply: Frame) -> list[object]:
     return normalized
 
 
-def test_hotkeys_top_reports_hottest_and_biggest_keys_without_a_session(subject: Server) -> None:
+@pytest.fixture
+def new_node(tmp_path: Path) -> Iterator[Server]:
+    """A node without access rates from earlier tests, which FLUSHALL would not reset."""
+    server = start_subject(tmp_path)
+    yield server
+    server.stop()
+
+
+def test_hotkeys_top_reports_hottest_and_biggest_keys_without_a_session(new_node: Server) -> None:
     def names(wire: Wire, kind: bytes) -> list[bytes]:
         return [key.items[1].text for key in wire.call(b"HOTKEYS", b"TOP", kind, b"COUNT", b"1")]
 
-    with subject.connect() as wire:
-        wire.exchange([(b"FLUSHALL",), (b"SET", b"big", b"x" * 100_000)])
+    with new_node.connect() as wire:
+        wire.call(b"SET", b"big", b"x" * 100_000)
         wire.exchange([(b"GET", b"read")] * 3_000 + [(b"SET", b"written", b"v")] * 2_000)
         assert names(wire, b"READS") == [b"read"]
         assert names(wire, b"WRITES") == [b"written"]
