@@ -10,12 +10,13 @@ from contextlib import ExitStack
 from django.test import Client
 from django.test.utils import override_settings
 from starlette.testclient import TestClient
-from support.ports import free_port
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, ClusterError
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+NODES = 4
 SLOW_S = 3.0
 """An upper bound on how long a request blocks on an unavailable cache, even on a loaded machine."""
 
@@ -59,7 +60,7 @@ class Visitors:
 
 
 def test_services_keep_working_through_cache_startup_failover_and_shutdown(monkeypatch):
-    port = free_port()
+    port = find_free_port_range(NODES)
     monkeypatch.setenv("CLUSTER", f"redis://127.0.0.1:{port}")
     from packages.services import blog, shop, worker
 
@@ -76,7 +77,7 @@ def test_services_keep_working_through_cache_startup_failover_and_shutdown(monke
 
         jobs = threading.Thread(target=worker.work, args=(20,))
         jobs.start()
-        with LocalCluster(nodes=4, replicas=1, port=port) as cluster, Cluster(*cluster.address) as client:
+        with LocalCluster(nodes=NODES, replicas=1, port=port) as cluster, Cluster(*cluster.address) as client:
             wait_until(lambda: client.exists("shop:tag:product:1") == 1, "a value in the cache")
             visitors.wait_for_more()
             cluster.kill(client.primary_of("jobs").port)
