@@ -69,9 +69,9 @@ def test_timeout_triggers_a_slot_map_refresh_from_other_nodes(shell: str) -> Non
         with pytest.raises(DeadlineExceededError):
             await client.execute("INCR", "foo", timeout_s=SHORT_S)
         new_primary.slots = slots_reply(new_primary.address)
-        received_before = len(hung.received)
         assert await client.incr("foo") == 2
-        assert len(hung.received) == received_before
+        # The server's thread may record the timed-out INCR at any time, so only INCRBY is counted.
+        assert hung.count(b"INCRBY", b"foo", b"1") == 1
         assert client.primaries == (new_primary.address,)
 
     with (
