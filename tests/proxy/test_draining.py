@@ -148,8 +148,11 @@ def test_endless_pipeline_gets_the_reply_to_each_command_that_ran(
     with ThreadPoolExecutor(1) as pool, open_socket(port) as connection, connection.makefile("rb") as replies:
         pool.submit(send_until_closed, connection, line * 1_000)
         assert replies.readline().endswith(b"1\r\n")
-        cluster.proxy_process().terminate()
+        proxy = cluster.proxy_process()
+        proxy.terminate()
         count = 1 + replies.read().count(b"\r\n")
+    # Each port drains in its own thread, so the old process could still accept a client at another port.
+    wait_until(lambda: not proxy.is_running(), "the old proxy to exit")
     with connect(cluster.port) as client:
         assert int(client.get("n")) == count
 
