@@ -109,6 +109,20 @@ def wait_in_sync(primary: Peer, *replicas: Peer) -> None:
         assert contents(replica) == contents(primary)
 
 
+def wait_acknowledged(primary: Peer, replica_count: int) -> None:
+    """Wait until the replicas have acknowledged the complete replication stream.
+
+    Until then the primary may append `REPLCONF GETACK` at any time, which advances its offset.
+    """
+
+    def is_acknowledged() -> bool:
+        info = primary.info
+        offsets = [info[f"slave{index}"]["offset"] for index in range(info["connected_slaves"])]
+        return offsets == [info["master_repl_offset"]] * replica_count
+
+    wait_until(is_acknowledged, "the replicas' acknowledgements")
+
+
 def contents(peer: Peer) -> dict[int, str]:
     """Return each key's `DEBUG DIGEST-VALUE` and expiry time, by database.
 

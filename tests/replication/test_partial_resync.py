@@ -5,7 +5,7 @@ import signal
 
 import pytest
 from replication.proxy import Proxy
-from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
+from replication.servers import Peer, StartPeer, fill, run_writes, wait_acknowledged, wait_in_sync
 from support.waiting import wait_until
 
 
@@ -72,7 +72,7 @@ def test_backlog_overrun_forces_full_resync(start: StartPeer, proxy: Proxy) -> N
 
 
 def test_other_servers_use_partial_resync_after_a_promotion(start: StartPeer) -> None:
-    # A heartbeat or an expiry after the promotion would make the old primary diverge.
+    # A heartbeat, a GETACK or an expiry after the promotion would make the old primary diverge.
     primary, promoted, other = start(repl_ping_replica_period="3600"), start(), start()
     fill(primary, 20)
     for replica in (promoted, other):
@@ -82,6 +82,7 @@ def test_other_servers_use_partial_resync_after_a_promotion(start: StartPeer) ->
         primary.command("SELECT", db)
         primary.client.delete("soon")
     wait_in_sync(primary, promoted, other)
+    wait_acknowledged(primary, 2)
     old_id = primary.info["master_replid"]
     promoted.promote()
     other.replicate_from(promoted.port)
@@ -192,8 +193,11 @@ def test_command_above_the_output_buffer_limit_replicates_without_a_resync(
     primary, replica = start(client_output_buffer_limit="replica 1mb 0 0", repl_backlog_size="16kb"), start()
     replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
+    # Only the largest unsent command is exempt from the limit, so the replica must receive each in turn.
     primary.client.set("large", "x" * 8_000_000)
+    wait_in_sync(primary, replica)
     primary.client.mset({f"k{number}": "x" * 400_000 for number in range(10)})
+    wait_in_sync(primary, replica)
     with primary.client.pipeline(transaction=True) as pipe:
         for number in range(10):
             pipe.append(f"k{number}", "x" * 400_000)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import redis
 from replication.proxy import Proxy
-from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
+from replication.servers import Peer, StartPeer, fill, run_writes, wait_acknowledged, wait_in_sync
 from replication.test_partial_resync import sync_counts
 from support.waiting import wait_until
 
@@ -123,11 +123,13 @@ def test_primary_that_lost_writes_forces_a_full_resync(
 
 
 def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, proxy: Proxy) -> None:
-    primary, replica = start(appendonly="yes"), start(appendonly="yes")
+    # A heartbeat or a GETACK just before the crash would reach the replica but not the AOF.
+    primary, replica = start(appendonly="yes", repl_ping_replica_period="3600"), start(appendonly="yes")
     proxy.target = primary.port
     replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
+    wait_acknowledged(primary, 1)
     kill_once_written(primary)
     restart(primary, proxy)
     run_writes(primary)
