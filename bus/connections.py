@@ -170,9 +170,9 @@ class Bus:
             case message if isinstance(message, Request):
                 requests.handle(message)
             case SwitchoverRequest() if incarnation is not None:
-                tasks.start_soon(handle_switchover, self.runner, stream, incarnation, message)
+                tasks.start_soon(handle_switchover, self.runner, reply_sender(stream), incarnation, message)
             case MoveRequest() if incarnation is not None:
-                tasks.start_soon(handle_move_replica, self.runner, stream, incarnation, message)
+                tasks.start_soon(handle_move_replica, self.runner, reply_sender(stream), incarnation, message)
             case message if isinstance(message, MembershipRequest):
                 await stream.send(encode(await self._change_members(message, stream.peer.host_id)))
             case message if isinstance(message, HostRequest):

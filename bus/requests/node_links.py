@@ -10,7 +10,7 @@ import trio
 
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.requests.node_requests import handle_move_replica, handle_switchover
-from pycluster.bus.requests.sessions import SessionManager
+from pycluster.bus.requests.sessions import SendReply, SessionManager
 from pycluster.bus.requests.user_updates import ValidatedChanges
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NOT_RECEIVED_ERROR, HostRunner
 from pycluster.cluster.controller.node_health import HelloRefusedError
@@ -22,6 +22,7 @@ from pycluster.cluster.messages.incarnations import (
     MoveRequest,
     NodeDirective,
     ReplicationStateUpdate,
+    SwitchoverReply,
     SwitchoverRequest,
 )
 from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStats, encode
@@ -45,7 +46,7 @@ class NodeLink:
         self.scope = scope
         self.directives: dict[type, NodeDirective | ExportDirective] = {}
         """The latest directive of each type. A new directive replaces the previous one."""
-        self.replies: deque[RequestDone] = deque()
+        self.replies: deque[RequestDone | SwitchoverReply] = deque()
         """Pending replies. Each is sent after the view that reflects the result of its request."""
 
 
@@ -162,6 +163,9 @@ class NodeLinks:
                     problem = message.problem
                 link.replies.append(attrs.evolve(message, problem=problem))
                 self._runner.wake_links()
+            elif isinstance(message, SwitchoverReply):
+                link.replies.append(message)
+                self._runner.wake_links()
             else:
                 await frames.send(encode(message))
 
@@ -169,10 +173,10 @@ class NodeLinks:
         with self._sessions.open(send_reply, incarnation) as try_handle:
             while (message := await self._sessions.receive_known_message(frames)) is not None:
                 if not try_handle(message):
-                    self._handle_node_message(frames, incarnation, message, tasks)
+                    self._handle_node_message(send_reply, incarnation, message, tasks)
 
     def _handle_node_message(
-        self, frames: FrameStream, incarnation: Incarnation, message: object, tasks: trio.Nursery
+        self, send_reply: SendReply, incarnation: Incarnation, message: object, tasks: trio.Nursery
     ) -> None:
         match message:
             case ReplicationStateUpdate(data=data):
@@ -182,9 +186,9 @@ class NodeLinks:
                 with self._runner.handling_events() as host:
                     host.nodes.handle_clean_shutdown(incarnation, message)
             case SwitchoverRequest() as message:
-                tasks.start_soon(handle_switchover, self._runner, frames, incarnation, message)
+                tasks.start_soon(handle_switchover, self._runner, send_reply, incarnation, message)
             case MoveRequest() as message:
-                tasks.start_soon(handle_move_replica, self._runner, frames, incarnation, message)
+                tasks.start_soon(handle_move_replica, self._runner, send_reply, incarnation, message)
             case NodeStats() as message:
                 # A node that has left the cluster keeps reporting until its process exits.
                 if (life := self._runner.host.nodes.node_states.get(incarnation.node_id)) is not None:

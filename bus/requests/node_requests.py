@@ -4,17 +4,16 @@ from contextlib import suppress
 
 import trio
 
-from pycluster.bus.pubsub.hub import FrameSender
+from pycluster.bus.requests.sessions import SendReply
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import MoveRequest, SwitchoverReply, SwitchoverRequest
-from pycluster.cluster.messages.local import encode
 from pycluster.runtime import clock
 
 
 async def handle_switchover(
-    runner: HostRunner, frames: FrameSender, incarnation: Incarnation, request: SwitchoverRequest
+    runner: HostRunner, send: SendReply, incarnation: Incarnation, request: SwitchoverRequest
 ) -> None:
     """Perform a switchover in the node's shard and send the result."""
     shard = runner.host.cluster_map.shard_of(incarnation.node_id)
@@ -45,11 +44,11 @@ async def handle_switchover(
         ):
             # This request joined a switchover that was already in progress.
             problem = "another replica was promoted"
-    await _reply(frames, request.request_id, problem)
+    await _reply(send, request.request_id, problem)
 
 
 async def handle_move_replica(
-    runner: HostRunner, frames: FrameSender, incarnation: Incarnation, request: MoveRequest
+    runner: HostRunner, send: SendReply, incarnation: Incarnation, request: MoveRequest
 ) -> None:
     """Move a replica to another shard and send the result."""
     problem, cluster_map = "no such shard", runner.host.cluster_map
@@ -61,9 +60,9 @@ async def handle_move_replica(
         if move is not None:
             await runner.wait_until(lambda: move.is_done)
             problem = move.problem
-    await _reply(frames, request.request_id, problem)
+    await _reply(send, request.request_id, problem)
 
 
-async def _reply(frames: FrameSender, number: int, problem: str) -> None:
+async def _reply(send: SendReply, number: int, problem: str) -> None:
     with suppress(trio.BrokenResourceError):
-        await frames.send(encode(SwitchoverReply(request_id=number, problem=problem)))
+        await send(SwitchoverReply(request_id=number, problem=problem))

@@ -168,6 +168,8 @@ async def test_only_one_of_two_concurrent_switchover_requests_succeeds(spec: Bus
         )
         replies = [await next_of(replica, SwitchoverReply) for replica in replicas]
         assert [reply.problem for reply in replies] == ["", "another replica was promoted"]
+        # Each reply follows the view that names the new primary.
+        assert {VIEWS[replica].view.node(node_id(1)).role for replica in replicas} == {Role.PRIMARY}
 
 
 async def test_new_incarnation_replaces_the_old_connection(spec: BusSpec) -> None:
