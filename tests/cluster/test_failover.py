@@ -221,12 +221,16 @@ def test_failover_skips_a_disconnected_replica_and_loses_no_acked_write(
     link_id = force_reconnect(primary, disconnected)
     wait_until(lambda: is_healthy(command_line), "the resync on the new link")
     primary.config_set("repl-diskless-sync-delay", 3_600)
+    replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
+    assert replica is not None
+    # Overrun the backlog before the replica can reconnect, so that it must wait for a full resync.
+    assert replica.identity.send_signal(signal.SIGSTOP)
     with primary.pipeline(transaction=False) as commands:
         commands.execute_command("CLIENT", "KILL", "ID", link_id)
-        # Overrun the backlog, so that the replica must wait for a full resync when it reconnects.
         for _ in range(20):
             commands.set("large", bytes(100_000))
         commands.execute()
+    replica.identity.send_signal(signal.SIGCONT)
     wait_until(lambda: "wait_bgsave" in str(primary.info("replication")), "the replica's full resync request")
     with ThreadPoolExecutor() as threads:
         failover = threads.submit(disconnected.execute_command, "CLUSTER", "FAILOVER")
@@ -320,7 +324,7 @@ def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: Com
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port))
     wait_until(lambda: is_healthy(command_line), "the initial sync")
     wait_in_sync(command_line.path)
-    pids = command_line.pids()
+    nodes = adoption.running_nodes(command_line.directory, command_line.config).values()
 
     def waits() -> str:
         query = partial(query_bus_status, command_line.directory.bus_socket, timeout_s=WAIT_TIMEOUT_S)
@@ -328,14 +332,15 @@ def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: Com
 
     with redis.Redis(port=port) as client:
         client.set("key", "value")
-        for pid in pids.values():
-            os.kill(pid, signal.SIGSTOP)
+        for each in nodes:
+            assert each.identity.send_signal(signal.SIGSTOP)
         wait_until(
             lambda: f"{port} or {port + 1}, which are not responding" in waits(),
             "the shard's report of both hung nodes",
         )
-        for pid in pids.values():
-            os.kill(pid, signal.SIGCONT)
+        # Once the first node responds, the bus may kill the second.
+        for each in nodes:
+            each.identity.send_signal(signal.SIGCONT)
         wait_until(lambda: not waits(), "the shard's recovery")
     wait_until(lambda: is_healthy(command_line), "the recovery of both nodes")
     wait_until(lambda: all(redis.Redis(port=each).dbsize() == 1 for each in (port, port + 1)), "the write")

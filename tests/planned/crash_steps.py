@@ -61,12 +61,17 @@ def cut_power_in_rewrite(trial: Trial) -> None:
     trial.redis(primary, "CONFIG", "SET", "repl-backlog-size", BACKLOG_BYTES)
     trial.redis(primary, "CONFIG", "SET", "repl-diskless-sync-delay", SYNC_DELAY_S)
     trial.redis(primary, "CONFIG", "SET", "repl-ping-replica-period", SYNC_DELAY_S)
-    trial.send_signal(replica, signal.SIGKILL)
+    # Overrun the backlog before the replica can restart, or it would do a partial resync.
+    trial.send_signal(replica, signal.SIGSTOP)
     for _ in range(2):
         trial.redis(primary, "SET", trial.key_for(primary), bytes(BACKLOG_BYTES))
+    trial.send_signal(replica, signal.SIGKILL)
     trial.writer.wait_until_writable()
     with trial.writer.paused():
-        wait_until(lambda: "slave0" in trial.info(primary), "the replica's sync request")
+        wait_until(
+            lambda: trial.info(primary).get("slave0", {}).get("state") == "wait_bgsave",
+            "the replica's request for a full sync",
+        )
         trial.redis(replica, "CONFIG", "SET", "rdb-key-save-delay", SLOW_SAVE_US)
         time.sleep(QUIET_S)  # skews the files' mtimes by this much
         trial.redis(primary, "CONFIG", "SET", "repl-diskless-sync-delay", 0)
