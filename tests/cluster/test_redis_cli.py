@@ -53,6 +53,17 @@ def slots(port: int) -> dict[int, int]:
     return counts
 
 
+def wait_for_same_map(ports: range) -> None:
+    """Wait until these nodes have the same version of the cluster map.
+
+    A node replies once it has applied a change itself, but redis-cli refuses to work unless all nodes agree.
+    """
+    wait_until(
+        lambda: len({call(port, "CLUSTER INFO")["cluster_current_epoch"] for port in ports}) == 1,
+        "every node to apply the cluster map",
+    )
+
+
 @contextmanager
 def load(port: int) -> Iterator[dict[str, int]]:
     """Increment keys with our client, redis-py and valkey-py. Check that no call fails and no write is
@@ -116,7 +127,9 @@ def test_reshard_and_rebalance_work_under_load(port: int) -> None:
         moved = ("--cluster-from", node_id(port), "--cluster-to", node_id(port + 1))
         manage("reshard", port, *moved, "--cluster-slots", "60", "--cluster-yes", "--cluster-pipeline", "50")
         assert slots(port + 2)[port] == 5_461 - 60
+        wait_for_same_map(range(port, port + 6))
         manage("rebalance", port, "--cluster-threshold", "1")
+    wait_for_same_map(range(port, port + 6))
     assert max(slots(port + 3).values()) < 5_461 + 60
     report = manage("check", port + 5)
     assert "[OK] All nodes agree about slots configuration." in report
@@ -135,6 +148,7 @@ def test_fix_repairs_open_and_unassigned_slots(port: int) -> None:
     call(source, "CLUSTER", "DELSLOTS", 0, 1, 2)
     assert "slots are open" in manage("check", port, succeeds=False)
     assert "Covering slot 0 with" in manage("fix", port)
+    wait_for_same_map(range(port, port + 6))
     assert "[OK] All 16384 slots covered." in manage("check", port)
     assert sum(slots(port).values()) == 16_384
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
@@ -167,6 +181,7 @@ def test_del_node_removes_a_replica_and_an_empty_primary(port: int) -> None:
     args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 5_460, "NODE", node_id(port + 1))
     assert call(port, *args) in (True, "OK")
     wait_until(lambda: port not in slots(port + 1), "the migration of all slots")
+    wait_for_same_map(range(port, port + 5))
     manage("del-node", port + 1, emptied)
     report = manage("check", port + 1)
     assert "[OK] All 16384 slots covered." in report
