@@ -144,10 +144,12 @@ def test_scaling_from_three_to_five_primaries_and_back_under_load(up: Up, comman
 def test_interrupted_move_slots_is_consistent_and_resumable(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=0)
     client = Cluster("127.0.0.1", port)
-    # Make the last slot to migrate large enough to leave time for a signal.
+    # Only the last slot to migrate has keys, and the paused target cannot receive them before the signal.
     tag = next(str(number) for number in itertools.count() if key_slot(b"%d" % number) == SLOT_COUNT // 2 - 1)
     for number in range(KEYS):
         client.set(f"{{{tag}}}{number}", "x" * VALUE_BYTES)
+    target = redis.Redis(port=port + 1)
+    assert target.client_pause(1_000 * COMMAND_TIMEOUT_S, all=False)
     args = [*pycluster(), "move-slots", "--dir", str(command_line.path), "0-8191", "--to", str(port + 1)]
     with subprocess.Popen(args, stderr=subprocess.PIPE, text=True) as command:
         wait_until(
@@ -156,6 +158,7 @@ def test_interrupted_move_slots_is_consistent_and_resumable(up: Up, command_line
         )
         command.send_signal(signal.SIGINT)
         _, output = command.communicate(timeout=COMMAND_TIMEOUT_S)
+    assert target.client_unpause()
     assert command.returncode == 130
     assert " slots; resume with `" in output
     report = command_line.complete_status()
