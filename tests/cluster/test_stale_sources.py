@@ -301,7 +301,8 @@ async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, clust
     new_primary = replica_of(source, start)
 
     def switch_over() -> None:
-        source.execute_command("FAILOVER")
+        # The import is a replica too, and must not be chosen.
+        source.execute_command("FAILOVER", "TO", *address_of(new_primary))
         wait_until(lambda: source.info().get("master_link_status") == "up", "the switchover")
         assert new_primary.info()["role"] == "master"
 
