@@ -107,6 +107,7 @@ class SupervisorRun:
             self._tree, self._unapplied, self._restarter.restart_each, self._change_lock
         )
         self._settings_sync = SettingsSync(self._tree, self._settings_retrier, self._change_lock)
+        self._may_sync_settings = trio.Event()
         self._port_changes = PortChanges(self._tree, self._settings_sync)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
         self._stopped = trio.Event()
@@ -149,6 +150,7 @@ class SupervisorRun:
             if self._lifeline is not None:
                 tasks.start_soon(self._watch_lifeline, self._lifeline)
             tasks.start_soon(self._tree.run)
+            tasks.start_soon(self._sync_settings)
             if self._keep_on_failure:
                 tasks.start_soon(self._resume_change, self._membership.complete_joins)
             failure = await self._wait_for_startup()
@@ -158,7 +160,7 @@ class SupervisorRun:
                 tasks.start_soon(self._secrets.rotate_weak_secrets)
                 self._settings_retrier.record(self._claimed.applied)
                 tasks.start_soon(self._settings_retrier.run)
-                tasks.start_soon(self._settings_sync.run)
+                self._may_sync_settings.set()
                 tasks.start_soon(self._backups.run)
                 await self._stop_requested.wait()
             if self.replacement is not None:
@@ -183,6 +185,10 @@ class SupervisorRun:
         if self._is_interrupted:
             raise KeyboardInterrupt
         return self._problems
+
+    async def _sync_settings(self) -> None:
+        await self._may_sync_settings.wait()
+        await self._settings_sync.run()
 
     async def _resume_change(self, change: Callable[[], Awaitable[None]]) -> None:
         """Resume a change that a previous supervisor started."""
@@ -215,6 +221,8 @@ class SupervisorRun:
         for line in unwritten:
             log.error("%s", line)
         if not (self._keep_on_failure or problem or self._startup.awaited_hosts):
+            # The nodes already serve clients, so changes of settings must not wait for the replicas.
+            self._may_sync_settings.set()
             await self._startup.wait_for_replicas(self._stop_requested)
         await self._password.check_at_bus(self._config)
         report = await self.report()

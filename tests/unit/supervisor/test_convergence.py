@@ -1,7 +1,11 @@
 """The waits after a change end when it is complete, and skip nodes that cannot complete it."""
 
+from unittest.mock import AsyncMock, Mock
+
 import attrs
 import pytest
+import trio
+import trio.testing
 from unit.cluster.one_host import HostHarness
 
 from pycluster.cluster.controller.view_builder import build_view
@@ -10,6 +14,7 @@ from pycluster.cluster.view import Health, Role
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.state import convergence
+from pycluster.supervisor.supervision import run
 
 CONFIG = UpOptions(nodes=1, replicas=0, port=7000).new_config()
 
@@ -64,3 +69,29 @@ def test_view_wait_polls_a_lagging_node_until_it_catches_up_or_stops_responding(
     convergence.wait_for_view(ClusterDirectory(tmp_path), CONFIG)
     assert remaining == []
     assert ("not yet applied" in capsys.readouterr().err) is warns
+
+
+async def test_settings_are_applied_while_startup_waits_for_the_replicas(monkeypatch):
+    monkeypatch.setattr(run, "exposure_warnings", lambda *_args: [])
+    is_waiting = trio.Event()
+
+    async def wait_for_replicas(_stop_requested):
+        is_waiting.set()
+        await trio.sleep_forever()
+
+    supervisor = Mock(
+        _claimed=Mock(initial_files={}),
+        _keep_on_failure=False,
+        _may_sync_settings=trio.Event(),
+        _settings_sync=AsyncMock(),
+        _startup=Mock(awaited_hosts="", wait_for_replicas=wait_for_replicas),
+    )
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(run.SupervisorRun._sync_settings, supervisor)
+        await trio.testing.wait_all_tasks_blocked()
+        supervisor._settings_sync.run.assert_not_awaited()
+        tasks.start_soon(run.SupervisorRun._announce_startup, supervisor, "")
+        await is_waiting.wait()
+        await trio.testing.wait_all_tasks_blocked()
+        supervisor._settings_sync.run.assert_awaited_once()
+        tasks.cancel_scope.cancel()
