@@ -39,6 +39,7 @@ def single_node_cluster(
     try:
         client = redis.Redis(port=port, password=password or None, decode_responses=True)
         wait_until(lambda: _responds_to_ping(client), "the node's startup")
+        wait_until(lambda: _is_listening(bus_port), "the bus port, which CLUSTER MEET needs")
         yield client
     finally:
         process.terminate()
@@ -50,6 +51,11 @@ def _responds_to_ping(client: Any) -> bool:
         return bool(client.ping())
     except redis.ConnectionError:
         return False
+
+
+def _is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def legacy_secret(purpose: str, password: str) -> str:
