@@ -30,16 +30,10 @@ from pycluster.runtime import clock
 if TYPE_CHECKING:
     import ssl
 
-DEADLINE_SLACK_MS: Final = 10
-"""How far a pipeline may overrun its deadline.
+RECV_TIMEOUT_MS: Final = 2
+"""The value of ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by then.
 
-Preparing the pipeline uses part of the timeout, but the kernel always waits for the full ``SO_RCVTIMEO``.
-"""
-
-
-RECV_TIMEOUT_MS_MAX: Final = 1_000
-"""Upper bound for ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by
-then.
+Every signal restarts this timeout, so with a longer one, an interval timer could block a receive forever.
 """
 
 _TIMED_OUT: Final = "Connection timed out"
@@ -62,10 +56,9 @@ class Connection(Channel):
             self._recv_timeout_ms = FOREVER_MS
             sock.settimeout(0.0)
             return
-        self._recv_timeout_ms = min(options.timeout_ms, RECV_TIMEOUT_MS_MAX)
+        self._recv_timeout_ms = RECV_TIMEOUT_MS
         sock.settimeout(None)
-        seconds, rest_ms = divmod(self._recv_timeout_ms, 1_000)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", seconds, rest_ms * 1_000))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 0, RECV_TIMEOUT_MS * 1_000))
 
     @classmethod
     def open(cls, address: Address, options: ClientOptions, *, deadline_ms: int) -> Connection:
@@ -211,7 +204,7 @@ class Connection(Channel):
         """
         if self.next_replies(binary, replies):
             return
-        if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms - DEADLINE_SLACK_MS:
+        if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms:
             self.receive(0)  # as in `call`: polling first would double the cost of waiting
         late_count = 0
         while not self.next_replies(binary, replies):

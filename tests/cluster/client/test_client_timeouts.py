@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import signal
 import threading
 import time
 from typing import Any
@@ -15,9 +16,10 @@ from client_servers.scripted import HOST, ScriptedServer, reply_sequence, slots_
 from support.ports import free_port
 from support.waiting import attempts_until_timeout, wait_until
 
-from pycluster.client import Address
+from pycluster.client import Address, Cluster
 from pycluster.client.errors import (
     ClusterDownError,
+    ClusterError,
     ConnectionFailedError,
     DeadlineExceededError,
     NoNodeReachableError,
@@ -28,6 +30,35 @@ LONG_S = 5
 """Long enough for a prompt result on a loaded machine, but shorter than the client's default timeouts in
 these tests.
 """
+
+
+@pytest.mark.parametrize("is_pipelined", [False, True])
+def test_periodic_signals_do_not_postpone_the_deadline(is_pipelined: bool) -> None:
+    has_timed_out = threading.Event()
+
+    def interrupt() -> None:
+        for _ in range(1_500):
+            if has_timed_out.wait(0.02):
+                return
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+
+    interrupter = threading.Thread(target=interrupt)
+    with ScriptedServer(reply_sequence(b":1\r\n")) as server, Cluster(*server.address) as client:
+        assert client.incr("k") == 1
+        server.script = reply_sequence(b"")
+        handler = signal.signal(signal.SIGUSR1, lambda *_: None)
+        interrupter.start()
+        try:
+            with pytest.raises(ClusterError, match="timed out"):
+                if is_pipelined:
+                    client.pipeline().incr("k").execute(timeout_s=1.2)
+                else:
+                    client.execute("INCR", "k", timeout_s=1.2)
+            assert interrupter.is_alive()
+        finally:
+            has_timed_out.set()
+            interrupter.join()
+            signal.signal(signal.SIGUSR1, handler)
 
 
 def test_unresponsive_server_times_out_at_the_deadline(shell: str) -> None:
