@@ -8,6 +8,7 @@ import os
 import signal
 import threading
 import time
+from functools import partial
 from typing import Any
 
 import pytest
@@ -46,14 +47,14 @@ def test_periodic_signals_do_not_postpone_the_deadline(is_pipelined: bool) -> No
     with ScriptedServer(reply_sequence(b":1\r\n")) as server, Cluster(*server.address) as client:
         assert client.incr("k") == 1
         server.script = reply_sequence(b"")
+        execute = (
+            client.pipeline().incr("k").execute if is_pipelined else partial(client.execute, "INCR", "k")
+        )
         handler = signal.signal(signal.SIGUSR1, lambda *_: None)
         interrupter.start()
         try:
             with pytest.raises(ClusterError, match="timed out"):
-                if is_pipelined:
-                    client.pipeline().incr("k").execute(timeout_s=1.2)
-                else:
-                    client.execute("INCR", "k", timeout_s=1.2)
+                execute(timeout_s=1.2)
             assert interrupter.is_alive()
         finally:
             has_timed_out.set()
