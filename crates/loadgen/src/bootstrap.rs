@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::config::{Config, Topology};
 use crate::error::RunError;
@@ -53,6 +53,7 @@ pub(crate) fn bootstrap(config: &Config) -> Result<(SocketAddr, Option<Vec<SlotR
 /// Sends one command and waits for its reply.
 fn send_command(mut stream: &TcpStream, command: &[u8]) -> io::Result<Value> {
     stream.set_read_timeout(Some(START_TIMEOUT))?;
+    let deadline = Instant::now() + START_TIMEOUT;
     stream.write_all(command)?;
     let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
     let mut bytes = Vec::new();
@@ -61,9 +62,11 @@ fn send_command(mut stream: &TcpStream, command: &[u8]) -> io::Result<Value> {
         if let Some(reply) = resp::scan_reply(&bytes).map_err(|error| invalid(error.to_string()))? {
             return resp::parse(&bytes[..reply.len]).ok_or_else(|| invalid("malformed reply".to_owned()));
         }
-        match stream.read(&mut chunk)? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            count => bytes.extend_from_slice(&chunk[..count]),
+        match stream.read(&mut chunk) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(count) => bytes.extend_from_slice(&chunk[..count]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted && Instant::now() < deadline => {}
+            Err(error) => return Err(error),
         }
     }
 }
