@@ -13,8 +13,10 @@ import trio
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role
+from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll
+from pycluster.shared_state.lease_page import read_page
 from pycluster.supervisor.connections.bus_watchdog import (
     BusUnresponsiveError,
     query_bus_status,
@@ -33,6 +35,7 @@ log = logging.getLogger(__name__)
 FIRST_SYNC_TIMEOUT_S = 10.0
 """A longer sync continues in the background."""
 VIEW_TIMEOUT_S = 5.0
+LEASE_TIMEOUT_S = 3.0
 POLL_INTERVAL_S = 0.02
 POLL_INTERVAL_PER_NODE_S = 0.001
 """The cost of a bus status grows with the number of nodes."""
@@ -88,6 +91,24 @@ def syncing_replicas(
 
 def _is_same_host(node: NodeRecord, other: NodeRecord) -> bool:
     return (node.bus_host, node.bus_port) == (other.bus_host, other.bus_port)
+
+
+def lease_end_ms(directory: ClusterDirectory) -> int | None:
+    """Return the expiry of this host's lease, or None if the host has no valid lease or needs none."""
+    try:
+        until_ms, _text = read_page(directory.path)
+    except OSError as exc:
+        log.warning("cannot read this host's lease: %s", exc)
+        return None
+    return until_ms if until_ms is not None and until_ms > clock.boottime_ms() else None
+
+
+async def wait_for_lease_renewal(directory: ClusterDirectory) -> None:
+    """Wait until a restarted bus has renewed the lease, without which this host's primaries reject writes."""
+    inherited_ms = lease_end_ms(directory)
+    with trio.move_on_after(LEASE_TIMEOUT_S):
+        while lease_end_ms(directory) in (None, inherited_ms):  # noqa: ASYNC110 - shared memory
+            await trio.sleep(POLL_INTERVAL_S)
 
 
 def wait_for_view(directory: ClusterDirectory, config: ClusterConfig) -> None:

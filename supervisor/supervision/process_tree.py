@@ -29,6 +29,7 @@ from pycluster.supervisor.shutdown.nodes import (
     unsaved_data_message,
 )
 from pycluster.supervisor.shutdown.restart import shut_down_for_restart
+from pycluster.supervisor.state.convergence import lease_end_ms, wait_for_lease_renewal
 from pycluster.supervisor.supervision.bus_link import BusLink
 from pycluster.supervisor.supervision.child_manager import ChildManager
 from pycluster.supervisor.supervision.children import Child, ChildEvent, Listener, State
@@ -185,10 +186,13 @@ class ProcessTree:
         `prepare` is called while no bus is running.
         """
         before, self._starter.prepare_bus = self.bus.identity, prepare
+        had_lease = lease_end_ms(self.directory) is not None
         if before is not None:
             self.bus.restart_requested = True
             await trio.to_thread.run_sync(stop_all, [before])
         await self._wait_replaced(self.bus, before)
+        if had_lease:
+            await wait_for_lease_renewal(self.directory)
 
     async def restart_bus_with_timeout(self, prepare: Callable[[], None] | None = None) -> list[str]:
         """Restart the bus to apply settings that it only reads at startup. Return the errors."""

@@ -1,5 +1,6 @@
 """The waits after a change end when it is complete, and skip nodes that cannot complete it."""
 
+from contextlib import closing
 from unittest.mock import AsyncMock, Mock
 
 import attrs
@@ -11,6 +12,8 @@ from unit.cluster.one_host import HostHarness
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.messages.local import BusStatus, NodeReport
 from pycluster.cluster.view import Health, Role
+from pycluster.runtime import clock
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.state import convergence
@@ -95,3 +98,17 @@ async def test_settings_are_applied_while_startup_waits_for_the_replicas(monkeyp
         await trio.testing.wait_all_tasks_blocked()
         supervisor._settings_sync.run.assert_awaited_once()
         tasks.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("inherited_ms", [-1_000, 600_000])
+async def test_lease_wait_ends_only_with_a_renewal(tmp_path, autojump_clock, inherited_ms):
+    async def renew():
+        await trio.sleep(1)
+        page.write(clock.boottime_ms() + 900_000)
+
+    with closing(LeasePage(tmp_path / PAGE_FILE_NAME)) as page:
+        page.write(clock.boottime_ms() + inherited_ms)
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(renew)
+            await convergence.wait_for_lease_renewal(ClusterDirectory(tmp_path))
+            assert 1 <= trio.current_time() < convergence.LEASE_TIMEOUT_S
