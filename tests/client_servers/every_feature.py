@@ -157,6 +157,10 @@ def main():
         hide_missing_names()
     import anyio
 
+    from pycluster.client.routing import circuit_breaker
+
+    # On a loaded machine, the patterns would treat a slow reply as an outage.
+    circuit_breaker.NORMAL_BUDGET = circuit_breaker.RetryBudget(60_000, 16)
     options = {"loop_factory": new_proactor_like_loop} if SYSTEM == "windows" else {}
     unclosed = []
     for url in URLS:

@@ -39,6 +39,8 @@ class Proxy:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        # Closing alone would leave the thread in `accept`, which can restart on a reused descriptor.
+        self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
         self.acks_allowed.set()
         self.cut()
