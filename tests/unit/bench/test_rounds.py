@@ -51,5 +51,7 @@ def test_run_against_the_floor_server_saves_paired_laps(tmp_path: Path) -> None:
     result = CliRunner().invoke(main, [*arguments, "--json", str(path)])
     assert result.exit_code == 0, result.output
     comparison = results_file.load(path)
-    ratios = comparison.ratios(comparison.rows[0].figures[0])
-    assert {name: ratio.count for name, ratio in ratios.items()} == {"floor server": 2}
+    # A server that is not scheduled during a lap measures 0, for which no ratio is defined.
+    figure = comparison.rows[0].figures[0]
+    laps = dict(zip(comparison.peers, map(len, figure.peers), strict=True))
+    assert (len(figure.subject), laps) == (2, {"floor server": 2})
