@@ -189,7 +189,7 @@ fn connection_reset_is_forwarded() {
     assert_eq!(read_bytes(&mut server, 1), b"a");
     // Closing with unread data resets the connection.
     drop(server);
-    assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(client.read_exact(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn connections_are_reset_when_the_primary_changes() {
     assert_eq!(read_bytes(&mut old_connection, 1), b"a");
     // Simulate a lost host: only the route update can end the connection.
     relay.route_to(&primaries[1]);
-    assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(client.read_exact(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
     let mut next = relay.connect();
     next.write_all(b"b").unwrap();
     assert_eq!(read_bytes(&mut primaries[1].accept(), 1), b"b");
