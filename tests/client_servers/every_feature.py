@@ -160,7 +160,7 @@ def main():
     from pycluster.client.routing import circuit_breaker
 
     # On a loaded machine, the patterns would treat a slow reply as an outage.
-    circuit_breaker.NORMAL_BUDGET = circuit_breaker.RetryBudget(60_000, 16)
+    vars(circuit_breaker)["NORMAL_BUDGET"] = circuit_breaker.RetryBudget(60_000, 16)
     options = {"loop_factory": new_proactor_like_loop} if SYSTEM == "windows" else {}
     unclosed = []
     for url in URLS:
