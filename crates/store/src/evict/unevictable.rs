@@ -7,6 +7,8 @@ use crate::keyspace::Keyspace;
 
 /// Keys sampled per database.
 const SAMPLES_PER_DATABASE: usize = 64;
+/// With fewer unevictable keys in a sample, their median could be an outlier, so they count only once.
+const EXTRAPOLATED_KEYS_MIN: usize = 5;
 
 /// Estimates the total bytes of unevictable keys: protected keys and, under a volatile policy, keys without a
 /// TTL. Coordination keys have been measured, and the other keys are sampled.
@@ -32,10 +34,12 @@ pub fn unevictable_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> 
                 sizes.push(entry.memory_bytes() as u64);
             }
         });
-        sizes.sort_unstable();
-        if let Some(median_bytes) = sizes.get(sizes.len().saturating_sub(1) / 2) {
-            total_bytes += database.len() * sizes.len() as u64 / seen * median_bytes;
-        }
+        total_bytes += if sizes.len() < EXTRAPOLATED_KEYS_MIN {
+            sizes.iter().sum()
+        } else {
+            sizes.sort_unstable();
+            database.len() * sizes.len() as u64 / seen * sizes[(sizes.len() - 1) / 2]
+        };
     }
     total_bytes
 }

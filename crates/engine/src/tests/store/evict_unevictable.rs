@@ -23,3 +23,17 @@ fn unevictable_bytes_estimate_is_not_skewed_by_one_large_key() {
         .set_protected_patterns(&pycluster_store::evict::ProtectedPatterns::parse("page:*").unwrap());
     assert!((20..23).contains(&kilobytes(&node, Policy::AllKeysLru)));
 }
+
+#[test]
+fn a_few_large_unevictable_keys_are_not_extrapolated() {
+    let mut node = Node::standalone();
+    for index in 0..500 {
+        node.run(&format!("SET page:{index} v EX 100"));
+    }
+    node.run("SETRANGE job:first 1000000 x");
+    node.run("SETRANGE job:second 1000000 x");
+    let mut rng = Rng::from_seed(1);
+    let estimates = (0..200).map(|_| unevictable_bytes(&node.core.keyspace, Policy::VolatileLru, &mut rng));
+    let largest_bytes = estimates.max().unwrap();
+    assert!((1_000_000..=node.core.keyspace.used_bytes()).contains(&largest_bytes), "{largest_bytes}");
+}
