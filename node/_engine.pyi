@@ -724,6 +724,7 @@ class Proxy:
         port: The port number that `INFO` reports.
         sockets: The listening TCP and Unix sockets, which are duplicated.
         protocol: The protocol of the clients.
+        purpose: The option that created the port.
         database: The database that a new client uses.
         is_sharded: False if the nodes are those of a plain port, which has no slots.
         splits_transactions: Run a transaction that spans slots as one transaction per slot.
@@ -737,6 +738,7 @@ class Proxy:
         port: int,
         sockets: Sequence[int],
         protocol: Literal["redis", "memcached"],
+        purpose: Literal["general", "redis", "cache"],
         database: int,
         is_sharded: bool,
         splits_transactions: bool,

@@ -107,6 +107,7 @@ class ProxyPorts:
             port=port.port,
             sockets=[each.fileno() for each in self._sockets if port_of(each) == port.port],
             protocol="memcached" if port.is_memcached else "redis",
+            purpose=port.purpose,
             database=port.database,
             is_sharded=not port.plain_port,
             splits_transactions=port.splits_transactions,

@@ -1,7 +1,7 @@
 """The proxy's configuration, which the supervisor sends to the proxy process."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 import attrs
 
@@ -10,6 +10,8 @@ CONTROL_SOCKET_NAME = "proxy.sock"
 TIMEOUT_MS_DEFAULT = 5_000
 WORKERS_DEFAULT = 1
 WORKERS_MAX = 256
+
+Purpose = Literal["general", "redis", "cache"]
 
 
 @attrs.frozen(kw_only=True)
@@ -22,6 +24,7 @@ class ProxyPort:
         database: The database that memcached clients use.
         splits_transactions: Whether a MULTI may span slots (`transactions=per-shard`).
         timeout_ms: How long a request waits for an unavailable shard.
+        purpose: "redis" for `--redis-port`, "cache" for `--cache-port`, and otherwise "general".
     """
 
     port: int
@@ -30,6 +33,7 @@ class ProxyPort:
     database: int = 0
     splits_transactions: bool = attrs.field(default=False, converter=bool)
     timeout_ms: int = TIMEOUT_MS_DEFAULT
+    purpose: Purpose = "general"
 
     @property
     def options(self) -> list[str]:

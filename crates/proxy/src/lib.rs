@@ -17,7 +17,7 @@ mod table;
 mod worker;
 
 pub use routes::NodeRoute;
-pub use shared::PortOptions;
+pub use shared::{PortOptions, Purpose};
 
 use std::io;
 use std::os::fd::OwnedFd;

@@ -14,11 +14,23 @@ use pycluster_tls::TlsSetup;
 use super::backend::ScriptCache;
 use super::routes::Routes;
 
+/// The option that created a Redis-protocol port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// `--proxy-port`, and every memcached port.
+    General,
+    /// `--redis-port`: a replacement for one standalone server, with its own shard.
+    Redis,
+    /// `--cache-port`: all shards, for caches, sessions and rate limits.
+    Cache,
+}
+
 /// The options of a port, which do not change while the proxy runs.
 #[derive(Clone, Copy, Debug)]
 pub struct PortOptions {
     pub port: u16,
     pub is_memcached: bool,
+    pub purpose: Purpose,
     /// The database that a new client uses.
     pub database: usize,
     /// False for a plain port's shard, which has no slots.

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use pycluster_commands::command_tables;
-use pycluster_proxy::{self as proxy, NodeRoute, PortOptions};
+use pycluster_proxy::{self as proxy, NodeRoute, PortOptions, Purpose};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDict};
@@ -19,12 +19,13 @@ pub(super) struct Proxy(proxy::Proxy);
 #[pymethods]
 impl Proxy {
     #[new]
-    #[pyo3(signature = (*, port, sockets, protocol, database, is_sharded, splits_transactions, timeout_ms, workers))]
+    #[pyo3(signature = (*, port, sockets, protocol, purpose, database, is_sharded, splits_transactions, timeout_ms, workers))]
     #[expect(clippy::too_many_arguments, reason = "they are keyword arguments in Python")]
     fn new(
         port: u16,
         sockets: Vec<i32>,
         protocol: &str,
+        purpose: &str,
         database: usize,
         is_sharded: bool,
         splits_transactions: bool,
@@ -34,10 +35,17 @@ impl Proxy {
         if !matches!(protocol, "redis" | "memcached") {
             return Err(PyValueError::new_err(format!("unknown protocol: {protocol}")));
         }
+        let purpose = match purpose {
+            "general" => Purpose::General,
+            "redis" => Purpose::Redis,
+            "cache" => Purpose::Cache,
+            _ => return Err(PyValueError::new_err(format!("unknown purpose: {purpose}"))),
+        };
         let (is_memcached, timeout_us) = (protocol == "memcached", 1_000 * u64::from(timeout_ms));
         let options = PortOptions {
             port,
             is_memcached,
+            purpose,
             database,
             is_sharded,
             splits_transactions,
